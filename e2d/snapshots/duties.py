@@ -21,7 +21,7 @@ from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.stopping import safe_to_stop
 from e2d.interfaces import IGossipRing, ILoop
-from e2d.model import Alarm, DataKind, MemberRef
+from e2d.model import Alarm, DataKind, MemberRef, StoreState
 from e2d.snapshots.cluster_state import folder_of
 
 _VOTE_SECONDS = 2.0
@@ -93,11 +93,18 @@ class SnapshotDuties:
         members = None if self._ring is None else self._ring.view().members
         return last is not None and safe_to_stop(last, members or ())
 
-    def is_corrupt(self) -> bool:
-        """Whether etcd has found that the data of its members differ."""
+    def is_corrupt(self) -> bool | None:
+        """Whether etcd has found that its members' data differ; None if not known."""
         last = self._loop.last_situation()
-        alarms = None if last is None else last.observation.alarms
-        return any(name == Alarm.CORRUPT for _, name in alarms or ())
+        if last is None or (alarms := last.observation.alarms) is None:
+            return None
+        return any(name == Alarm.CORRUPT for _, name in alarms)
+
+    def cannot_read_store(self) -> bool:
+        """Whether this node's last look at the store has failed."""
+        last = self._loop.last_situation()
+        store = None if last is None else last.observation.store
+        return store is not None and store.state is StoreState.UNCLEAR
 
     def may_prune(self) -> bool:
         """Whether old snapshots may be removed."""

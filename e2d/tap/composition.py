@@ -24,7 +24,6 @@ from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.reporter import Reporter
 from e2d.convergence.restarts import DefragJob, RestartOrders, RestartRunner
 from e2d.convergence.service import ConvergenceService
-from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.defrag import Defragmenter
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import Command, IFeature, IGossipRing, ILoop
@@ -112,7 +111,7 @@ class Composition(BaseComposition):
         ring = self._make_ring()
         gossip = None if ring is None else ring.gossip
         etcd = etcd_parts(reactor, configuration, gossip, loop)
-        backups = self._make_backups(etcd.client, loop, gossip)
+        backups = self._make_backups(etcd, loop, gossip)
         if backups is not None and ring is not None:
             backups = self._with_writer_lag(backups, ring, loop)
         rotation = self._make_rotation(etcd, ring, loop)
@@ -295,7 +294,7 @@ class Composition(BaseComposition):
         return _LoopParts(services, step_runner, make_commands)
 
     def _make_backups(
-        self, client: EtcdClient, loop: ILoop, ring: IGossipRing | None
+        self, etcd: EtcdParts, loop: ILoop, ring: IGossipRing | None
     ) -> BackupParts | None:
         if self._current().snapshot.file is None:
             return None
@@ -303,7 +302,13 @@ class Composition(BaseComposition):
         from e2d.tap.backups.building import backup_parts
 
         return backup_parts(
-            self._reactor, self._current, client, self._jobs, loop, ring=ring
+            self._reactor,
+            self._current,
+            etcd.client,
+            self._jobs,
+            loop,
+            ring=ring,
+            has_crashed=etcd.server.has_crashed,
         )
 
     def _with_writer_lag(

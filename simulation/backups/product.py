@@ -41,7 +41,7 @@ from e2d.snapshots.pruning import Pruner
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.survey import StoreSurvey
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
-from e2d.support.services import Repeater
+from e2d.support.services import Repeater, RepeatingService
 from e2d.undo.past import Comparer
 from e2d.undo.sources import Backups, look_at_cluster
 from simulation.backups.states import database_of
@@ -194,8 +194,19 @@ class Daemon:
         taker = _taker(given, life.address)
         self._heartbeats = self._make_heartbeats(taker)
         self._snapshots = self._make_snapshots(taker)
+        self._upkeep = self._make_upkeep()
         self._changes = self._make_changes(taker)
-        self._last_writes = partial(self._make_last_writes, taker)
+        self.duties: Any = SimpleNamespace(
+            served_folder=lambda: self.folder,
+            logged_folder=lambda: None,
+            has_left=lambda _folder: False,
+            is_left_alone=lambda: False,
+            is_corrupt=lambda: False,
+            others_go_on=lambda: False,
+        )
+        self._has_crashed = False
+        self._database = DatabaseChanges("", _at_once)
+        self._last_writes = self._make_last_writes(taker)
 
     def _services(self) -> list[Service]:
         return [self._heartbeats, self._snapshots, self._changes]
@@ -206,26 +217,34 @@ class Daemon:
             loop.start()
         for each in self._services():
             each.startService()
+        self._last_writes.startService()
 
     def stop(self) -> None:
         """Stop the loop and the services, without the last writes."""
         for loop in self._loops:
             loop.stop()  # type: ignore[unused-awaitable]
+        RepeatingService.stopService(self._last_writes)  # type: ignore[unused-awaitable]
         for each in reversed(self._services()):
             each.stopService()
 
     async def stop_in_order(
-        self, stop_etcd: Callable[[], Awaitable[None]], *, others_go_on: bool = False
+        self,
+        stop_etcd: Callable[[], Awaitable[None]],
+        *,
+        others_go_on: bool = False,
+        has_crashed: bool = False,
     ) -> bool:
         """SIGTERM. Returns whether the daemon's log says that the store has all."""
         with NamedTemporaryFile() as database:
-            last_writes = self._last_writes(database.name, others_go_on=others_go_on)
-            await last_writes.stopService()
+            self._database.path = database.name
+            self._has_crashed = has_crashed
+            self.duties.others_go_on = lambda: others_go_on
+            await self._last_writes.stopService()
             self.stop()
             await stop_etcd()
             database.write(database_of(self._life.state))
             database.flush()
-            return await last_writes.finish()
+            return await self._last_writes.finish()
 
     def promise(self) -> Promise | None:
         """What the status says; None if that is unknown, or "cannot be restored"."""
@@ -286,7 +305,7 @@ class Daemon:
             store=given.store,
             recorder=self._make_recorder(given.client, spool),
             spool=spool,
-            upkeep=self._make_upkeep(),
+            upkeep=self._upkeep,
             taker=taker,
             snapshots=self._snapshots,
             run_in_pool=_at_once,
@@ -294,33 +313,27 @@ class Daemon:
             interval=TICK_SECONDS,
         )
 
-    def _make_last_writes(
-        self, taker: SnapshotTaker, path: str, *, others_go_on: bool
-    ) -> LastWrites:
+    def _make_last_writes(self, taker: SnapshotTaker) -> LastWrites:
         given = self._given
-        source = DatabaseChanges(path, _at_once)
         spool: Any = MemorySpool()
-        duties: Any = SimpleNamespace(
-            served_folder=lambda: self.folder,
-            logged_folder=lambda: None,
-            others_go_on=lambda: others_go_on,
-            is_corrupt=lambda: False,
-        )
         return given.parts.last_writes(
             clock=given.clock,
             store=given.store,
-            source=source,
-            recorder=self._make_recorder(source, spool),
+            etcd=given.client,
+            database=self._database,
+            recorder=self._make_recorder(self._database, spool),
             spool=spool,
             uploader=Uploader(
                 given.clock, given.store, spool, _at_once, UPLOAD_SECONDS
             ),
-            upkeep=self._make_upkeep(),
+            upkeep=self._upkeep,
             run_in_pool=_at_once,
             taker=taker,
             snapshots=self._snapshots,
             changes=self._changes,
-            duties=duties,
+            duties=self.duties,
+            has_crashed=lambda: self._has_crashed,
+            store_fails=lambda: bool(self._heartbeats.problem),
         )
 
     def _make_recorder(self, source: IChangeSource, spool: Spool) -> Recorder:

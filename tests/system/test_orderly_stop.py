@@ -136,6 +136,17 @@ class StopTests(StopCase):
         self.assert_nothing_lost([node])
 
     @long
+    def test_killed_etcd(self) -> None:
+        """F3: its database may lack writes, so the node does not say that all is in."""
+        _, node = self.one(newest())
+        with self.load([node]):
+            pid = node.etcd_pid()
+            node.send(signal.SIGTERM)
+            os.kill(pid, signal.SIGKILL)
+            self.assertEqual(node.wait(scaled(UNIT_SECONDS)), 0)
+        self.assertRegex(node.log(), "may lack .*WAL.*keep that data")
+
+    @long
     def test_without_change_log(self) -> None:
         """The log names the missing revisions, unless they are e2d's own."""
         _, node = self.one(newest())
@@ -151,7 +162,7 @@ class StopTests(StopCase):
         node.ctl("put", "last", "x")
         self.stop([node])
         _, stored = self.fetch(node)
-        self.assertRegex(node.log(), f"warn.* {stored + 1} up to .*member/snap/db")
+        self.assertRegex(node.log(), f"warn.* {stored + 1} up to .*/member;")
 
     @long
     def test_remaining_node(self) -> None:
@@ -168,7 +179,7 @@ class StopTests(StopCase):
             self.clients[0].next_write()
             self.stop(others)
         for node in others:
-            self.assertRegex(node.log(), "may lack .*member/snap/db")
+            self.assertRegex(node.log(), "may lack .*/member;")
         until("it has stored all", lambda: "store has" in remaining.log(), FORMING)
         self.assertEqual(self.lost(remaining), [])
 

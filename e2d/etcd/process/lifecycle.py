@@ -65,6 +65,9 @@ from e2d.model import (
 )
 from e2d.support.services import Backoff
 
+_CLEAN_EXITS = (Exit(code=0), Exit(signal=signal.SIGTERM))
+"""After its cleanup, etcd sends itself the signal: ``pkg/osutil/interrupt_unix.go``."""
+
 _LATE_SECONDS = 2.0
 """A timer that fires later than this shows that e2d itself did not run."""
 
@@ -114,6 +117,7 @@ class SupervisedProcess:
         work].
     :param is_cleaning_up: see Note [Cleanup].
     :param foreign_member: another member that answers at the address of our etcd.
+    :param has_crashed: its database may lack writes that its WAL has.
     :param failures: failures in a row.
     :param missed_checks: failed health checks in a row.
     :param stop_problem: a line for the operator if the process can't be ended.
@@ -138,6 +142,7 @@ class SupervisedProcess:
     stop_requested: bool = False
     is_cleaning_up: bool = False
     foreign_member: MemberID | None = None
+    has_crashed: bool = False
     failures: int = 0
     missed_checks: int = 0
     stop_problem: str | None = None
@@ -386,6 +391,7 @@ def _start_serving(inputs: LifecycleInputs, process: SupervisedProcess) -> None:
     """Etcd answers nothing, not even with an error, before it is ready."""
     assert isinstance(process.state, Starting)
     process.health.mark_ready()
+    process.has_crashed = False
     started, now = process.state, process.clock.seconds()
     process.log.info(
         "etcd is serving (pid {pid}), {seconds} s after its start",
@@ -455,6 +461,7 @@ def _diagnose_exit(
         and process.clock.seconds() - served >= process.limits.stable_seconds
     ):
         process.failures = 0
+    process.has_crashed |= ended not in _CLEAN_EXITS
     process.clear_child()
     process.diagnose(ended)
 
@@ -486,6 +493,7 @@ def _kill(inputs: LifecycleInputs, process: SupervisedProcess) -> None:
         pid=process.child.pid,
         seconds=process.stop_seconds,
     )
+    process.has_crashed = True
     process.send_signal(signal.SIGKILL)
     process.start_timer(process.limits.kill_seconds, inputs.stop_timed_out)
 
@@ -507,6 +515,8 @@ def _report_unkillable(inputs: LifecycleInputs, process: SupervisedProcess) -> N
 def _clean_up_after_exit(
     inputs: LifecycleInputs, process: SupervisedProcess, ended: Exit
 ) -> None:
+    # An adopted etcd leaves no exit status, but it has ended when it was asked to.
+    process.has_crashed |= ended not in (*_CLEAN_EXITS, Exit())
     process.clear_child()
     process.start_cleanup()
 

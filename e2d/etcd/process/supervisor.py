@@ -139,6 +139,10 @@ class EtcdSupervisor:
         """The present state of the process."""
         return self._process.state
 
+    def has_crashed(self) -> bool:
+        """Whether etcd has ended uncleanly, and has not served since."""
+        return self._process.has_crashed
+
     def quarantine_address(self) -> Address | None:
         """Where e2d reaches a quarantined etcd; None unless such an etcd runs."""
         quarantined = self._process.child is not None and self._process.quarantined

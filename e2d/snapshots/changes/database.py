@@ -8,7 +8,7 @@ from functools import partial
 from itertools import groupby
 from typing import TypeVar
 
-from attrs import frozen
+from attrs import define
 
 from zope.interface import implementer
 
@@ -26,7 +26,7 @@ _T = TypeVar("_T")
 
 
 @implementer(IChangeSource)
-@frozen
+@define(eq=False)
 class DatabaseChanges:
     """The history in a database file. Calls may raise `BboltError` and ``OSError``."""
 

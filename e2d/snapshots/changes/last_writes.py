@@ -7,12 +7,14 @@ A member acknowledges a write only after it has applied it. So the store has all
 acknowledged writes once each node has added what its own database has beyond the log.
 That needs no quorum and no agreement on a writer: segments may overlap. A node does so
 after its etcd has exited, and when the others have left it without quorum.
+After a crash, etcd may have further writes in its WAL alone, so the node says that.
 
 An agent's etcd goes on, so an agent asks it for the changes up to its own stop.
 """
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -58,14 +60,19 @@ STOP_SECONDS = 75.0
 BRIEF_SECONDS = 4.0
 """The wait if others go on with the log. By then the ring tells if they stop, too."""
 
-SNAPSHOT_SECONDS = 20.0
-"""For a last snapshot, before etcd stops."""
+_LEAST_SECONDS = 10.0
+"""For a store that has long been failing. The restart may be meant to mend that."""
+
+_ETCD_SECONDS = 30.0
+"""What a last snapshot leaves for the stop of etcd and the writes until then."""
 
 UPLOAD_SECONDS = 30.0
 """For the first attempt of an upload. Many short ones would use up the time."""
 
-_ATTEMPTS = 5
-"""With a store that refuses. A restart that fixes its settings should not take long."""
+_RETRY_SECONDS = 2.0
+
+_READ_BACK_SECONDS = 2.0
+"""For the newest objects of the log. Older ones were read back at their merge."""
 
 _MAX_OWN_WRITES = 100
 """So many missing revisions are examined: e2d's own records deserve no warning."""
@@ -81,10 +88,13 @@ class _Progress:
     :ivar reached: the member's revision; None until it is read.
     :ivar stored: up to which revision the store is known to have all.
     :ivar is_listed: whether the store has told that it has no more.
+    :ivar knows_users: whether they could be compared with those of the last snapshot.
     """
 
     stored: int
     lacks_users: bool
+    knows_users: bool
+    has_crashed: bool
     reached: Mark | None = None
     is_listed: bool = False
     problem: str = "no answer in time"
@@ -101,6 +111,10 @@ class _Progress:
             parts.append(f"{verb} the last revisions{since}{until} ({self.problem})")
         if self.lacks_users:
             parts.append("lacks the last changes of users and roles")
+        elif not self.knows_users:
+            parts.append("may lack changes of users and roles (e2d could not check)")
+        if self.has_crashed:
+            parts.append("may lack writes in etcd's WAL (etcd did not stop cleanly)")
         return " and ".join(parts)
 
 
@@ -109,13 +123,17 @@ class LastWrites(RepeatingService):
     """
     See Note [The last writes]. It is stopped before etcd, and `finish` follows etcd.
 
-    :param source: the member's database, or the etcd of an agent.
+    :param database: the member's; None for an agent, whose source is ``etcd``.
     :param recorder: from that source into ``spool``, which is not the change log's.
+    :param upkeep: the change log's, which knows of damage.
+    :param has_crashed: whether etcd has ended without writing out its database.
+    :param store_fails: whether the last use of the store has failed, or hangs.
     :param changes: None if the change log is switched off.
     """
 
     _store: ISnapshotStore
-    _source: IChangeSource
+    _etcd: IChangeSource
+    _database: DatabaseChanges | None
     _recorder: Recorder
     _spool: Spool
     _uploader: Uploader
@@ -125,13 +143,22 @@ class LastWrites(RepeatingService):
     _snapshots: SnapshotService
     _changes: ChangeLogService | None
     _duties: SnapshotDuties
+    _has_crashed: Callable[[], bool]
+    _store_fails: Callable[[], bool]
     _log: Logger = field(factory=Logger)
     _folder: ClusterFolder | None = field(default=None, init=False)
     _logged: ClusterFolder | None = field(default=None, init=False)
     _has_served: bool = field(default=False, init=False)
     _stops_with_quorum: bool = field(default=False, init=False)
     _needs_snapshot: bool = field(default=False, init=False)
+    _has_saved_users: bool = field(default=False, init=False)
+    _is_corrupt: bool = field(default=False, init=False)
+    _failing_since: float | None = field(default=None, init=False)
     _deadline: float = field(default=0.0, init=False)
+
+    @property
+    def _source(self) -> IChangeSource:
+        return self._database or self._etcd
 
     def stopService(self) -> Deferred[None]:
         """Do what needs a running etcd."""
@@ -144,41 +171,70 @@ class LastWrites(RepeatingService):
         if self._folder is None:
             return False
         stored = self._changes.stored_revision(self._folder) if self._changes else None
-        users = self._taker.unlogged.users_unsaved_seconds
+        is_unsaved = self._taker.unlogged.users_unsaved_seconds is not None
         was_running = self.running
-        progress = _Progress(stored or 0, lacks_users=users is not None)
-        work = Deferred.fromCoroutine(self._keep_trying(self._folder, progress))
-
-        def reconsider() -> None:
-            if self._duties.others_go_on() or not (
-                self._changes and self._is_checked()
-            ):
-                work.cancel()
-            else:  # a container's runtime may not wait for the result
-                self._tell(self._log.info, progress, "e2d keeps trying")
-
-        seconds = max(BRIEF_SECONDS, self._deadline - self._clock.seconds())
-        timer = self._clock.callLater(BRIEF_SECONDS, reconsider)
-        with suppress(CancelledError, TimedOut):
-            await work.addTimeout(seconds, self._clock)
-        if timer.active():
-            timer.cancel()
+        progress = _Progress(
+            stored or 0,
+            lacks_users=is_unsaved,
+            knows_users=self._database is not None or self._has_saved_users,
+            has_crashed=self._has_crashed(),
+        )
+        await self._try_in_time(self._folder, progress)
         # A stop that has interrupted this will call it again.
         return self.running == was_running and self._report(progress)
 
+    async def _try_in_time(self, folder: ClusterFolder, progress: _Progress) -> None:
+        work = Deferred.fromCoroutine(self._keep_trying(folder, progress))
+
+        def reconsider() -> None:
+            can_store = self._changes is not None and self._is_checked()
+            if self._duties.others_go_on() or not can_store:
+                work.cancel()
+            elif progress.missing():  # a container may be killed before the result
+                self._tell(self._log.info, progress, "e2d keeps trying")
+
+        def give_up() -> None:
+            if self._failing_since is not None:
+                work.cancel()
+
+        seconds = max(BRIEF_SECONDS, self._deadline - self._clock.seconds())
+        timers = (
+            self._clock.callLater(BRIEF_SECONDS, reconsider),
+            self._clock.callLater(self._patience(), give_up),
+        )
+        with suppress(CancelledError, TimedOut):
+            await work.addTimeout(seconds, self._clock)
+        for timer in timers:
+            if timer.active():
+                timer.cancel()
+
     async def _turn(self) -> float:
-        if (
-            not self._note_cluster()
-            and self._has_served
-            and self._duties.is_left_alone()
-        ):
+        has_quorum = self._note_cluster()
+        if self._store_fails():
+            self._note_failure()
+        elif has_quorum:  # without one, nothing is written that could fail
+            self._failing_since = None
+        if not has_quorum and self._has_served and self._duties.is_left_alone():
             self._has_served = False
             self._deadline = self._clock.seconds() + STOP_SECONDS
             await self.finish()
         return 1.0
 
+    def _note_failure(self) -> None:
+        if self._failing_since is None:
+            self._failing_since = self._clock.seconds()
+
+    def _patience(self) -> float:
+        """Seconds to wait for the store. An outage counts from its own start."""
+        if self._failing_since is None:
+            return STOP_SECONDS
+        lasted = self._clock.seconds() - self._failing_since
+        return max(_LEAST_SECONDS, STOP_SECONDS - lasted)
+
     def _note_cluster(self) -> bool:
         """Remember what etcd tells only with a quorum. Returns whether it has one."""
+        if (is_corrupt := self._duties.is_corrupt()) is not None:
+            self._is_corrupt = is_corrupt
         if (folder := self._duties.served_folder()) is not None:
             self._folder = folder
             self._logged = self._duties.logged_folder() or self._logged
@@ -203,7 +259,13 @@ class LastWrites(RepeatingService):
         with suppress(*FAILURES):
             await stop_within(self._clock, BRIEF_SECONDS, self._look())
             if self._needs_snapshot and not self._duties.others_go_on():
-                await stop_within(self._clock, SNAPSHOT_SECONDS, self._snapshots.save())
+                left = self._deadline - _ETCD_SECONDS - self._clock.seconds()
+                seconds = min(max(0.0, left), self._patience())
+                await stop_within(self._clock, seconds, self._save())
+
+    async def _save(self) -> None:
+        await self._snapshots.save()
+        self._has_saved_users = True
 
     async def _look(self) -> None:
         """Check the folder, and look for changes that the log cannot hold."""
@@ -211,6 +273,7 @@ class LastWrites(RepeatingService):
         self._folder = state.folder
         unlogged = self._taker.unlogged
         await unlogged.look()
+        self._has_saved_users = not unlogged.users_unknown
         lacks_base = self._changes and (
             self._changes.has_gap or not state.last_snapshot
         )
@@ -222,33 +285,64 @@ class LastWrites(RepeatingService):
             self._logged = None
             self._folder = (await self._taker.observe()).folder
             self._needs_snapshot = True
+        elif (
+            self._changes and not self._needs_snapshot and (last := state.last_snapshot)
+        ):
+            self._needs_snapshot = await self._is_compacted(state.folder, last.revision)
+
+    async def _is_compacted(self, folder: ClusterFolder, snapshot: int) -> bool:
+        """Whether the log has a gap that its writer may not have found yet."""
+        if await self._etcd.has_history(snapshot):
+            return False
+        stored, _ = await self._stored(folder, snapshot)
+        return not await self._etcd.has_history(stored)
 
     async def _keep_trying(self, folder: ClusterFolder, progress: _Progress) -> None:
-        for attempt in range(_ATTEMPTS):
+        soon = self._clock.seconds() + _LEAST_SECONDS
+        while not self._duties.has_left(folder):
             try:
-                return await self._complete(folder, progress)
+                await self._complete(folder, progress)
+                break
             except _PROBLEMS as error:
                 progress.problem = str(error) or "it has another history of the cluster"
                 may_pass = isinstance(error, StoreError | BboltError)
+                if isinstance(error, StoreError):
+                    self._note_failure()
             # The spool may have changes that etcd has compacted, or cannot tell now.
             if not may_pass and self._changes and await self._changes.upload_rest():
                 continue
-            if not may_pass or not self._is_checked():
+            has_more = progress.reached and progress.stored < progress.reached.revision
+            is_worth_it = has_more or self._clock.seconds() < soon
+            if not (may_pass and is_worth_it and self._is_checked()):
                 break
-            await deferLater(self._clock, attempt)
-        return None
+            await deferLater(self._clock, _RETRY_SECONDS)
+
+    async def _finds_damage(self, folder: ClusterFolder, snapshot: int) -> bool:
+        known = len(self._upkeep.damaged)
+        if not self._duties.others_go_on():
+            with suppress(StoreError):
+                reading = self._upkeep.read_back(folder, snapshot)
+                await stop_within(self._clock, _READ_BACK_SECONDS, reading)
+        return len(self._upkeep.damaged) > known
 
     async def _complete(self, folder: ClusterFolder, progress: _Progress) -> None:
         mark = progress.reached = progress.reached or await self._recorder.mark()
         snapshot = await self._last_snapshot(folder)
-        if isinstance(self._source, DatabaseChanges):
-            auth = await self._source.auth()  # it may also be older than the snapshot's
-            progress.lacks_users = astuple(auth) > astuple(snapshot.auth or auth)
-        listed = await list_log(
-            self._store, folder, max(0, snapshot.revision - MAX_BACKLOG)
-        )
-        chain = chain_from(listed, snapshot.revision)
-        progress.stored = chain[-1].name.last if chain else snapshot.revision
+        if self._database is not None:
+            auth = await self._database.auth()  # it may be older than the snapshot's
+            if snapshot.auth is None:
+                progress.knows_users = auth.revision <= 1  # there never were any
+            else:
+                progress.lacks_users = astuple(auth) > astuple(snapshot.auth)
+        await self._extend(folder, snapshot, mark, progress)
+        if await self._finds_damage(folder, snapshot.revision):
+            progress.is_listed = False
+            await self._extend(folder, snapshot, mark, progress)
+
+    async def _extend(
+        self, folder: ClusterFolder, snapshot: Manifest, mark: Mark, progress: _Progress
+    ) -> None:
+        progress.stored, last = await self._stored(folder, snapshot.revision)
         progress.is_listed = True
         if progress.stored >= mark.revision:
             return
@@ -261,9 +355,28 @@ class LastWrites(RepeatingService):
         await keys.compare_keys(snapshot.name)
         if keys.keys_differ:  # see Note [Other keys]
             raise Gap("the keys for backups have changed since the last snapshot")
-        names = (found.name for found in listed if found.name.last <= progress.stored)
-        start = await self._end(snapshot, max(names, default=None))
+        start = await self._end(snapshot, last)
+        if last in self._upkeep.damaged:
+            progress.stored, _ = await self._stored(folder, snapshot.revision)
         await self._append(folder, start, mark, progress)
+        if self._upkeep.damaged:  # a restore may prefer such an object to the new ones
+            progress.is_listed = False
+            progress.stored, _ = await self._stored(folder, snapshot.revision)
+            progress.is_listed = True
+            progress.problem = "a part of the change log is damaged"
+
+    async def _stored(
+        self, folder: ClusterFolder, snapshot: int
+    ) -> tuple[int, LogName | None]:
+        """The revision before any hole or known damage, and the last object so far."""
+        listed = await list_log(self._store, folder, max(0, snapshot - MAX_BACKLOG))
+        stored = snapshot
+        for found in chain_from(listed, snapshot):
+            if found.name in self._upkeep.damaged:
+                break
+            stored = found.name.last
+        names = (found.name for found in listed if found.name.last <= stored)
+        return stored, max(names, default=None)
 
     async def _end(self, snapshot: Manifest, last: LogName | None) -> Position:
         """Where to go on: at the log's end even before the snapshot, to avoid a gap."""
@@ -286,7 +399,7 @@ class LastWrites(RepeatingService):
             raise Gap("it has no snapshot of this cluster")
         if not self._is_checked():
             raise Gap("e2d could not check that it has this cluster's history")
-        if self._duties.is_corrupt():
+        if self._is_corrupt or self._duties.is_corrupt():
             raise Gap("etcd has raised the alarm CORRUPT")
         return await answer(partial(histories.of(folder).manifest, name))
 
@@ -299,14 +412,16 @@ class LastWrites(RepeatingService):
                 await self._uploader.write([segment])
             finally:
                 await self._run_in_pool(partial(self._spool.remove, [segment]))
+            self._failing_since = None
             start = segment.header.end
             progress.stored = max(start.revision, progress.stored)
 
-        if isinstance(self._source, DatabaseChanges):
+        is_file = self._database is not None
+        if is_file:
             # Other members may have acknowledged more since the last linearizable read.
             mark = evolve(mark, began_at=min(start.mark.began_at, mark.began_at))
         while start.revision < mark.revision:
-            await self._recorder.record(folder, start, mark, upload)
+            await self._recorder.record(folder, start, mark, upload, is_file=is_file)
 
     async def _has_client_writes(self, after: int, last: int) -> bool:
         if last - after > _MAX_OWN_WRITES or not await self._source.has_history(after):
@@ -337,10 +452,10 @@ class LastWrites(RepeatingService):
     def _tell(
         self, log: Callable[..., None], progress: _Progress, outlook: str
     ) -> None:
-        source = self._source
+        database = self._database  # the place is ``member``, which also has the WAL
         log(
             "The snapshot store {missing}. They are in {place}; {outlook}",
             missing=progress.missing(),
-            place=source.path if isinstance(source, DatabaseChanges) else "etcd",
+            place=os.path.normpath(f"{database.path}/../..") if database else "etcd",
             outlook=outlook,
         )

@@ -159,11 +159,14 @@ class Recorder:
         start: Position,
         mark: Mark,
         keep: Callable[[Spooled], Awaitable[None]],
+        *,
+        is_file: bool = False,
     ) -> bool:
         """
         Record the changes up to a mark. False if they were too many to record all.
 
         :param keep: called with each segment. The recording waits for it.
+        :param is_file: the source is no running etcd, which a backlog would burden.
         :raises Gap: see there; likewise `Diverged`.
         :raises EtcdError: etcd failed. The next attempt may succeed.
         :raises StoreError: a key file cannot be read.
@@ -171,7 +174,7 @@ class Recorder:
         """
         if mark.revision < start.revision:
             raise Diverged
-        if mark.revision - start.revision > MAX_BACKLOG:
+        if mark.revision - start.revision > MAX_BACKLOG and not is_file:
             raise Gap(f"the log was {mark.revision - start.revision} revisions behind")
         keys = await self._run_in_pool(self._keys)
         key = await self._data_key(keys)

@@ -69,6 +69,7 @@ class LogUpkeep:
     :ivar weight: the revision of a snapshot, and the stored bytes of the log after it,
         as of the last `examine`.
     :ivar gaps: the revision before each gap, and a time after it; as of `tidy`.
+    :ivar damaged: the objects that could not be read, and why.
     """
 
     _store: ISnapshotStore
@@ -81,7 +82,7 @@ class LogUpkeep:
     _denied_at: int | None = field(default=None, init=False)
     gaps: dict[int, datetime] = field(factory=dict, init=False)
     _swept_at: int | None = field(default=None, init=False)
-    _damaged: dict[LogName, str] = field(factory=dict, init=False)
+    damaged: dict[LogName, str] = field(factory=dict, init=False)
 
     async def end_of(self, folder: ClusterFolder, after: int) -> Position | None:
         """Where the log ends; None if that is not after a revision, or is not clear."""
@@ -94,9 +95,16 @@ class LogUpkeep:
         try:
             await (await self._reader()).read(name, last.append)
         except ArchiveError as error:
-            self._damaged[name] = str(error)
+            self.damaged[name] = str(error)
             return None
         return last[0].header.end
+
+    async def read_back(self, folder: ClusterFolder, snapshot: int) -> None:
+        """Look for `damaged` objects after a snapshot's revision, the newest first."""
+        reader = await self._reader()
+        listed = await list_log(self._store, folder, snapshot)
+        for found in reversed(chain_from(listed, snapshot)):
+            await self._is_whole(reader, found.name)
 
     def recent_gaps(self) -> int:
         """How many of the `gaps` are within the time that is kept."""
@@ -147,7 +155,7 @@ class LogUpkeep:
         if any(each.name.last > end for each in listed):
             return f"revision {end + 1} is missing"
         for each in chain:
-            if why := self._damaged.get(each.name):
+            if why := self.damaged.get(each.name):
                 return why
         return None
 
@@ -155,7 +163,7 @@ class LogUpkeep:
         if not listed:
             return
         names = {each.name for each in listed}
-        self._damaged = {k: why for k, why in self._damaged.items() if k in names}
+        self.damaged = {k: why for k, why in self.damaged.items() if k in names}
         expired = await self._expired(folder, listed) if self._may_prune() else 0
         await self._remove(each for each in listed if each.name.last <= expired)
         listed = [each for each in listed if each.name.last > expired]
@@ -173,7 +181,7 @@ class LogUpkeep:
         found = await list_log(
             self._store, name.folder, name.first - 1, reaching(name.last)
         )
-        if name in self._damaged and set(parts) <= set(found):
+        if name in self.damaged and set(parts) <= set(found):
             await self._store.remove(str(name))
 
     async def _remove_covered(
@@ -197,7 +205,7 @@ class LogUpkeep:
         return expired_revision(listed, snapshots, hours[-count])
 
     async def _merge(self, reader: LogReader, parts: Span) -> LogName | None:
-        if any(each.name in self._damaged for each in parts):
+        if any(each.name in self.damaged for each in parts):
             return None
         name = LogName.joined([each.name for each in parts])
         size = sum(each.stored_bytes for each in parts)
@@ -241,7 +249,7 @@ class LogUpkeep:
         except KeyMissing:
             raise  # it may be whole, for a node with other keys
         except ArchiveError as error:
-            self._damaged[name] = str(error)
+            self.damaged[name] = str(error)
             raise
 
     async def _remove(self, objects: Iterable[LogObject]) -> None:

@@ -73,6 +73,7 @@ def backup_parts(
     *,
     agent: AgentDuties | None = None,
     ring: IGossipRing | None = None,
+    has_crashed: Callable[[], bool] = lambda: False,
 ) -> BackupParts:
     """
     Make the parts that take snapshots. ``snapshot.file`` must be set.
@@ -80,6 +81,7 @@ def backup_parts(
     :param current: returns the configuration. A restart of etcd may change its binary
         and login, which drills then use.
     :param agent: None for a node that runs its etcd.
+    :param has_crashed: as of `LastWrites`.
     """
     configuration = current()
     url = configuration.snapshot.file
@@ -137,10 +139,18 @@ def backup_parts(
         folder=duties.logged_folder,
         interval=configuration.snapshot.continuous.interval,
     )
+    upkeep = LogUpkeep(
+        store=store,
+        keys=keys,
+        run_in_pool=pool.run,
+        wall_clock=wall_clock,
+        may_prune=duties.may_prune,
+        keep=configuration.snapshot.continuous.keep,
+    )
     changes = None
     if configuration.snapshot.continuous.enabled:
         changes = make_change_log(
-            configuration, client, store, pool, taker, snapshots, duties
+            configuration, client, store, pool, taker, snapshots, duties, upkeep
         )
     directory = drill_directory(configuration)
     drills = DrillService(
@@ -168,22 +178,26 @@ def backup_parts(
     timeline = TimelineReader(
         clock=reactor, wall_clock=wall_clock, store=searched, loop=loop
     )
-    database = os.path.abspath(f"{configuration.data_dir}/member/snap/db")
-    source = _changes_of(client, pool) if agent else DatabaseChanges(database, pool.run)
+    path = os.path.abspath(f"{configuration.data_dir}/member/snap/db")
+    database = None if agent else DatabaseChanges(path, pool.run)
+    etcd = _changes_of(client, pool)
     spool = Spool(_spool_directory(configuration), prefix="last-")
     last_writes = LastWrites(
         clock=reactor,
         store=searched,
-        source=source,
-        recorder=_make_recorder(configuration, source, spool, pool),
+        etcd=etcd,
+        database=database,
+        recorder=_make_recorder(configuration, database or etcd, spool, pool),
         spool=spool,
         uploader=Uploader(reactor, store, spool, pool.run, UPLOAD_SECONDS),
-        upkeep=_make_upkeep(configuration, store, pool, duties),
+        upkeep=upkeep,
         run_in_pool=pool.run,
         taker=taker,
         snapshots=snapshots,
         changes=changes,
         duties=duties,
+        has_crashed=has_crashed,
+        store_fails=lambda: bool(heartbeats.problem) or duties.cannot_read_store(),
     )
     services = (
         ResourceService(pool.threads.start, pool.stop),
@@ -220,6 +234,7 @@ def make_change_log(
     taker: SnapshotTaker,
     snapshots: SnapshotService,
     duties: SnapshotDuties,
+    upkeep: LogUpkeep,
 ) -> ChangeLogService:
     """Make the part that stores the changes between snapshots."""
     from e2d.snapshots.changes.service import ChangeLogService
@@ -232,7 +247,7 @@ def make_change_log(
         store=store,
         recorder=_make_recorder(configuration, _changes_of(client, pool), spool, pool),
         spool=spool,
-        upkeep=_make_upkeep(configuration, store, pool, duties),
+        upkeep=upkeep,
         taker=taker,
         snapshots=snapshots,
         run_in_pool=pool.run,
@@ -259,22 +274,6 @@ def _make_recorder(
         keys=partial(load_keys, configuration),
         run_in_pool=pool.run,
         nonce=secrets.token_bytes,
-    )
-
-
-def _make_upkeep(
-    configuration: Configuration,
-    store: ISnapshotStore,
-    pool: SnapshotThreads,
-    duties: SnapshotDuties,
-) -> LogUpkeep:
-    return LogUpkeep(
-        store=store,
-        keys=partial(load_keys, configuration),
-        run_in_pool=pool.run,
-        wall_clock=wall_clock,
-        may_prune=duties.may_prune,
-        keep=configuration.snapshot.continuous.keep,
     )
 
 

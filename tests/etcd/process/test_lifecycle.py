@@ -127,6 +127,22 @@ class LifecycleTests(SynchronousTestCase):
         self.successResultOf(gone)
         self.assertEqual(self.core.state, Absent())
 
+    def test_crash_is_remembered(self) -> None:
+        """Only an etcd that serves again has applied its WAL."""
+        for serves, ended, has_crashed in (
+            (True, Exit(signal=signal.SIGKILL), True),
+            (False, Exit(signal=signal.SIGTERM), True),
+            (True, Exit(signal=signal.SIGTERM), False),
+            (True, Exit(), False),
+        ):
+            self._spawned()
+            if serves:
+                self.inputs.ready()
+            self.inputs.terminate()
+            self.inputs.exited(ended)
+            self.inputs.cleaned_up()
+            self.assertEqual(self.core.has_crashed, has_crashed)
+
     def test_stood_still(self) -> None:
         """After a suspension of e2d, etcd gets the full time to stop again."""
         self._spawned()

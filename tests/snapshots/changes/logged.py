@@ -135,7 +135,10 @@ class Logging:
         last_writes = LastWrites(
             clock=saving.clock,
             store=self.store,
-            source=self.history,
+            etcd=self.history,
+            database=None,
+            has_crashed=bool,
+            store_fails=bool,
             recorder=evolve(changes._recorder, spool=spool),
             spool=spool,
             uploader=Uploader(saving.clock, self.store, spool, at_once),
@@ -149,6 +152,7 @@ class Logging:
                 logged_folder=lambda: None,
                 others_go_on=bool,
                 is_corrupt=bool,
+                has_left=lambda _folder: False,
             ),
         )
         await last_writes.stopService()

@@ -1,6 +1,8 @@
 """After an orderly stop the store has all writes, or the log says which it lacks."""
 
+from math import inf
 from random import Random
+from types import SimpleNamespace
 
 from attrs import evolve
 
@@ -8,7 +10,12 @@ from twisted.internet.defer import Deferred
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.archive.change_log import LogName
 from e2d.archive.manifest import heartbeat_path
+from e2d.model import Alarm
+from e2d.snapshots import taking
+from e2d.snapshots.changes import recording
+from e2d.snapshots.duties import SnapshotDuties
 from simulation.backups.product import Parts
 from simulation.backups.running import moves_of, run
 from simulation.backups.states import Users
@@ -82,11 +89,115 @@ class LastWritesTests(SynchronousTestCase):
         self.world.clock.callLater(70, self.world.bucket.resume, 0)
         self.assert_stored(self.stop(seconds=71))
 
-    def test_short_outage(self) -> None:
-        """A failed request is repeated."""
+    def test_outage(self) -> None:
+        """A failed request is repeated for over a minute."""
+        self.world.wait(50)  # until the new keys have been tried on the log
         self.world.bucket.refuse(["objects"], 0)
-        self.world.clock.callLater(5, self.world.bucket.resume, 0)
-        self.assert_stored(self.stop(seconds=11))
+        self.world.clock.callLater(70, self.world.bucket.resume, 0)
+        self.assert_stored(self.stop(seconds=75))
+
+    def fail_for_long(self, fault):
+        """The store has taken no write for two minutes."""
+        fault(["write", "upload"], 0)
+        self.put()
+        self.world.wait(120)
+
+    def test_long_refusal(self) -> None:
+        """A restart that mends the store's settings is not held up."""
+        self.fail_for_long(self.world.bucket.refuse)
+        self.assertRegex(self.stop(seconds=11), "lacks .*is down")
+
+    def test_long_hang(self) -> None:
+        """Nor by the wait for a snapshot."""
+        self.fail_for_long(self.world.bucket.hold)
+        self.add_user()
+        self.assertRegex(self.stop(seconds=25), "lacks .* 5 up to .*users")
+
+    def test_earlier_outage(self) -> None:
+        """One that has ended does not shorten the wait."""
+        self.fail_for_long(self.world.bucket.refuse)
+        self.world.bucket.resume(0)
+        self.world.wait(20)
+        self.test_outage()
+
+    def test_outage_without_writes(self) -> None:
+        """There is nothing to wait for."""
+        self.put = bool
+        self.world.bucket.refuse(["objects"], 0)
+        self.assertIn("may lack", self.stop(seconds=11))
+
+    def test_crash(self) -> None:
+        """F3: the WAL may have more than the database, whose writes are stored."""
+        self.assertRegex(self.stop(has_crashed=True), "may lack .*WAL")
+        self.assertEqual(self.world.ask().recover().revision, 6)
+
+    def damage(self):
+        """Spoil a segment before the last."""
+        self.put()
+        self.world.wait(3)
+        content = self.world.bucket.content
+        name = sorted(filter(None, map(LogName.parse, content)))[-2]
+        content[str(name)] = b"x"
+
+    def test_damaged(self) -> None:
+        """Its revisions are stored again."""
+        self.damage()
+        self.stop()  # the check for a clone warns of the damage
+        self.assert_stored("")
+
+    def test_damaged_and_compacted(self) -> None:
+        """They count as missing."""
+        self.damage()
+        self.compact()
+        self.assertIn("from 4 up to 7", self.stop())
+
+    def test_backlog(self) -> None:
+        """The limit that protects a running etcd does not hold for a file."""
+        self.patch(recording, "MAX_BACKLOG", 1)
+        self.assert_stored(self.stop())
+
+    def test_compacted_before(self) -> None:
+        """A gap that the writer has not found yet gets a snapshot."""
+        self.put()
+        self.put()
+        self.compact()
+        self.assert_stored(self.stop())
+
+    def test_slow_snapshot(self) -> None:
+        """It gets the time that etcd does not need for its stop."""
+        self.world.snapshot_seconds = 40
+        self.world.change_key()
+        self.assert_stored(self.stop(seconds=45))
+
+    def test_manifest_without_users(self) -> None:
+        """Nothing tells whether they have changed."""
+        encode = taking.encode_manifest
+        self.patch(
+            taking,
+            "encode_manifest",
+            lambda manifest, *rest: encode(evolve(manifest, auth=None), *rest),
+        )
+        self.add_user()
+        self.assertRegex(self.stop(), "may lack .*users")
+
+    def stop_agent(self):
+        """Beside an etcd that does not tell its users. Whether the store has all."""
+        self.life.silent_until = inf
+        self.add_user()
+        last_writes = evolve(self.cluster.daemon._last_writes, database=None)
+        last_writes._recorder = self.cluster.daemon._changes._recorder
+        last_writes._uploader = self.cluster.daemon._changes._uploader
+        self.successResultOf(last_writes.stopService())
+        return self.successResultOf(last_writes.finish())
+
+    def test_agent_saves_users(self) -> None:
+        """Its last snapshot has them."""
+        self.assertTrue(self.stop_agent())
+
+    def test_agent_cannot_save_users(self) -> None:
+        """They do not count as unchanged."""
+        self.world.bucket.refuse(["upload"], 0)
+        self.assertFalse(self.stop_agent())
 
     def test_hanging_store(self) -> None:
         """The revisions are named before systemd kills e2d."""
@@ -96,7 +207,7 @@ class LastWritesTests(SynchronousTestCase):
     def test_unlisted(self) -> None:
         """Another node may have stored them."""
         self.world.bucket.refuse(["objects"], 0)
-        self.assertRegex(self.stop(seconds=11), "may lack .* 5 up to 6 .*is down")
+        self.assertRegex(self.stop(seconds=76), "may lack .* 5 up to 6 .*is down")
 
     def test_rolling_restart(self) -> None:
         """A hanging store neither delays it much, nor is anything lost."""
@@ -134,6 +245,17 @@ class LastWritesTests(SynchronousTestCase):
     def test_key_too_late(self) -> None:
         """No segment needs another key than its snapshot."""
         self.assertRegex(self.stop(self.world.change_key), "5 up to 6 .*keys")
+
+    def test_corrupt(self) -> None:
+        """The alarm holds after the loss of quorum, when etcd does not tell it."""
+        seen = SimpleNamespace(alarms=[(1, Alarm.CORRUPT)])
+        loop = SimpleNamespace(last_situation=lambda: SimpleNamespace(observation=seen))
+        duties = SnapshotDuties(loop)
+        self.cluster.daemon.duties.is_corrupt = duties.is_corrupt
+        self.world.wait(2)
+        seen.alarms = None
+        self.assertIn("CORRUPT", self.stop())
+        self.assertEqual(self.world.ask().recover().revision, 4)
 
     def test_beside_a_clone(self) -> None:
         """A later generation without a claim does not end the original's log."""
