@@ -339,17 +339,29 @@ def _replaced(
         reason=f"{restored} {later} to replace this node's"
         f" {generation_of(situation, cluster_id)}: etcd stays stopped here, and its"
         " data is kept",
-        remedy=Advice(
-            f"to keep cluster {new} and lose {unrestored_writes(situation, successor)},"
-            " do nothing or switch this machine off. If both clusters are in one gossip"
-            " ring, ",
+        remedy=_choices(situation, old, successor),
+    )
+
+
+def _choices(situation: Situation, old: str, successor: RestoreProposal) -> str:
+    """How to keep the restored cluster, and how to go back to this node's."""
+    new = format_id(successor.cluster_id)
+    keep = f"keep cluster {new} and lose {unrestored_writes(situation, successor)}"
+    back = f"go back to cluster {old} and lose all writes since the restore"
+    if situation.recovery.holders(successor.cluster_id):
+        # In one ring, the restored cluster may not serve until the choice is made.
+        return Advice(
+            "run ",
             Command("e2d recover --keep", new),
-            f" lets this node join {new}. To go back to cluster {old} and lose all"
-            f" writes since the restore, first stop e2d on all nodes of {later.title},"
-            " then run ",
+            f" to {keep}, or ",
             Command("e2d recover --keep", old),
-            ", and name the stopped nodes with --gone",
-        ),
+            f" to {back}. That command names any voters that you must declare gone",
+        )
+    later = generation_of(situation, successor.cluster_id)
+    return Advice(
+        f"to {keep}, check that it serves, and switch this machine off. To {back},"
+        f" first stop e2d on all nodes of {later.title}, then run ",
+        Command("e2d recover --keep", old, *gone_option(later.names)),
     )
 
 
@@ -425,7 +437,8 @@ def two_clusters(situation: Situation) -> Wait | Halt | None:
 
 
 def _two_generations(new: RestoreProposal, old: Sequence[RecoveryNode]) -> Wait | Halt:
-    new_id, old_names = format_id(new.cluster_id), list_names(n.name for n in old)
+    new_id = format_id(new.cluster_id)
+    old_names = list_names(sorted(node.name for node in old))
     reason = (
         f"the cluster was restored as {new_id} (generation {new.generation}), and the"
         f" old data is still on {old_names}: restores, joins, membership changes and"
@@ -437,16 +450,15 @@ def _two_generations(new: RestoreProposal, old: Sequence[RecoveryNode]) -> Wait 
         code=Code.REPLACED,
         reason=reason,
         remedy=Advice(
-            "e2d sets it aside automatically if only a minority of the old voters has"
-            " it. Otherwise run ",
+            "run ",
             Command("e2d recover --keep", new_id),
             f" to keep the restored cluster on {list_names(n.name for n in new.nodes)},"
             " or ",
-            Command("e2d recover --keep", old[0].name),
+            Command("e2d recover --keep", min(node.name for node in old)),
             f" to keep the old cluster on {old_names}. Either choice loses the writes"
             " that only the other cluster has: see ",
             Command("e2d status", where=ELSEWHERE),
-            " on its nodes",
+            " on its nodes. Only a minority of the old voters gives way by itself",
         ),
     )
 

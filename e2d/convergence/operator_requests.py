@@ -77,7 +77,7 @@ class NodeControl:
             "Paused until {until} by {by}: {reason}",
             until=pause.until_at.isoformat(),
             by=pause.by,
-            reason=pause.reason,
+            reason=pause.reason or "no reason given",
         )
         self._loop.wake()
 

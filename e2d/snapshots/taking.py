@@ -43,6 +43,7 @@ from e2d.cluster.etcd_keys import (
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import (
     Compare,
+    EtcdDenied,
     EtcdError,
     EtcdUnavailable,
     IChangeSource,
@@ -100,6 +101,9 @@ def as_failure(*errors: type[Exception], may_wait: bool = False) -> Iterator[Non
     try:
         yield
     except errors as error:
+        if isinstance(error, EtcdDenied):
+            remedy = "e2d needs a login with etcd.auth (`e2d explain E2D-W11`)"
+            raise SnapshotFailed(f"{error}; {remedy}") from None
         is_early = may_wait and isinstance(error, EtcdUnavailable)
         raise (NotReady if is_early else SnapshotFailed)(str(error)) from None
 

@@ -136,14 +136,16 @@ def pause_rows(status: Status) -> Iterator[str]:
     for name in others:
         if (told := status.summary_from(name)) and told.pause:
             yield Advice(f"on {name} ", _pause_text(told.pause, status, name))
+    effects = (
+        "no members are changed, nothing is restored, and no old snapshots are removed;"
+        " the database is not defragmented, compacted early or repaired; to end the"
+        " pause, run "
+    )
     if others:
-        yield Advice(
-            f"on {', '.join(others)}: no members are changed, nothing is restored,"
-            " and no old snapshots are removed; the database is not defragmented,"
-            " compacted early or repaired; to end the pause, run ",
-            Command("e2d resume", where=on_nodes(others)),
-            " there",
-        )
+        resume = Command("e2d resume", where=on_nodes(others))
+        yield Advice(f"on {', '.join(others)}: {effects}", resume, " there")
+    elif status.pause is not None:
+        yield Advice(effects, Command("e2d resume"))
 
 
 def restart_rows(restart: RestartReport | None) -> list[str]:

@@ -2,7 +2,7 @@
 
 from twisted.logger import capturedLogs, formatEvent
 
-from e2d.interfaces import EtcdUnavailable, StoreError
+from e2d.interfaces import EtcdDenied, EtcdUnavailable, StoreError
 from e2d.snapshots import unlogged
 from tests.snapshots.saved import SavedEtcd
 from tests.snapshots.test_service import SavingCase
@@ -31,6 +31,16 @@ class FailureTests(SavingCase):
         failing.restore()
         self.saving.pass_seconds(3)
         self.assertFalse(self.service.report().users_unknown)
+
+    def test_denied(self) -> None:
+        """``e2d snapshot save`` says what to do if etcd wants a login."""
+
+        async def deny(_client):
+            raise EtcdDenied("INVALID_ARGUMENT", "user name is empty")
+
+        self.patch(SavedEtcd, "status", deny)
+        failure = self.failureResultOf(self.service.save_changes())
+        self.assertRegex(str(failure.value), "is empty.*etcd.auth.*E2D-W11")
 
     def test_log_is_unreadable(self) -> None:
         """The check of its keys is repeated ever more rarely, with one warning."""

@@ -515,9 +515,13 @@ def _who_is_given_up(situation: Situation, order: RecoveryOrder) -> Iterator[str
             yield f"Will be given up{lost}: {generation_of(situation, each)}."
         elif is_far:
             yield f"Will be stopped for good{lost}: {generation_of(situation, each)}."
+        elif lost and order.cluster_id:
+            # The store may still list a voter that has joined the other cluster.
+            names = tuple(sorted(node.name for node in view.holders(each)))
+            held = evolve(generation_of(situation, each), names=names)
+            yield f"Will be stopped and set aside{lost}: {held}."
         else:
-            describe = generation_of if lost and order.cluster_id else _cluster
-            yield f"Will be stopped and set aside{lost}: {describe(situation, each)}."
+            yield f"Will be stopped and set aside{lost}: {_cluster(situation, each)}."
     if order.cluster_id in view.far_rivals:
         clone = other_generation(situation) or "its clone"
         yield f"Will be given up, with the writes that only it has: {clone}."

@@ -205,6 +205,7 @@ class StatusTests(SynchronousTestCase):
             lines[1],
             "paused    until 2026-01-02T04:00:00Z (55 m 55 s left) by uid 0: new disk",
         )
+        self.assertRegex(" ".join(lines), "no members are changed.*e2d resume")
 
     def test_paused_elsewhere(self) -> None:
         """The pause of another node is shown with its effect here."""

@@ -16,8 +16,11 @@ from e2d.cluster.recovery.rules import store_check_seconds
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
 from e2d.model import (
+    DataKind,
     LogPosition,
     OrderKind,
+    RecoveryRecord,
+    RecoveryState,
     RestoreClaim,
     Serving,
     SnapshotSource,
@@ -26,7 +29,17 @@ from e2d.model import (
 )
 from e2d.model.recovery import RestoreOffer
 from e2d.status.order_status import recovery_report, recovery_warnings
-from tests.cluster.builders import NOON, NOW, code, member, step
+from tests.cluster.builders import (
+    NOON,
+    NOW,
+    code,
+    member,
+    member_ref,
+    node,
+    says,
+    step,
+    with_node,
+)
 from tests.cluster.restores import (
     HEALTHY,
     NEW_CLUSTER,
@@ -98,6 +111,25 @@ class ReplacedTests(SynchronousTestCase):
         self.assertIn("at revision 1166", halt.reason)
         self.assertNotIn("5 s ago", halt.reason)
         self.assertRegex(halt.remedy, "lose .*1157 or more.* switch")
+
+    def test_way_back(self):
+        """Its command names the nodes that were to be stopped."""
+        self.assertIn("`e2d recover --keep c1 --gone n4,n5,n6`", self.halt(9).remedy)
+
+    def test_one_ring(self):
+        """The restored cluster may wait for this node, so a choice has to be made."""
+        proposal = evolve(PROPOSAL, assumed=True, nodes=PROPOSAL.nodes[1:2])
+        restored = evolve(member_ref(2), cluster_id=NEW_CLUSTER)
+        said = evolve(
+            says(DataKind.HOLDS, restored),
+            recovery=RecoveryState(record=RecoveryRecord(committed=proposal)),
+        )
+        restorer = node(2, data=restored, lineage=OWN.lineage)
+        seen = with_node(stopped(beside(OWN)), restorer, said)
+        remedy = must_not_run(Situation(seen, POLICY), OWN.cluster_id).remedy
+        self.assertRegex(remedy, "^run `e2d recover --keep c2`.*--keep c1`")
+        self.assertNotRegex(remedy, "do nothing|--gone|stop e2d")
+        self.assertIn("cluster c1 on n1, n3 ", str(typed(seen, keep="c2").lines))
 
     def test_not_known(self):
         """Without revisions that can be compared, it says so."""
