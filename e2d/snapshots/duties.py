@@ -63,6 +63,11 @@ class SnapshotDuties:
             return None
         return folder_of(last.observation.keys, last.observation.status)
 
+    def serves(self) -> bool:
+        """Whether this member serves clients, even before the lineage is known."""
+        last = self._loop.last_situation()
+        return bool(last and last.observation.keys and not is_quarantined(last))
+
     def served_folder(self) -> ClusterFolder | None:
         """The cluster whose clients this member serves; None without a quorum."""
         last = self._loop.last_situation()

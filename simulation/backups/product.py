@@ -197,6 +197,7 @@ class Daemon:
         self._upkeep = self._make_upkeep()
         self._changes = self._make_changes(taker)
         self.duties: Any = SimpleNamespace(
+            serves=lambda: self.folder is not None,
             served_folder=lambda: self.folder,
             logged_folder=lambda: None,
             has_left=lambda _folder: False,

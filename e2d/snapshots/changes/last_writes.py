@@ -104,7 +104,7 @@ class _Progress:
         last = None if self.reached is None else self.reached.revision
         parts = []
         if last is None or self.stored < last or not self.is_listed:
-            verb = "lacks" if self.is_listed else "may lack"
+            verb = "lacks" if self.is_listed else "may lack some of"
             is_behind = 0 < self.stored < (last or inf)
             since = f" from {self.stored + 1}" if is_behind else ""
             until = f" up to {last}" if last else ""
@@ -169,6 +169,10 @@ class LastWrites(RepeatingService):
     async def finish(self) -> bool:
         """Store the last writes and log the result. True if the store has them all."""
         if self._folder is None:
+            self._log.info(
+                "e2d has not seen this member serve, so it does not check whether the"
+                " snapshot store has its last writes"
+            )
             return False
         stored = self._changes.stored_revision(self._folder) if self._changes else None
         is_unsaved = self._taker.unlogged.users_unsaved_seconds is not None
@@ -241,19 +245,17 @@ class LastWrites(RepeatingService):
             self._has_served = True
         elif self._folder is not None and self._duties.has_left(self._folder):
             self._folder = None
+            self._has_served = False
         return folder is not None
 
     def _is_checked(self) -> bool:
         """Whether a writer has found that the folder holds this cluster's history."""
-        return self._folder in {self._logged, self._taker.generations.checked}
+        checked = {self._logged, self._taker.generations.checked}
+        return self._folder is not None and self._folder in checked
 
     async def _prepare(self) -> None:
-        has_quorum = self._stops_with_quorum = self._note_cluster()
-        if self._folder is None:
-            self._log.info(
-                "e2d has not seen this member serve, so it does not check whether the"
-                " snapshot store has its last writes"
-            )
+        has_quorum = self._note_cluster() or self._duties.serves()
+        self._stops_with_quorum = has_quorum
         if not has_quorum or (self._is_checked() and self._duties.others_go_on()):
             return
         with suppress(*FAILURES):

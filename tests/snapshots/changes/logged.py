@@ -148,6 +148,7 @@ class Logging:
             snapshots=saving.service,
             changes=changes,
             duties=SimpleNamespace(
+                serves=bool,
                 served_folder=partial(self._folder, number),
                 logged_folder=lambda: None,
                 others_go_on=bool,

@@ -207,7 +207,9 @@ class LastWritesTests(SynchronousTestCase):
     def test_unlisted(self) -> None:
         """Another node may have stored them."""
         self.world.bucket.refuse(["objects"], 0)
-        self.assertRegex(self.stop(seconds=76), "may lack .* 5 up to 6 .*is down")
+        self.assertRegex(
+            self.stop(seconds=76), "may lack some of .* 5 up to 6 .*is down"
+        )
 
     def test_rolling_restart(self) -> None:
         """A hanging store neither delays it much, nor is anything lost."""
@@ -245,6 +247,13 @@ class LastWritesTests(SynchronousTestCase):
     def test_key_too_late(self) -> None:
         """No segment needs another key than its snapshot."""
         self.assertRegex(self.stop(self.world.change_key), "5 up to 6 .*keys")
+
+    def test_just_founded(self) -> None:
+        """The loop may take seconds to read the lineage, while clients write."""
+        daemon = self.cluster.daemon
+        daemon.duties.served_folder = lambda: None
+        daemon._last_writes._folder = None
+        self.assert_stored(self.stop(others_go_on=True))
 
     def test_corrupt(self) -> None:
         """The alarm holds after the loss of quorum, when etcd does not tell it."""
