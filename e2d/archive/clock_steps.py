@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime, timedelta
-from itertools import pairwise
+from itertools import groupby, pairwise
 
 from e2d.archive.segments import EXACT, Mark
 
@@ -83,11 +83,14 @@ def without_leaps(marks: Iterable[Mark], loose: Collection[Mark]) -> list[Mark]:
         least = _IDLE_LEAP if mark.revision == kept[-1].revision else _LEAP
         if leap > least and mark in (ahead if mark.ended_at > left_at else behind):
             brief = max(leap / _BRIEF, 2 * EXACT)
-            times = (later.ended_at for later in ordered[index:])
-            back_at = next(
-                (at for at in times if abs(at - mark.ended_at) > brief), None
+            others = (
+                later
+                for later in ordered[index:]
+                if abs(later.ended_at - mark.ended_at) > brief
             )
-            if back_at and abs(back_at - left_at) <= brief:
+            # The marks of one revision are in no order: a snapshot may have it too.
+            _, back = next(groupby(others, lambda later: later.revision), (0, ()))
+            if any(abs(later.ended_at - left_at) <= brief for later in back):
                 continue
         kept.append(mark)
     return kept
