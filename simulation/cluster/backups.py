@@ -181,11 +181,15 @@ def _change_log(
     source = FakeChangeSource(
         world=simulation.world, origin=machine, url=machine.client_url
     )
+    client = SnapshottingClient(
+        world=simulation.world, origin=machine, url=machine.client_url
+    )
     spool = Spool(f"{context.spools}/{machine.mount.disk.node_id}")
     return parts.change_log(
         clock=daemon.clock,
         wall_clock=daemon.wall_clock,
         store=store,
+        client=daemon.client(client),
         recorder=parts.recorder(
             clock=daemon.clock,
             wall_clock=daemon.wall_clock,
