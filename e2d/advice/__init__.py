@@ -183,6 +183,21 @@ def converted(message: str, convert: Callable[[str], str]) -> str:
     return Advice(*map(converted_part, message.parts))
 
 
+def printable(text: object) -> str:
+    """
+    Replace characters that could control a terminal, or reorder a line.
+
+    Use this for all text that other nodes or etcd may have chosen.
+
+    :param text: any value from JSON.
+    """
+    return converted(str(text), _printable)
+
+
+def _printable(text: str) -> str:
+    return "".join(char if char.isprintable() else "?" for char in text)
+
+
 _CODE = re.compile(r"((?<!\w)`[^`\s][^`\n]*`)")
 
 

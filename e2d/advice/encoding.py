@@ -17,6 +17,8 @@ HEADER = "e2d-commands"
 
 FIELD = "commands"
 
+_MAX_NAME = 255
+
 
 def encode_commands(message: str) -> list[object]:
     """The commands of a message as plain values."""
@@ -43,7 +45,7 @@ def with_commands(text: str, encoded: object, *, is_foreign: bool = False) -> st
             case [int(offset), [_, *_] as argv, list(selector), where, *_] if all(
                 isinstance(word, str) for word in (*argv, *selector)
             ):
-                if not isinstance(where, str):
+                if not _is_name(where):
                     is_here = where == HERE.value and not is_foreign
                     where = HERE if is_here else ELSEWHERE
                 command = Command("", *argv, where=where, selector=tuple(selector))
@@ -53,6 +55,10 @@ def with_commands(text: str, encoded: object, *, is_foreign: bool = False) -> st
             case _:
                 continue
     return Advice(*parts, text[end:]) if parts else text
+
+
+def _is_name(where: object) -> bool:
+    return isinstance(where, str) and where.isprintable() and len(where) <= _MAX_NAME
 
 
 def document_commands(document: dict[str, Any]) -> list[object]:

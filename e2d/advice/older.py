@@ -17,9 +17,7 @@ _QUOTED = r""""'"|(?<!\w)'[^'\n]*'?"""
 _MARKED = re.compile(rf"(?<!\w)`((?:{_QUOTED}|[^`\n])*)((?<![ `])`(?!\w))?")
 """The closing backquote is optional, so that no text is read twice."""
 
-_FOR_ITS_DAEMON = re.compile(
-    r"e2d (recover --(gone|keep) |gossip keys use \w|etcdctl|.* -c CONFIG\b)"
-)
+_FOR_ITS_DAEMON = re.compile(r"e2d (recover --(gone|keep) |gossip keys use \w|etcdctl)")
 """The commands that are known not to be meant for another node."""
 
 _UNMARKED_WITH_CONFIG = re.compile(
@@ -57,11 +55,11 @@ def _command(line: str) -> Command | None:
         return None
     if not argv or quoted(*argv) != line:
         return None
-    where = HERE if _FOR_ITS_DAEMON.match(line) else ELSEWHERE
     if UNKNOWN_CONFIG not in pairwise(argv):
-        return Command("", *argv, where=where)
+        is_here = _FOR_ITS_DAEMON.match(line) and not {"-c", "--socket"} & set(argv)
+        return Command("", *argv, where=HERE if is_here else ELSEWHERE)
     words = (word for word in argv if word not in UNKNOWN_CONFIG)
-    return Command("", *words, where=where, selector=UNKNOWN_CONFIG)
+    return Command("", *words, selector=UNKNOWN_CONFIG)
 
 
 def spans_with_unmarked(message: str) -> Iterator[tuple[str | Command, bool]]:

@@ -21,7 +21,7 @@ from attrs import define, evolve, field
 
 from twisted.logger import Logger
 
-from e2d.advice import Advice, Command
+from e2d.advice import Command
 from e2d.cluster.etcd_keys import LINEAGE, ClusterKeys, encode_lineage, read_keys
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.interfaces import Compare, EtcdRefused, Page, Put
@@ -98,7 +98,7 @@ class Identity:
                 self._log.warn(
                     "A client has deleted or overwritten /.e2d/lineage, so it was put"
                     " back. If other keys were deleted too, see {history}",
-                    history=Advice(Command("e2d keys history --prefix", "")),
+                    history=Command("e2d keys history --prefix", ""),
                 )
         assert keys.lineage is not None
         self.known = {keys.lineage: keys.generation}

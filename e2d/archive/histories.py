@@ -276,7 +276,9 @@ class Histories:
             of = Advice(
                 f" of generation {generation}: see ", Command("e2d snapshot list")
             )
-            raise NotRestorable(f"there are no snapshots{of if generation else ''}")
+            raise NotRestorable(
+                Advice("there are no snapshots", of if generation else "")
+            )
         return found
 
     def _ambiguous(self, why: str, found: Iterable[History]) -> NotRestorable:

@@ -18,8 +18,15 @@ from typing import TYPE_CHECKING
 
 import click
 
+from e2d.advice import Advice
 from e2d.cli.options import config_option
-from e2d.cli.terminal import WrongUsage, require_agent_command, warn_of_ignored
+from e2d.cli.terminal import (
+    WrongUsage,
+    completed,
+    echo,
+    require_agent_command,
+    warn_of_ignored,
+)
 from e2d.config import (
     ConfigurationError,
     Loaded,
@@ -222,7 +229,7 @@ def _print_warnings(notice: str, warnings: tuple[Problem, ...]) -> None:
         click.echo(notice, err=True)
     for warning in warnings:
         code = f" ({warning.code.value})" if warning.code else ""
-        click.echo(f"warning: {warning}{code}", err=True)
+        echo(Advice("warning: ", warning, code), err=True)
 
 
 def _json_report(errors: tuple[Problem, ...], warnings: tuple[Problem, ...]) -> str:
@@ -242,7 +249,7 @@ def _problem_document(problem: Problem) -> dict[str, object]:
         "column": place.column or None if place else None,
         "key": problem.key,
         "message": problem.message,
-        "suggestion": problem.suggestion,
+        "suggestion": problem.suggestion and completed(problem.suggestion),
         **({"code": problem.code.value} if problem.code else {}),
     }
 

@@ -215,7 +215,9 @@ async def follow_restarts(
         news=partial(_news, kind, answer.order),
         every=POLL_SECONDS,
         limit=limit,
-        too_long=Advice(f"no progress for {duration_text(limit)}: {{}}; ", kind.stands),
+        too_long=Advice(
+            f"no progress for {duration_text(limit)}: {{why}}; ", kind.stands
+        ),
         daemon_may_restart=True,
     )
 

@@ -44,21 +44,27 @@ def _target() -> Target:
     if context is None:
         return Target()
     found: Target = context.meta.get(__name__, Target())
-    if (config := context.params.get("config")) not in {None, "-"}:
+    given = (p.name for p in context.command.params if "--config" in p.opts)
+    if (config := context.params.get(next(given, None) or "")) not in {None, "-"}:
         found = evolve(found, config=config, socket=None)
     return evolve(found, socket=context.params.get("socket") or found.socket)
 
 
+def completed(message: str) -> str:
+    """A message with commands that lead to this command's daemon."""
+    return _target().complete(message)
+
+
 def echo(message: str, *, err: bool = False) -> None:
     """Print one line, which may advise commands and quote other programs."""
-    click.echo(printable(_target().complete(message)), err=err)
+    click.echo(printable(completed(message)), err=err)
 
 
 class _Error(click.ClickException):
     """An error whose message may advise commands."""
 
     def __init__(self, message: str) -> None:
-        super().__init__(_target().complete(message))
+        super().__init__(completed(message))
 
 
 class Failed(_Error):
@@ -184,12 +190,12 @@ def _interrupts() -> list[signal.Signals]:
 
 def print_note(text: str) -> None:
     """Print a line on standard error. On a terminal it replaces a progress bar."""
-    click.echo("\x1b[G\x1b[Knote: " + printable(_target().complete(text)), err=True)
+    click.echo("\x1b[G\x1b[Knote: " + printable(completed(text)), err=True)
 
 
 def print_json(document: dict[str, Any]) -> None:
     """Print a document on one line, for machines."""
-    click.echo(json.dumps(_target().complete_all(document)))
+    click.echo(json.dumps(document))
 
 
 def print_result(document: dict[str, Any], text: str, *, as_json: bool) -> None:
@@ -197,17 +203,16 @@ def print_result(document: dict[str, Any], text: str, *, as_json: bool) -> None:
     if as_json:
         print_json(document)
     else:
-        click.echo(_target().complete(text))
+        click.echo(completed(text))
 
 
 def print_lines(lines: Sequence[Line], *, err: bool = False) -> None:
     """Print lines for people; in colours on a terminal, unless ``NO_COLOR`` is set."""
     in_colours = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
     colours = COLOURS if in_colours else {}
-    target = _target()
     output = []
     for line in lines:
-        text = target.complete(line.text)
+        text = completed(line.text)
         colour = colours.get(line.tone)
         output += [click.style(text, fg=colour) if colour else text, "\n"]
     click.echo("".join(output), nl=False, err=err)

@@ -80,7 +80,7 @@ def describe(step: Step) -> str:  # noqa: C901, PLR0911, PLR0912 - a case for ea
         case SetAside():
             return _describe_set_aside(step)
         case EndDaemon():
-            return Advice("stopping e2d: ", step.reason)
+            return f"stopping e2d: {step.reason}"
         case RestartMember():
             member = format_id(step.member_id)
             closed = ", closed to clients" if step.quarantined else ""

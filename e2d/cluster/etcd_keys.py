@@ -18,6 +18,7 @@ from datetime import UTC, datetime
 from attrs import asdict, field, frozen
 
 from e2d import fields as check
+from e2d.advice.encoding import encode_commands, with_commands
 from e2d.cluster.restarts.record import RESTART, RestartRecord, read_restart
 from e2d.fields import Fields, InvalidDocument
 from e2d.model import (
@@ -336,12 +337,13 @@ def encode_snapshot(snapshot: LastSnapshot) -> bytes:
 
 def encode_drill(drill: DrillRecord) -> bytes:
     """The value of `DRILL`."""
-    return _encode(
-        {
-            key: value.isoformat() if isinstance(value, datetime) else value
-            for key, value in asdict(drill).items()
-        }
-    )
+    record = {
+        key: value.isoformat() if isinstance(value, datetime) else value
+        for key, value in asdict(drill).items()
+    }
+    if commands := encode_commands(drill.problem or ""):
+        record["commands"] = commands
+    return _encode(record)
 
 
 def encode_removal_request(asked: RemovalRequest) -> bytes:
@@ -474,6 +476,7 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
     record = fields_in(value)
     if record.if_valid("generation", check.integer) != generation:
         return None
+    problem = record.if_valid("problem", printable_text)
     return DrillRecord(
         generation=generation,
         ended_at=record.if_valid("ended_at", _time),
@@ -482,7 +485,7 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
         verified=record.if_valid("verified", printable_text),
         verified_at=record.if_valid("verified_at", _time),
         keys_compared=record.if_valid("keys_compared", check.boolean),
-        problem=record.if_valid("problem", printable_text),
+        problem=problem and with_commands(problem, record.document.get("commands")),
         skipped=record.if_valid("skipped", printable_text),
         time_percent=record.if_valid("time_percent", check.number(1_000_000)),
     )

@@ -430,7 +430,7 @@ def two_clusters(situation: Situation) -> Wait | Halt | None:
         remedy=Advice(
             "decide which cluster to give up. On each of its nodes, stop e2d, move the"
             " data directory away, start e2d, and remove the file that ",
-            Command("e2d status"),
+            Command("e2d status", where=ELSEWHERE),
             " then names; or, to keep both, give one cluster another cluster.name",
         ),
     )

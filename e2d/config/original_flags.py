@@ -55,6 +55,7 @@ _OTHER_VARIABLES = frozenset(
         "QUICK",
         "SEED",
         "SOAK_MINUTES",
+        "STOPS",
         "TIME_SCALE",
     ]
 )

@@ -10,7 +10,7 @@ from attrs import define, evolve, field
 from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 
-from e2d.advice import Advice, Command
+from e2d.advice import Command
 from e2d.cluster.etcd_keys import RESTORED
 from e2d.cluster.jobs import kind_of
 from e2d.cluster.recovery.steps import (
@@ -195,7 +195,7 @@ class RecoveryRunner:
             self._log.error(
                 "After the restore, the keys on {names} differ from those on this"
                 " member: replace those members with {replace}",
-                replace=Advice(Command("e2d member replace NAME")),
+                replace=Command("e2d member replace NAME"),
                 names=", ".join(differing),
             )
         return tuple(differing)

@@ -302,7 +302,7 @@ async def restart_refusal(server: IEtcdServer, *, upgrade: bool = False) -> str 
     """Why a running etcd must not be stopped for a restart; None if it may."""
     runs = isinstance(server.state(), Starting | Serving)
     why = await server.restart_problem(upgrade=upgrade) if runs else None
-    return why and f"etcd was not stopped: {why}"
+    return why and Advice("etcd was not stopped: ", why)
 
 
 @implementer(IDefragControl)

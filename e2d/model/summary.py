@@ -144,8 +144,11 @@ class NodeSummary:
             self.adopted,
             api and [api.host, api.port],
             pause and [_seconds(pause.until), _cut(pause.by), _cut(pause.reason)],
-            [[who, _cut(text, 300)] for who, text in self.outlooks[:MAX_OUTLOOKS]],
-            self.socket,
+            [
+                _outlook(who, _cut(text, 300))
+                for who, text in self.outlooks[:MAX_OUTLOOKS]
+            ],
+            _path(self.socket),
         ]
 
     @classmethod
@@ -228,11 +231,15 @@ def _pause(values: object) -> Paused | None:
     return None
 
 
+def _outlook(member: str, text: str) -> list[object]:
+    return [member, text, *encode_commands(text)]
+
+
 def _outlooks(values: object) -> Iterator[tuple[str, str]]:
     for each in _list(values)[:MAX_OUTLOOKS]:
         match each:
-            case [str(member), str(text), *_]:
-                yield member, _cut(text, 300)
+            case [str(member), str(text), *commands]:
+                yield member, with_commands(_cut(text, 300), commands)
             case _:
                 continue
 

@@ -19,7 +19,7 @@ from attrs import define, evolve, field
 from twisted.internet.defer import DeferredLock, execute
 from twisted.logger import Logger, LogLevel
 
-from e2d.advice import Advice, Command
+from e2d.advice import Command
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError, KeyMissing
@@ -152,7 +152,7 @@ class GenerationCheck:
                 " differ from generation {old}, as after a disk was rolled back,"
                 " cloned or restored by hand. Snapshots of earlier generations are"
                 " never pruned automatically: use {prune} or delete their folders",
-                prune=Advice(Command("e2d snapshot prune")),
+                prune=Command("e2d snapshot prune"),
                 new=generation,
                 old=folder.generation,
             )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from e2d.advice import converted
+from e2d.advice import printable as printable  # noqa: PLC0414 - its usual import
 from e2d.cluster.wording import duration_text
 
 
@@ -33,18 +33,3 @@ def format_days_left(days: float) -> str:
 def format_count(number: int, noun: str) -> str:
     """``1 start``, ``2 starts``."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
-
-
-def printable(text: object) -> str:
-    """
-    Replace characters that could control a terminal, or reorder a line.
-
-    Use this for all text that other nodes or etcd may have chosen.
-
-    :param text: any value from JSON.
-    """
-    return converted(str(text), _printable)
-
-
-def _printable(text: str) -> str:
-    return "".join(char if char.isprintable() else "?" for char in text)

@@ -269,8 +269,10 @@ class Daemon(Service):
         This observer changes the event, so it must precede those that write it.
         """
         for key, value in event.items():
-            if isinstance(value, Advice | Exception) and commands_of(value):
-                event[key] = self._composition.target().complete(str(value))
+            if not isinstance(value, Advice | Command | Exception):
+                continue
+            if any(command.argv[0] == "e2d" for command in commands_of(value)):
+                event[key] = self._composition.target().complete(Advice(value))
                 if self._parts is not None and current_thread() is main_thread():
                     self._parts.open_api()
 

@@ -15,6 +15,7 @@ from attrs import evolve, frozen
 from twisted.internet.defer import maybeDeferred
 from twisted.internet.task import deferLater
 
+from e2d.advice import Advice
 from e2d.cluster.policy import Policy
 from e2d.cluster.recovery.rules import advance_recovery, what_recovery_awaits
 from e2d.cluster.recovery.steps import DiscardRestore, RecoveryStep, StartJob
@@ -164,7 +165,7 @@ class OfflineNode:
     async def _turn(self, situation: Situation, tell: Callable[[str], None]) -> None:
         problem = _problem(situation)
         if problem is not None and situation.recovery.local.proposal is None:
-            raise ClusterChangeRefused(f"nothing was restored: {problem}")
+            raise ClusterChangeRefused(Advice("nothing was restored: ", problem))
         step, awaits = advance_recovery(situation), what_recovery_awaits(situation)
         if isinstance(step, RecoveryStep):
             await self._parts.recovery.perform(step)

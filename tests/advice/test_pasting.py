@@ -18,6 +18,7 @@ from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.recover import recover
 from e2d.cli.terminal import Failed
 from e2d.cli.text import section
+from e2d.cluster.etcd_keys import DRILL, DrillRecord, encode_drill, read_keys
 from e2d.cluster.recovery.choosing import log_advice
 from e2d.cluster.recovery.documents import (
     MAX_TEXT,
@@ -25,12 +26,13 @@ from e2d.cluster.recovery.documents import (
     state_from_json,
     state_to_json,
 )
+from e2d.cluster.restarts.record import RestartRecord, encode_restart, read_restart
 from e2d.etcd.process.diagnosis import Exit, diagnose
 from e2d.etcd.process.log_lines import parse_line
 from e2d.model import RecoveryState
 from e2d.model.summary import NodeSummary, NodeWarning
 from tests.cluster.restores import HEALTHY, SOURCE, typed
-from tests.harness.pasting import ODD_NAMES, ODD_PATH, arguments, parameters
+from tests.harness.pasting import ODD_NAMES, ODD_PATH, arguments, parameters, subcommand
 
 
 def last_command(text):
@@ -227,6 +229,28 @@ class OutputTests(SynchronousTestCase):
         state = RecoveryState(problem=Advice("run ", Command("e2d recover")))
         read = state_from_json(json.loads(json.dumps(state_to_json(state))))
         self.assertEqual(advised(read.problem)["config"], ODD_PATH)
+
+    def test_stored_forms(self):
+        """Records in etcd and a voter's outlook keep their commands, in this form."""
+        text = Advice("run ", Command("e2d resume"))
+        restart = encode_restart(RestartRecord(generation=1, ended=text))
+        drill = encode_drill(DrillRecord(generation=1, problem=text))
+        for stored in (restart, drill):
+            self.assertIn(b'"commands": [[4, ["e2d", "resume"], [], 0]]', stored)
+        summary = NodeSummary(ready=True, outlooks=(("a1", text),)).values()
+        for read in (
+            read_restart(restart, 1).ended,
+            read_keys([(DRILL, drill)]).drill.problem,
+            NodeSummary.from_values(json.loads(json.dumps(summary))).outlooks[0][1],
+        ):
+            self.assertEqual(advised(read)["config"], ODD_PATH)
+
+    def test_option_with_another_name(self):
+        """Without the file, this would create a CA in the working directory."""
+        command, words = subcommand(["e2d", "certs", "generate", "all", "-c", ODD_PATH])
+        with command.make_context("generate", words):
+            message = Failed(Advice(Command("e2d certs init"))).message
+        self.assertEqual(parameters(last_command(message))["path"], ODD_PATH)
 
     def test_config_of_older_daemons(self):
         """The file takes the place of CONFIG, with or without backquotes."""

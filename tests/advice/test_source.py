@@ -212,6 +212,7 @@ _MENTIONS = {
     "cli/init/store.py": {"e2d run"},
     "cli/keys/commands.py": {"e2d keys history", "e2d keys diff"},
     "cli/keys/undo_output.py": {"e2d keys history"},
+    "cluster/recovery/choosing.py": {"e2d recover --stop"},
     "cluster/restarts/orders.py": {"e2d defrag"},
     "config/kinds.py": {"e2d config show"},
     "config/sections/etcd.py": {"e2d restart --rolling"},

@@ -378,7 +378,8 @@ class ChangedFileTests(ClusterTestCase):
         del record["trusted_cas"]
         path.write_text(json.dumps(record))
         node.start()
-        await_warning(node, "run `e2d restart` once")
+        socket = node.wait_status("a status", bool)["node"]["socket"]
+        await_warning(node, f"run `e2d restart --socket {socket}` once")
         done = node.e2d("restart", "--yes")
         self.assertEqual(done.code, 0, done)
         node.wait_status("no warning", lambda each: "W28" not in str(each["warnings"]))

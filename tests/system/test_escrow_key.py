@@ -63,10 +63,10 @@ class EscrowTests(LogCase):
         reader.type_next(shell)
         node.start()
         await_code(node, "E2D-H23", "escrow.pub")
-        whole = f"e2d snapshot restore --key escrow.key --unsigned -c {node.config}"
-        whole += " --gone n1"
+        whole = "e2d snapshot restore --key escrow.key --unsigned --gone n1"
+        whole += f" -c {node.config}"
         self.assertEqual(advised(node.e2d("status").out), whole)
-        self.assertIn(f"--unsigned -c {node.config}", node.log())
+        self.assertIn(f"--unsigned --gone n1 -c {node.config}", node.log())
         self.assertEqual(advised(command(node, "recover", "--yes", code=1).err), whole)
         reader.type_next(shell)
         self.assert_restored(cluster, node)

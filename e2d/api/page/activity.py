@@ -100,7 +100,7 @@ def _orders(status: Status) -> Iterator[Content]:
         bar = meter(len(restart.restarted) / total) if total else None
         yield [element("b", name), " ", marked(joined("; ", rows)), bar]
     if rotation is not None and not rotation.finished:
-        words = "; ".join((f"step {rotation.step}", *rotation.waits_for))
+        words = joined("; ", (f"step {rotation.step}", *rotation.waits_for))
         yield [element("b", "Rotation of the CA"), " ", marked(words)]
     for row in sentences.order_rows(status):
         yield [element("b", "Recovery"), " ", marked(row)]

@@ -26,6 +26,7 @@ from e2d.cli.terminal import (
     NotUnderstood,
     Unreachable,
     WrongUsage,
+    completed,
     confirm_with_reactor,
     echo,
     print_json,
@@ -88,6 +89,8 @@ class RecoveryOptions:
 
     def show(self, outcome: Document) -> None:
         """Print what came of a command."""
+        if "message" in outcome:
+            outcome = {**outcome, "message": completed(outcome["message"])}
         if self.as_json:
             print_json(outcome)
         elif "message" in outcome:
@@ -272,7 +275,7 @@ async def _follow(daemon: DaemonClient, taken: RecoveryAnswer) -> Document:
         if status.plan.kind == "acting" and CANCELLING in status.plan.reason:
             return Pending()  # the reason follows as the error
         if status.plan.code == "E2D-H24" and status.plan.remedy:  # it needs a person
-            reasons.tell(f"{status.plan.reason}; {status.plan.remedy}")
+            reasons.tell(Advice(status.plan.reason, "; ", status.plan.remedy))
         elif status.recovery.waits_for or not status.jobs:
             reasons.tell(status.recovery.waits_for or status.plan.reason)
         if status.jobs:

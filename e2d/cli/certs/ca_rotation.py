@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 from attrs import asdict
 
-from e2d.advice import ELSEWHERE, Advice, Command, filled
+from e2d.advice import ELSEWHERE, Advice, Command, filled, joined
 from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_daemon,
@@ -152,7 +152,7 @@ def _preview(rotation: RotationReport, asked: str | None) -> list[str]:
 
 
 def _state(rotation: RotationReport, asked: str | None) -> list[str]:
-    waits = [f"waiting: {each}" for each in rotation.waits_for]
+    waits = ["waiting: " + wait for wait in rotation.waits_for]
     return waits or [_text(_RESULTS, rotation, asked)]
 
 
@@ -195,7 +195,7 @@ async def _follow(daemon: DaemonClient, answer: Document) -> Document:
             )
         if _is_done(rotation):
             return dict(status.sent["ca_rotation"])
-        return Pending("; ".join(rotation.waits_for))
+        return Pending(joined("; ", rotation.waits_for))
 
     def news(status: Status) -> list[str]:
         waits = (status.ca_rotation or ordered).waits_for
@@ -210,7 +210,7 @@ async def _follow(daemon: DaemonClient, answer: Document) -> Document:
         every=POLL_SECONDS,
         limit=RESTART.limit + daemon.disk_seconds,
         too_long=Advice(
-            "no progress: {}; see ",
+            "no progress: {why}; see ",
             Command("e2d status", where=ELSEWHERE),
             " there. The step stays active, and continues once that is fixed",
         ),

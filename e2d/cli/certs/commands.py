@@ -282,11 +282,12 @@ def generate(
     configuration = _with_options(_configuration(path, cert_dir), **options)
     cert_path, key_path = _ca_files(configuration)
     if not os.path.lexists(cert_path):
+        init = Command("e2d certs init")
         raise Failed(
             Advice(
                 f"{cert_path} does not exist; set --cert-dir to the CA's directory, or"
                 " create a CA with ",
-                Command("e2d certs init"),
+                init.with_options("--cert-dir", cert_dir) if cert_dir else init,
             )
         )
     if out_dir is not None and path is not None:

@@ -35,7 +35,7 @@ def migration(where: DaemonLocation, *, as_json: bool) -> None:
     for each in document["members"]:
         click.echo(f"{printable(each['name']):{width}}  {each['stage'] or 'unstarted'}")
     for line in document["notes"]:
-        click.echo(f"note: {line}")
+        echo("note: " + line)
     echo("next: " + document["next"]["text"])
 
 

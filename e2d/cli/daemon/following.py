@@ -91,7 +91,7 @@ async def poll_status(
     :param judge: returns the result, or `Pending`; raises if the order has failed.
     :param every: seconds before each reading.
     :param limit: seconds without progress until the command gives up.
-    :param too_long: the error then; ``{}`` stands for `Pending.waits_for`.
+    :param too_long: the error then; ``{why}`` stands for `Pending.waits_for`.
     :param daemon_may_restart: whether to wait for a daemon that does not answer.
     :param news: what has happened. Each line is printed once, and counts as progress.
     :raises NoProgress: the limit was reached.
@@ -115,7 +115,7 @@ async def poll_status(
         if not isinstance(state, Pending):
             return state
         if reactor.seconds() - since > limit:
-            raise NoProgress(filled(too_long, {"": state.waits_for}))
+            raise NoProgress(filled(too_long, {"why": state.waits_for}))
 
 
 async def follow_order(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from e2d.advice import Advice
 from e2d.cli.status.rendering import plan_text, steps_of
 from e2d.cli.text import Line, section
 from e2d.status.document import Status
@@ -54,7 +55,9 @@ def decision_lines(decisions: Sequence[Decision]) -> list[Line]:
 
 def _decision(decision: Decision, before: tuple[str, ...] | None) -> Iterator[Line]:
     plan, facts = decision.plan, decision.observation
-    yield from section("", [f"{to_json(decision.at)} {plan_text(plan)}"], indent=0)
+    yield from section(
+        "", [Advice(f"{to_json(decision.at)} ", plan_text(plan))], indent=0
+    )
     rows: dict[str, Sequence[str]] = {
         "to do": [plan.remedy] if plan.remedy else [],
         "see": [f"e2d explain {plan.code}"] if plan.code else [],

@@ -15,6 +15,7 @@ from datetime import datetime
 
 from attrs import evolve
 
+from e2d.advice import Advice
 from e2d.cluster.backups.snapshots import (
     own_snapshot,
     should_take_snapshots,
@@ -160,8 +161,8 @@ def total_loss(
 
 def _not_restored(seen: Observation, why: str | None) -> str:
     if seen.agents is not None:
-        return f"the newest data may not be restorable: {why}"
-    return f"{_NOT_RESTORED}{why}"
+        return Advice("the newest data may not be restorable: ", why)
+    return Advice(_NOT_RESTORED, why)
 
 
 def _needs_operator(situation: Situation) -> str | None:

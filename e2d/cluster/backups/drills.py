@@ -6,6 +6,7 @@ from datetime import datetime
 
 from attrs import frozen
 
+from e2d.advice import Advice
 from e2d.cluster.etcd_keys import ClusterKeys, DrillRecord, LastSnapshot
 from e2d.cluster.observation import Observation
 from e2d.model import EtcdRole
@@ -96,4 +97,4 @@ def drill_warnings(record: DrillRecord | None) -> list[str]:
         "a restore drill failed": record.problem,
         "restore drills are skipped": record.skipped,
     }
-    return [f"{what}: {why}" for what, why in found.items() if why is not None]
+    return [Advice(f"{what}: ", why) for what, why in found.items() if why is not None]

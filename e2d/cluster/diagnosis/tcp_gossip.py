@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.advice import Advice, Command, on_nodes
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, DeathUnconfirmed, NoTCPGossip
 from e2d.cluster.membership.evidence import (
@@ -81,7 +81,8 @@ def death_not_confirmed(membership: Membership) -> Wait | None:
         patience = membership.eviction_delay(view.member_id)
         if lasted is None or lasted < patience or others_are_stopping(membership):
             continue
-        named = list_names(each.name for each in unconfirmed_by(view, membership))
+        names = [node.name for node in unconfirmed_by(view, membership)]
+        named = list_names(names)
         return Wait(
             code=Code.CHANGING,
             reason=f"member {title(view.member)} has been unreachable through both"
@@ -89,7 +90,7 @@ def death_not_confirmed(membership: Membership) -> Wait | None:
             f" because that is not confirmed by {named}",
             remedy=Advice(
                 "run ",
-                Command("e2d status", where=ELSEWHERE),
+                Command("e2d status", where=on_nodes(names)),
                 f" on {named} to see whether the member answers there; if it does not,"
                 f" {_REMEDY}",
             ),

@@ -23,7 +23,7 @@ from math import inf
 
 from attrs import evolve, frozen
 
-from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.advice import Advice, Command, on_nodes
 from e2d.cluster.guards import paused_anywhere, two_clusters
 from e2d.cluster.maintenance.compaction import CROWDED, REPAIR_STEPS, smallest_quota
 from e2d.cluster.maintenance.defrag import (
@@ -263,7 +263,10 @@ def _for_learners(
     return (Recount if helps else Hold)(
         Advice(
             f"waiting for a learner ({names}) to be defragmented; if this lasts, run ",
-            Command("e2d status", where=ELSEWHERE),
+            Command(
+                "e2d status",
+                where=on_nodes(view.member.name for view in membership.learners),
+            ),
             " there, or run ",
             Command("e2d etcdctl member remove ID"),
             ", and e2d adds it again",
@@ -337,4 +340,4 @@ def _still_full(status: EtcdStatus, quota_bytes: int, *, compacts: bool) -> str:
             Command("e2d etcdctl defrag"),
         )
     )
-    return Advice(f"{cause}, ", _RAISE, "; e2d then continues")
+    return Advice(cause, ", ", _RAISE, "; e2d then continues")

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from e2d.advice import Advice, Command
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.bootstrap.preconditions import END_THE_COPY
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import CaughtUp
@@ -364,7 +364,7 @@ def _no_candidate(membership: Membership) -> Wait | None:
                 "start a new node; or, to let the removed node join again, stop e2d"
                 " there, move the whole data directory away, start e2d, and delete the"
                 " file that ",
-                Command("e2d status"),
+                Command("e2d status", where=ELSEWHERE),
                 " then names",
             ),
         )

@@ -169,7 +169,7 @@ def _needs_a_person(situation: Situation) -> Halt | None:
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
         return not_by_itself(view, why, _NAME_ONE)
     if order is not None and order.kind is OrderKind.STOP:
-        why = order.problem or Advice(f"{order.by} ran ", Command("e2d recover --stop"))
+        why = order.problem or f"{order.by} ran `e2d recover --stop`"
         return not_by_itself(view, why, log_advice(order.cause) or _RECOVER)
     if not policy.restores_snapshots:
         return not_by_itself(view, "recovery.mode is manual", _RECOVER)

@@ -342,13 +342,16 @@ def _newest(situation: Situation, order: RecoveryOrder) -> RecoveryOrder | Refus
     elif newest is not None:
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
     advice = store_advice(situation) or Advice(
-        "name one with ", restore_command("VERSION")
+        "name one with ",
+        restore_command("VERSION"),
+        ", or give a file in place of VERSION",
     )
     return Refusal(
         Advice(
             "no reachable node has data, and e2d cannot choose a snapshot: ",
             why,
-            f"; {advice}",
+            "; ",
+            advice,
         )
     )
 
@@ -477,7 +480,7 @@ def _last_failure(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     )
     problem = next(own, None) or (view.order and view.order.problem)
     if problem and view.store.newest and view.store.newest.source == order.snapshot:
-        yield f"WARNING: in the last attempt, {problem}."
+        yield Advice("WARNING: in the last attempt, ", problem, ".")
 
 
 def _later_writes(situation: Situation, source: SnapshotSource) -> str:

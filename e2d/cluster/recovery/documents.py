@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from e2d import fields as check
-from e2d.advice import converted, cut, older
+from e2d.advice import cut, older, printable
 from e2d.advice.encoding import encode_commands, with_commands
 from e2d.cluster.etcd_keys import MAX_GENERATION, MAX_SIZE
 from e2d.fields import Fields, InvalidDocument
@@ -62,11 +62,7 @@ _Document = dict[str, object]
 
 def as_text(message: str) -> str:
     """A message in the form that the decoders accept."""
-    short = cut(message, MAX_TEXT)
-    clean = converted(
-        short, lambda t: "".join(c if c.isprintable() else "?" for c in t)
-    )
-    return clean or "?"
+    return printable(cut(message, MAX_TEXT)) or "?"
 
 
 def proposal_to_json(proposal: RestoreProposal) -> _Document:

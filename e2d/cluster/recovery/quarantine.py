@@ -148,8 +148,11 @@ def tell_quarantine(situation: Situation, step: Step | None) -> Step | None:
     alone = not situation.recovery.others
     return Wait(
         code=Code.QUARANTINED,
-        reason="the cluster is restored, and accepts clients once two voters have the"
-        f" data{detail}",
+        reason=Advice(
+            "the cluster is restored, and accepts clients once two voters have the"
+            " data",
+            detail,
+        ),
         remedy=Advice(
             "start e2d on the other nodes with empty data directories, or run ",
             Command("e2d recover --now"),

@@ -106,8 +106,11 @@ def report_other_cluster(decided: Plan, situation: Situation) -> Plan:
         also = Advice(f"; also {last.code.value}: ", last.reason)
     halt = Halt(
         code=Code.TWO_IN_STORE,
-        reason="two clusters use the snapshot store, so no snapshots are pruned: this"
-        f" node belongs to {own}, and the other is {other}{also}",
+        reason=Advice(
+            "two clusters use the snapshot store, so no snapshots are pruned: this"
+            f" node belongs to {own}, and the other is {other}",
+            also,
+        ),
         remedy=_remedy(situation, own, other),
     )
     return evolve(plan_of(halt, decided.look_again), due=decided.due)

@@ -8,6 +8,8 @@ from enum import Enum
 
 from attrs import evolve, frozen
 
+from e2d.advice import cut, printable
+from e2d.advice.encoding import encode_commands, with_commands
 from e2d.fields import Fields, converted, list_of, nullable, number, string
 from e2d.model import MemberID, format_id
 
@@ -105,7 +107,7 @@ class RestartRecord:
 
 def encode_restart(record: RestartRecord) -> bytes:
     """The next value of `RESTART`."""
-    fields = {
+    fields: dict[str, object] = {
         "generation": record.generation,
         "writes": record.writes + 1,
         "holder": None if record.holder is None else format_id(record.holder),
@@ -117,6 +119,8 @@ def encode_restart(record: RestartRecord) -> bytes:
         "skipped": sorted(map(format_id, record.skipped)),
         "ended": None if record.ended is None else _line(record.ended),
     }
+    if commands := encode_commands(_line(record.ended)):
+        fields["commands"] = commands
     tasks = {"task": record.task, "holder_task": record.holder_task}
     fields |= {name: e.value for name, e in tasks.items() if e is not Task.RESTART}
     return json.dumps(fields, sort_keys=True).encode()
@@ -136,6 +140,7 @@ def read_restart(value: bytes | None, generation: int) -> RestartRecord:
 
 def _decode(value: bytes) -> RestartRecord:
     fields = Fields(json.loads(value[:MAX_RECORD_BYTES]))
+    ended = fields.required("ended", nullable(_line))
     return RestartRecord(
         generation=fields.required("generation", _number),
         writes=fields.required("writes", _number),
@@ -148,7 +153,7 @@ def _decode(value: bytes) -> RestartRecord:
         pending=frozenset(fields.required("pending", list_of(_member_id))),
         restarted=frozenset(fields.required("restarted", list_of(_member_id))),
         skipped=frozenset(fields.required("skipped", list_of(_member_id))),
-        ended=fields.required("ended", nullable(_line)),
+        ended=ended and with_commands(ended, fields.document.get("commands")),
         stored=value,
     )
 
@@ -159,6 +164,4 @@ _member_id = converted(string, "an id", lambda word: MemberID(_number(int(word, 
 
 
 def _line(value: object) -> str:
-    return "".join(
-        each if each.isprintable() else "?" for each in str(value)[:MAX_TEXT]
-    )
+    return printable(cut(str(value), MAX_TEXT))

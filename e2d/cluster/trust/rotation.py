@@ -149,7 +149,7 @@ class Rotation:
         if calls_off or (goal is following and not waits):
             return evolve(order, serial=serial, goal=goal)
         return Refusal(
-            f"the rotation step {order.goal.word} is not finished: {waits[0]}"
+            Advice(f"the rotation step {order.goal.word} is not finished: ", waits[0])
             if waits
             else Advice(
                 "the next step of the rotation is ",

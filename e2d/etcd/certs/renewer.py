@@ -9,6 +9,7 @@ from attrs import define, field
 
 from twisted.logger import Logger
 
+from e2d.advice import Advice
 from e2d.config.configuration import Configuration
 from e2d.etcd.certs.leaves import Leaf, leaves_of
 from e2d.etcd.certs.pem_files import (
@@ -51,7 +52,9 @@ class CertificateRenewer(PeriodicService):
         try:
             problems = self._renew_all()
         except CertificateError as error:
-            problems = [f"e2d cannot issue or renew this node's certificates: {error}"]
+            problems = [
+                Advice("e2d cannot issue or renew this node's certificates: ", error)
+            ]
         for each in problems:
             if each not in self.warnings:
                 self._log.warn("{problem}", problem=each)
@@ -76,8 +79,11 @@ class CertificateRenewer(PeriodicService):
             issued = read_certificates(leaf.files.cert)[0]
         except CertificateError as error:
             return (
-                f"a new certificate is needed ({renewal.reason}), but could not be"
-                f" issued: {error}"
+                Advice(
+                    f"a new certificate is needed ({renewal.reason}), but could not be"
+                    " issued: ",
+                    error,
+                )
                 if renewal.urgent
                 else None
             )

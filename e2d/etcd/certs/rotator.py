@@ -13,7 +13,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from e2d.advice import Advice, Command
+from e2d.advice import Advice, Command, joined
 from e2d.cluster.codes import Code
 from e2d.cluster.membership.requests import Refusal
 from e2d.cluster.trust.peer_names import refused_nodes
@@ -127,7 +127,7 @@ class CARotator(PeriodicService):
             yield StatusWarning(Code.CA_NOT_LOADED, _UNKNOWN_CAS, remedy=remedy)
         problem = None if self._file is None else self._file.report.problem
         if problem is None and report is not None and not report.finished:
-            problem = "; ".join(report.waits_for[:3]) or Advice(
+            problem = joined("; ", report.waits_for[:3]) or Advice(
                 f"the step {report.step} is done; run ",
                 Command("e2d certs rotate"),
                 " to see the next step",

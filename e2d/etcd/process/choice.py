@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 
 from attrs import define, field
 
-from e2d.advice import Advice, Command
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.wording import list_names
 from e2d.etcd.bundled import bundled_etcds, lasting_path
 from e2d.etcd.data.database import read_stored_line
@@ -143,7 +143,7 @@ class BinaryChooser:
                 "cannot join: no member has announced which etcd it runs",
                 Advice(
                     "check etcd on the members with ",
-                    Command("e2d status"),
+                    Command("e2d status", where=ELSEWHERE),
                     ", or set etcd.binary here",
                 ),
             )

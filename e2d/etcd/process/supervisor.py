@@ -363,7 +363,7 @@ class EtcdSupervisor:
                 "The running etcd's settings could not be compared with the"
                 " configuration because of a bug in e2d. etcd keeps running; if you"
                 " have changed its settings, run {restart}",
-                restart=Advice(Command("e2d restart")),
+                restart=Command("e2d restart"),
                 failure=failure,
             )
 

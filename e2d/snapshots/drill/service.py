@@ -21,6 +21,7 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.defer import TimeoutError as DeferredTimeout
 from twisted.logger import Logger
 
+from e2d.advice import Advice, converted, cut
 from e2d.archive.names import SnapshotName
 from e2d.cluster.backups.change_log import (
     RESTORE_START_SECONDS,
@@ -358,8 +359,9 @@ def _time_percent(view: DrillView, result: DrillResult) -> int:
 
 def _reason(view: DrillView, error: Exception) -> str:
     """One printable line for the record, which names the node."""
-    line = f"on {view.member}: {error}".encode("unicode_escape").decode()
-    return line[:_MAX_REASON_CHARACTERS]
+    line = Advice(f"on {view.member}: ", error)
+    escaped = converted(line, lambda text: text.encode("unicode_escape").decode())
+    return cut(escaped, _MAX_REASON_CHARACTERS)
 
 
 def _kind(reason: str) -> tuple[str, str]:

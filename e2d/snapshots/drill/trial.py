@@ -216,8 +216,8 @@ class Drill:
             problem = explain_error(error, self._directory, "use it")
             raise DrillSkipped(problem) from None
         except (ArchiveError, StoreError, JobFailed) as error:
-            problem = str(error).removeprefix(f"{title}: ")
-            raise JobFailed(f"{title}: {problem}") from error
+            prefix = "" if str(error).startswith(f"{title}: ") else f"{title}: "
+            raise JobFailed(Advice(prefix, error)) from error
 
     async def _watched(self, working: Deferred[_T]) -> _T:
         """Cancel the work when the time is up, or the room runs out."""

@@ -295,7 +295,7 @@ def _backups(before: Summary | None, now: Summary) -> Change | None:
     if (problem := now.backups.failure) is not None:
         if failed:
             return None
-        text = f"Backups fail on {now.node}: {problem}"
+        text = Advice(f"Backups fail on {now.node}: ", problem)
         code = waits or WarningCode.BACKUP.value
         event = _failure(now, EventKind.BACKUP_FAILED, text, code)
         return Change((event,), settle=BACKUP_SECONDS)
@@ -384,7 +384,7 @@ def _defrag(before: Summary | None, now: Summary) -> Change | None:
         events.append(_event(now, EventKind.MAINTENANCE_BEGAN, text, task="defrag"))
     if not job.running:
         failed = job.problem is not None
-        how = Advice("failed: ", job.problem) if failed else "is done"
+        how = f"failed: {job.problem}" if failed else "is done"
         text = f"The defragmentation on {now.node} {how}"
         kind = EventKind.MAINTENANCE_ENDED
         events.append(_event(now, kind, text, problem=failed, task="defrag"))

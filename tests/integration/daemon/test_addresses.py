@@ -61,7 +61,9 @@ class ChangedAddressTests(DaemonTestCase):
         self.assertEqual(_peer_urls(status), [f"http://127.0.0.1:{old}"])
         said = node.wait_status("what differs", _warnings)
         self.assertIn("--listen-peer-urls", _warnings(said)[0])
-        self.assertIn("(`e2d restart`)", _warnings(said)[0])
+        self.assertIn(
+            f"(`e2d restart --socket {said['node']['socket']}`)", _warnings(said)[0]
+        )
         self.assertIn("--listen-peer-urls", node.log())
         done = node.e2d("restart", "--yes")
         self.assertEqual((done.code, done.err), (0, ""))

@@ -140,7 +140,7 @@ class InFlightTests(SynchronousTestCase):
         answers = {"/recover/preview": ORDER, "/recover": ORDER}
         self.interrupt("recover --yes", "/recover", answers)
         self.assertIn(
-            "may still be carried out; `e2d recover --stop`", self.answered(1)
+            "may still be carried out; `e2d recover --stop --socket ", self.answered(1)
         )
 
     def test_rotation(self) -> None:

@@ -15,7 +15,7 @@ from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway, GatewayError
 from tests.options import long
 
-RESTART = "run `e2d restart`"
+RESTART = "run `e2d restart --socket "
 
 
 @on_newest_line
