@@ -45,9 +45,12 @@ def _target() -> Target:
         return Target()
     found: Target = context.meta.get(__name__, Target())
     given = (p.name for p in context.command.params if "--config" in p.opts)
-    if (config := context.params.get(next(given, None) or "")) not in {None, "-"}:
-        found = evolve(found, config=config, socket=None)
-    return evolve(found, socket=context.params.get("socket") or found.socket)
+    config = context.params.get(next(given, None) or "")
+    if config and config != "-":
+        found = evolve(found, config=os.path.abspath(config), socket=None)
+    if socket := context.params.get("socket"):
+        found = evolve(found, socket=os.path.abspath(socket))
+    return found
 
 
 def completed(message: str) -> str:

@@ -9,6 +9,7 @@ from attrs import evolve, frozen
 
 from twisted.application.service import IService
 
+from e2d.advice import Advice
 from e2d.cluster.codes import Code
 from e2d.cluster.maintenance.defrag import defrag_warning
 from e2d.config.configuration import Configuration
@@ -55,7 +56,7 @@ class MaintenanceParts(Feature):
     def warnings(self) -> Iterator[StatusWarning]:
         """Of the repair, of a defragmentation that fails, and of too little room."""
         if self._repair is not None and self._repair.doing is not None:
-            doing = f"repair of the full database: {self._repair.doing}"
+            doing = Advice("repair of the full database: ", self._repair.doing)
             yield StatusWarning(Code.NO_SPACE, doing)
         if self._largest is not None:
             yield from self._largest.warnings()

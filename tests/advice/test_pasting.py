@@ -4,6 +4,7 @@ import json
 import re
 import warnings
 from importlib import import_module
+from os.path import abspath
 
 from attrs import evolve
 
@@ -244,6 +245,14 @@ class OutputTests(SynchronousTestCase):
             NodeSummary.from_values(json.loads(json.dumps(summary))).outlooks[0][1],
         ):
             self.assertEqual(advised(read)["config"], ODD_PATH)
+
+    def test_relative_path(self):
+        """In another directory, it would name no file or that of another node."""
+        with recover.make_context("recover", ["-c", "e2d.yaml"]):
+            message = Failed(Advice(keep("n1"))).message
+        self.assertEqual(
+            parameters(last_command(message))["config"], abspath("e2d.yaml")
+        )
 
     def test_option_with_another_name(self):
         """Without the file, this would create a CA in the working directory."""

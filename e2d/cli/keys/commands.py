@@ -11,6 +11,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterator
 from datetime import UTC, datetime
 from functools import partial, wraps
+from os.path import abspath
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -97,7 +98,8 @@ def _command(
 ) -> str:
     """Another of these commands for the same keys and backups, as it can be pasted."""
     key = escape_key(selection.key)
-    options = [*more, *([] if path is None else ["-c", path]), *key_arguments(opening)]
+    config = [] if path is None else ["-c", path if path == "-" else abspath(path)]
+    options = [*more, *config, *key_arguments(opening)]
     if selection.is_prefix:
         flag = "--namespace" if isinstance(selection, Namespace) else "--prefix"
         return Command("e2d keys", name, flag, key, *options).line

@@ -114,15 +114,15 @@ class InFlightTests(SynchronousTestCase):
 
     def test_before_the_order(self) -> None:
         """During the snapshot that comes first, no order follows."""
-        self.interrupt("member remove n2 --yes", "/snapshot", {})
+        self.interrupt("member remove n1 --yes", "/snapshot", {})
         self.assertIn("Aborted!", self.rest(1))
         self.assertEqual(list(self.daemon.posted), ["/snapshot"])
 
     def test_too_late(self) -> None:
         """A request that cannot be withdrawn has its usual result."""
-        answers = {"/member/remove": {"message": "n2 is removed"}}
-        self.interrupt("member remove n2 --yes", "/member/remove", answers)
-        self.assertRegex(self.answered(0), "too late to interrupt.*\nn2 is removed")
+        answers = {"/member/remove": {"message": "n1 is removed"}}
+        self.interrupt("member remove n1 --yes", "/member/remove", answers)
+        self.assertRegex(self.answered(0), "too late to interrupt.*\nn1 is removed")
 
     def test_withdrawn(self) -> None:
         """The order is withdrawn by the id in its answer."""
