@@ -92,6 +92,11 @@ class SnapshotDuties:
             and seconds_without_quorum(last.observation) > _VOTE_SECONDS
         )
 
+    def has_peers(self) -> bool:
+        """Whether the gossip ring has other nodes of this cluster."""
+        last = self._loop.last_situation()
+        return last is not None and any(peer.alive for peer in last.peers)
+
     def others_go_on(self) -> bool:
         """Whether other nodes go on with the backups when this one stops."""
         last = self._loop.last_situation()

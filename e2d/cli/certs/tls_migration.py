@@ -6,8 +6,9 @@ import click
 from attrs import asdict
 
 from e2d.advice import Advice, Command
+from e2d.advice.target import map_texts
 from e2d.cli.daemon.access import DaemonLocation, daemon_options, read_status
-from e2d.cli.terminal import echo, print_json
+from e2d.cli.terminal import completed, echo, print_json
 from e2d.cluster.trust.tls_migration import MemberStage, next_action, stage_of
 from e2d.model.tls_stage import TLSStage
 from e2d.status.document import Member, Status
@@ -29,7 +30,7 @@ def migration(where: DaemonLocation, *, as_json: bool) -> None:
     """Show how far the switch to TLS is, and the next step."""
     document = migration_document(read_status(where))
     if as_json:
-        print_json(document)
+        print_json(map_texts(document, completed))
         return
     width = max(len(each["name"]) for each in document["members"])
     for each in document["members"]:

@@ -35,6 +35,7 @@ from e2d.archive.manifest import Manifest
 from e2d.archive.names import ClusterFolder
 from e2d.archive.rows import key_in
 from e2d.archive.segments import Mark, Position
+from e2d.cluster.backups.change_log import NEWS_SECONDS
 from e2d.cluster.etcd_keys import PREFIX
 from e2d.interfaces import IChangeSource, ISnapshotStore, StoreError
 from e2d.model.changes import MAX_BACKLOG, Changes
@@ -73,6 +74,9 @@ _RETRY_SECONDS = 2.0
 
 _READ_BACK_SECONDS = 2.0
 """For the newest objects of the log. Older ones were read back at their merge."""
+
+_PEERS_CHECK_SECONDS = 3.0
+"""A new writer keeps etcd up for nodes that stop too, and need a quorum for a check."""
 
 _MAX_OWN_WRITES = 100
 """So many missing revisions are examined: e2d's own records deserve no warning."""
@@ -129,6 +133,7 @@ class LastWrites(RepeatingService):
     :param has_crashed: whether etcd has ended without writing out its database.
     :param store_fails: whether the last use of the store has failed, or hangs.
     :param changes: None if the change log is switched off.
+    :param has_peers: whether other nodes run members of this cluster.
     """
 
     _store: ISnapshotStore
@@ -145,9 +150,11 @@ class LastWrites(RepeatingService):
     _duties: SnapshotDuties
     _has_crashed: Callable[[], bool]
     _store_fails: Callable[[], bool]
+    _has_peers: Callable[[], bool] = bool
     _log: Logger = field(factory=Logger)
     _folder: ClusterFolder | None = field(default=None, init=False)
     _logged: ClusterFolder | None = field(default=None, init=False)
+    _unchecked_at: float = field(default=-inf, init=False)
     _has_served: bool = field(default=False, init=False)
     _stops_with_quorum: bool = field(default=False, init=False)
     _needs_snapshot: bool = field(default=False, init=False)
@@ -214,6 +221,8 @@ class LastWrites(RepeatingService):
 
     async def _turn(self) -> float:
         has_quorum = self._note_cluster()
+        if not self._is_checked():
+            self._unchecked_at = self._clock.seconds()
         if self._store_fails():
             self._note_failure()
         elif has_quorum:  # without one, nothing is written that could fail
@@ -253,9 +262,17 @@ class LastWrites(RepeatingService):
         checked = {self._logged, self._taker.generations.checked}
         return self._folder is not None and self._folder in checked
 
+    def _only_this_node_has_checked(self) -> bool:
+        """Whether the others may not have heard yet that the log is being written."""
+        is_recent = self._clock.seconds() - self._unchecked_at < NEWS_SECONDS
+        has_checked = self._taker.generations.checked is not None
+        return is_recent and has_checked and bool(self._changes) and self._has_peers()
+
     async def _prepare(self) -> None:
         has_quorum = self._note_cluster() or self._duties.serves()
         self._stops_with_quorum = has_quorum
+        if has_quorum and self._only_this_node_has_checked():
+            await deferLater(self._clock, _PEERS_CHECK_SECONDS)
         if not has_quorum or (self._is_checked() and self._duties.others_go_on()):
             return
         with suppress(*FAILURES):

@@ -197,6 +197,7 @@ def backup_parts(
         changes=changes,
         duties=duties,
         has_crashed=has_crashed,
+        has_peers=duties.has_peers,
         store_fails=lambda: bool(heartbeats.problem) or duties.cannot_read_store(),
     )
     services = (

@@ -255,6 +255,25 @@ class LastWritesTests(SynchronousTestCase):
         daemon._last_writes._folder = None
         self.assert_stored(self.stop(others_go_on=True))
 
+    def test_new_writer(self) -> None:
+        """Its etcd stays for nodes that stop before they hear of the log."""
+        daemon = self.cluster.daemon
+        generations = daemon._last_writes._taker.generations
+        for age, stays in ((2, True), (20, False)):
+            last_writes = evolve(daemon._last_writes, has_peers=lambda: True)
+            before = [
+                self.patch(generations, "checked", None),
+                self.patch(daemon.duties, "logged_folder", lambda: None),
+            ]
+            self.successResultOf(last_writes._turn())
+            for patch in before:
+                patch.restore()
+            self.world.wait(age)
+            stopping = last_writes.stopService()
+            self.assertEqual(not stopping.called, stays)
+            self.world.wait(4)
+            self.successResultOf(stopping)
+
     def test_corrupt(self) -> None:
         """The alarm holds after the loss of quorum, when etcd does not tell it."""
         seen = SimpleNamespace(alarms=[(1, Alarm.CORRUPT)])
