@@ -17,6 +17,8 @@ from tests.harness.watching import PATIENCE
 from tests.status.test_document import full_report, sent
 
 STATUS = sent(full_report())
+MEMBERS = STATUS["cluster"]["members"]
+MEMBERS.append({**MEMBERS[0], "member_id": "a2", "name": "n2"})
 ORDER = {
     "action": "survivors",
     "preview": [],
@@ -114,15 +116,15 @@ class InFlightTests(SynchronousTestCase):
 
     def test_before_the_order(self) -> None:
         """During the snapshot that comes first, no order follows."""
-        self.interrupt("member remove n1 --yes", "/snapshot", {})
+        self.interrupt("member remove n2 --yes", "/snapshot", {})
         self.assertIn("Aborted!", self.rest(1))
         self.assertEqual(list(self.daemon.posted), ["/snapshot"])
 
     def test_too_late(self) -> None:
         """A request that cannot be withdrawn has its usual result."""
-        answers = {"/member/remove": {"message": "n1 is removed"}}
-        self.interrupt("member remove n1 --yes", "/member/remove", answers)
-        self.assertRegex(self.answered(0), "too late to interrupt.*\nn1 is removed")
+        answers = {"/member/remove": {"message": "n2 is removed"}}
+        self.interrupt("member remove n2 --yes", "/member/remove", answers)
+        self.assertRegex(self.answered(0), "too late to interrupt.*\nn2 is removed")
 
     def test_withdrawn(self) -> None:
         """The order is withdrawn by the id in its answer."""
