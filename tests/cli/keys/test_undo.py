@@ -6,6 +6,7 @@ from base64 import b64decode
 from contextlib import redirect_stderr, redirect_stdout
 from functools import partial
 from io import StringIO
+from os.path import abspath
 
 from click.testing import CliRunner
 
@@ -98,7 +99,7 @@ class AdviceTests(SynchronousTestCase):
                 )
                 self.assertEqual(
                     (given["path"], given["key"], given["unsigned"]),
-                    ("my file", ("a key",), True),
+                    (abspath("my file"), ("a key",), True),
                 )
 
 
