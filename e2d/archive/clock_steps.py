@@ -7,19 +7,27 @@ Only revisions are ordered. Two marks are *disputed* if the later revision has t
 earlier time, and they do not tell which of them is wrong. But if the time leaps far
 away and soon returns to where it was, the marks on both sides agree against those in
 between, which are ignored. Any other dispute next to a time leaves that time unclear.
+
+A clock that was set back for good also returns to where it was, just by running. So
+marks of the log are only ignored if it shows the forward half of the leap as a jump
+from one revision to a later one: see Note [Steps need a revision]. Within a revision,
+or between two objects, that time may really have passed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime, timedelta
-from itertools import groupby, pairwise
+from itertools import chain, groupby, pairwise
 
 from e2d.archive.segments import EXACT, Mark
 
 _LEAP = timedelta(seconds=30)
 _IDLE_LEAP = timedelta(minutes=10)
 """The least leaps that are ignored. Within one revision, it may be a mere pause."""
+
+_LONGEST_PAUSE = timedelta(days=30)
+"""A greater leap needs no jump, or a single time from 1970 might hide all others."""
 
 _BRIEF = 20
 """An ignored leap is so many times its duration, or lasts twice `EXACT` at most."""
@@ -65,15 +73,21 @@ def borders(marks: Sequence[Mark], moment: datetime) -> list[int]:
 def before_jump(marks: Iterable[Mark], moment: datetime) -> Mark | None:
     """The last mark of a log after which times jump over a moment, without a pause."""
     for mark, later in reversed(list(pairwise(marks))):
-        is_far = later.began_at - mark.ended_at > EXACT
-        is_over = mark.ended_at <= moment < later.ended_at
-        if is_far and is_over and mark.revision < later.revision:
+        if _is_jump(mark, later) and mark.ended_at <= moment < later.ended_at:
             return mark
     return None
 
 
-def without_leaps(marks: Iterable[Mark], loose: Collection[Mark]) -> list[Mark]:
-    """The marks that are not ignored: see Note [Clock steps]."""
+def without_leaps(
+    marks: Iterable[Mark], loose: Collection[Mark], log: Sequence[Sequence[Mark]]
+) -> list[Mark]:
+    """
+    The marks that are not ignored: see Note [Clock steps].
+
+    :param log: those of the marks that are from the log, object by object.
+    """
+    logged = set(chain.from_iterable(log))
+    jumps = [pair for part in log for pair in pairwise(part) if _is_jump(*pair)]
     ordered = sorted(marks, key=lambda mark: mark.revision)
     ahead, behind = disputed(ordered, loose)
     kept = ordered[:1]
@@ -89,18 +103,26 @@ def without_leaps(marks: Iterable[Mark], loose: Collection[Mark]) -> list[Mark]:
                 if abs(later.ended_at - mark.ended_at) > brief
             )
             # The marks of one revision are in no order: a snapshot may have it too.
-            _, back = next(groupby(others, lambda later: later.revision), (0, ()))
-            if any(abs(later.ended_at - left_at) <= brief for later in back):
+            until, back = next(groupby(others, lambda later: later.revision), (0, ()))
+            is_back = any(abs(later.ended_at - left_at) <= brief for later in back)
+            has_jumped = any(
+                abs(end.ended_at - start.ended_at - leap) <= brief
+                for start, end in jumps
+                if kept[-1].revision <= start.revision <= until
+            )
+            if is_back and (has_jumped or mark not in logged or leap > _LONGEST_PAUSE):
                 continue
         kept.append(mark)
     return kept
 
 
 def is_unclear(
-    marks: Sequence[Mark], loose: Collection[Mark], moment: datetime
+    marks: Sequence[Mark],
+    kept: Sequence[Mark],
+    loose: Collection[Mark],
+    moment: datetime,
 ) -> bool:
-    """Whether a mark next to a time is disputed, or is ignored."""
-    kept = without_leaps(marks, loose)
+    """Whether a mark next to a time is disputed, or is not among those kept."""
     before = (mark for mark in kept if mark.ended_at <= moment)
     after = (mark for mark in kept if mark.began_at > moment and mark not in loose)
     last = max(before, key=_order, default=None)
@@ -130,6 +152,10 @@ def candidates(marks: Iterable[Mark], moment: datetime) -> list[Mark]:
     for mark in sorted(found, key=lambda mark: abs(mark.ended_at - moment)):
         nearest.setdefault(mark.revision, mark)
     return list(nearest.values())[:_MAX_CANDIDATES]
+
+
+def _is_jump(mark: Mark, later: Mark) -> bool:
+    return later.began_at - mark.ended_at > EXACT and mark.revision < later.revision
 
 
 def _order(mark: Mark) -> tuple[int, datetime]:

@@ -344,10 +344,11 @@ class History:
         :raises NotRestorable: the log shows which revision that is, and lacks it; or
             the times around it contradict each other.
         """
-        marks, loose = self._marks(moment)
-        if clock_steps.is_unclear(marks, loose, moment):
+        marks, loose, names = self._marks(moment)
+        log = [self._contents.marks[name] for name in names]
+        known = clock_steps.without_leaps(marks, loose, log)
+        if clock_steps.is_unclear(marks, known, loose, moment):
             raise self._unclear(clock_steps.candidates(marks, moment))
-        known = clock_steps.without_leaps(marks, loose)
         before = [each for each in known if each.ended_at <= moment]
         if not before:
             return None
@@ -387,8 +388,8 @@ class History:
             choices,
         )
 
-    def _marks(self, moment: datetime) -> tuple[list[Mark], set[Mark]]:
-        """The marks around a time, and the loose ones: see `clock_steps.disputed`."""
+    def _marks(self, moment: datetime) -> tuple[list[Mark], set[Mark], list[LogName]]:
+        """The marks around a time, the loose ones, and the log's objects with them."""
         snapshots = self.snapshots
         begun = [name for name in snapshots if name.taken_at <= moment]
         borders = clock_steps.borders(list(map(mark_of, snapshots)), moment)
@@ -409,6 +410,7 @@ class History:
             log.update(
                 self._contents.logs[LogPart(self.folder, name.revision - 1, moment)]
             )
+        names: list[LogName] = []
         if begun or any(part.name.ended_at < snapshots[0].taken_at for part in log):
             names = _objects_around(log, moment)
             # A clock may have returned there from a step back that no name shows.
@@ -416,7 +418,7 @@ class History:
                 earlier = (part.name for part in log if part.name.last <= edge.revision)
                 names = sorted({*names, *sorted(earlier)[-_BEFORE_JUMP:]})
             marks += self._marks_in(names)
-        return marks, loose
+        return marks, loose, names
 
     def _marks_in(self, names: Iterable[LogName]) -> list[Mark]:
         return [mark for name in names for mark in self._contents.marks[name]]

@@ -132,6 +132,49 @@ class SearchTests(StepCase):
         self.log.write(70)
         self.assertIn(revision, self.offered(time))
 
+    def test_long_pause_is_no_leap(self) -> None:
+        """The same after eleven minutes without writes."""
+        self.moment()
+        time, revision = self.quiet(660)
+        self.log.write(1)
+        self.saving.off = -660.0
+        self.log.write(40)
+        self.assertIn(revision, self.offered(time))
+
+    def set_back(self) -> None:
+        """The clock is set back for good, into a pause that writes have followed."""
+        self.moment()
+        self.quiet(100)
+        self.log.write(5)
+        self.saving.off = -90.0
+
+    def test_pause_is_no_return(self) -> None:
+        """After three writes, the cluster is idle while the clock catches up."""
+        self.set_back()
+        self.log.write(3)
+        time, revision = self.quiet(60)
+        self.quiet(100)
+        self.assertIn(revision, self.offered(time))
+        self.assert_found(self.moment())
+
+    def test_unread_is_no_return(self) -> None:
+        """The clock catches up in objects of the log that the search skips."""
+        self.set_back()
+        self.saving.off = -40.0
+        time, revision = self.moment()
+        for _ in range(12):
+            self.log.write(4)
+            self.assertIn(revision, self.offered(time))
+
+    def test_only_snapshot(self) -> None:
+        """The log has not seen the leap that a snapshot is dated by."""
+        before = self.moment()
+        self.saving.off = -2 * HOUR
+        result(self.saving.service.save())
+        self.saving.off = 0.0
+        self.log.write(130)  # for a merge, so that the marks after it are read
+        self.assert_found(before)
+
     def test_right_clock(self) -> None:
         """Without a step, an idle cluster gets no writes, even after a restart."""
         self.moment()
