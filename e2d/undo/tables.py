@@ -27,10 +27,11 @@ _SCHEMA = "CREATE TABLE keys (key BLOB PRIMARY KEY, revision INT, is_restored IN
 
 
 class Damage(StrEnum):
-    """A reason why a table needs repair."""
+    """A reason why a table needs repair, or may need it."""
 
     HIDDEN_ROWS = "hidden_rows"
     DUPLICATES = "duplicates"
+    POSSIBLE_DUPLICATES = "possible_duplicates"
     INDEXES = "indexes"
     UNCHECKED = "unchecked"
 
@@ -148,7 +149,7 @@ class _Table:
             is_unique = "unique" in flags and value != b"!"  # None may be repeated
             is_suspect = not hides_none or is_restored != was_restored
             if is_unique and value == previous and is_suspect:
-                yield Damage.DUPLICATES
+                yield Damage.POSSIBLE_DUPLICATES if hides_none else Damage.DUPLICATES
             previous = value
             was_restored = is_restored
         if checksum:

@@ -16,12 +16,15 @@ _REBUILD = (
     " db.table(MODEL, version=N + 1). That rebuilds the indexes, or reports a unique"
     " value that occurs twice: then delete or change one of those rows first"
 )
+_FIND = "Find such rows with all(), and delete or change one by its primary key"
 _ADVICE = {
     Damage.HIDDEN_ROWS: "has rows that no program can see, because it was dropped or"
     " migrated since. Copy the rows that were written since elsewhere, and replace the"
     " whole table with `{replace}`",
     Damage.DUPLICATES: "may have a unique value twice, in a restored row and in a later"
-    " one. Find such rows with all(), and delete or change one by its primary key",
+    f" one. {_FIND}",
+    Damage.POSSIBLE_DUPLICATES: "has the same encrypted value twice in a unique field."
+    f" That is harmless only if it is None. {_FIND}",
     Damage.INDEXES: f"has indexes or a last-id that do not match its rows. {_REBUILD}",
     Damage.UNCHECKED: "may be inconsistent: it could not be checked ({why}). "
     + _REBUILD,
@@ -35,6 +38,12 @@ class Repair:
     table: str
     problem: Damage
     advice: str
+
+    def is_failure(self, *, has_written: bool) -> bool:
+        """Whether the restore fails for it. A mere suspicion is only a warning."""
+        if self.problem is Damage.UNCHECKED:
+            return has_written
+        return self.problem is not Damage.POSSIBLE_DUPLICATES
 
     def __str__(self) -> str:
         """One line."""

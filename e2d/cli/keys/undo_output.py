@@ -431,8 +431,12 @@ class RestoreOutput:
 
     def require_consistent(self) -> None:
         """:raises Failed: a table needs repair."""
-        if self.repairs:
+        if self._needs_repair():
             raise Failed("e2db tables still need the steps in the warnings above")
+
+    def _needs_repair(self) -> bool:
+        has_begun = bool(self._undo)
+        return any(repair.is_failure(has_written=has_begun) for repair in self.repairs)
 
     def begin(self, revision: int, undo: str) -> None:
         """The first write follows."""
@@ -459,7 +463,7 @@ class RestoreOutput:
             for fate, text in _WRITTEN.items()
             if counts[fate]
         ]
-        outcome = "Not finished" if self.repairs else "Done"
+        outcome = "Not finished" if self._needs_repair() else "Done"
         self._say(
             *_groups(done, _SURPRISES),
             f"{outcome}: {', '.join(said) or 'no key was written'}.",

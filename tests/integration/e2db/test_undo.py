@@ -44,7 +44,7 @@ class TableTests(UndoCase):
         self.users.update(5, role="admin")
         self.rows, self.good = self.users.all(), self.gateway.put("mark", "x")
 
-    def restore(self, *words, table="User/", needs=()):
+    def restore(self, *words, table="User/", needs=(), warns=()):
         """Put a table back, check which repairs it needs, and return the counts."""
         prefix = f"--prefix=/e2db/app/tables/{table}"
         point = f"--revision={self.good}"
@@ -52,7 +52,8 @@ class TableTests(UndoCase):
         words = ("restore", prefix, point, "--yes", "--json", *words)
         done = json.loads(self.keys(*words, code=1 if needs else 0).out)
         self.repairs = done.get("repairs", [])
-        self.assertEqual([repair["problem"] for repair in self.repairs], [*needs])
+        problems = [repair["problem"] for repair in self.repairs]
+        self.assertEqual(problems, [*needs, *warns])
         self.assertEqual(planned.get("repairs", []), self.repairs)
         return done["counts"]
 
@@ -200,6 +201,28 @@ class TableTests(UndoCase):
         secret.delete(twin.id)
         self.assertEqual(secret.all(), rows)
         self.assertEqual(secret.where(secret.role == "user").all(), rows[:1])
+
+    @long
+    def test_encrypted_none(self, etcd) -> None:
+        """Two rows with None look like duplicates, which is only a warning."""
+        self.begin_without_store(etcd)
+        self.fill()
+        hosts = self.db.table(Host, encrypted=True)
+        rows = [hosts.insert(Host(name, 1)) for name in "ab"]
+        self.good = self.gateway.put("mark", "x")
+        hosts.delete("a")
+        self.restore(table="Host/", warns=["possible_duplicates"])
+        self.assertCountEqual(hosts.all(), rows)
+
+    @long
+    def test_unchecked(self, etcd) -> None:
+        """A table that cannot be checked fails only a run that writes."""
+        self.begin_without_store(etcd)
+        self.fill()
+        self.users.delete(1)
+        self.gateway.put("/e2db/app/tables/User/schema", "unreadable")
+        self.restore(needs=["unchecked"])
+        self.restore(warns=["unchecked"])
 
     @long
     def test_large_row(self, etcd) -> None:
