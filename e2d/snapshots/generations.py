@@ -96,7 +96,7 @@ class GenerationCheck:
         self._compared, self._until = max(1, end - _BEFORE), end + _AFTER
         self._logged_levels.clear()
         if must_move or await self._differs(folder):
-            await self.move(folder)
+            await self.move(folder, history.heartbeat)
         else:
             self.checked, self.heartbeat = folder, history.heartbeat
 
@@ -111,7 +111,7 @@ class GenerationCheck:
             elif not await self._differs(folder):
                 self.heartbeat = beat
                 return True
-            await self.move(folder)
+            await self.move(folder, beat)
             return False
 
     async def _mark_shared(self, folder: ClusterFolder) -> None:
@@ -139,10 +139,19 @@ class GenerationCheck:
         """Whether nothing in a listing shows that `check` would leave the folder."""
         return not await self._must_move(await self._histories(catalogue), folder)
 
-    async def move(self, folder: ClusterFolder) -> None:
-        """Give the cluster another folder, unless another node has done so."""
+    async def move(
+        self, folder: ClusterFolder, beat: ClusterHeartbeat | None = None
+    ) -> None:
+        """
+        Give the cluster another folder, unless another node has done so.
+
+        :param beat: as it was found there. A cluster that has marked it as shared takes
+            the next generation, which the store may not show yet.
+        """
         self.checked = None
         generation = (await self._histories()).next_generation(folder)
+        if beat is not None and beat.is_shared:
+            generation = max(generation, folder.generation + 2)
         before = encode_lineage(folder.lineage, folder.generation)
         as_read = Compare.holds(LINEAGE, before)
         put = Put(LINEAGE, encode_lineage(folder.lineage, generation))

@@ -142,7 +142,7 @@ class SharedLogTests(ChoiceCase):
         last = self.mark()
         node, warning = self.node, "WARNING: a clone"
         node.serve()
-        self.await_generation(node, 2)
+        self.await_generation(node, 3)  # 2 is left to the clone
         fetch = ("snapshot", "fetch", "--output")
         for words in (
             (*fetch, "old.db"),
