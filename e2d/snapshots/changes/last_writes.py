@@ -391,7 +391,7 @@ class LastWrites(RepeatingService):
         listed = await list_log(self._store, folder, max(0, snapshot - MAX_BACKLOG))
         stored = snapshot
         for found in chain_from(listed, snapshot):
-            if found.name in self._upkeep.damaged:
+            if await self._upkeep.damage_of(found.name):
                 break
             stored = found.name.last
         names = (found.name for found in listed if found.name.last <= stored)

@@ -83,6 +83,7 @@ class LogUpkeep:
     gaps: dict[int, datetime] = field(factory=dict, init=False)
     _swept_at: int | None = field(default=None, init=False)
     damaged: dict[LogName, str] = field(factory=dict, init=False)
+    _lacked_key: set[LogName] = field(factory=set, init=False)
 
     async def end_of(self, folder: ClusterFolder, after: int) -> Position | None:
         """Where the log ends; None if that is not after a revision, or is not clear."""
@@ -96,8 +97,18 @@ class LogUpkeep:
             await (await self._reader()).read(name, last.append)
         except ArchiveError as error:
             self.damaged[name] = str(error)
+            if isinstance(error, KeyMissing):
+                self._lacked_key.add(name)
             return None
         return last[0].header.end
+
+    async def damage_of(self, name: LogName) -> str | None:
+        """Why an object is `damaged`, unless it only lacked a key that is here now."""
+        lacked_key = name in self._lacked_key
+        if lacked_key and await self._is_whole(await self._reader(), name):
+            self._lacked_key.discard(name)
+            self.damaged.pop(name, None)
+        return self.damaged.get(name)
 
     async def read_back(self, folder: ClusterFolder, snapshot: int) -> None:
         """Look for `damaged` objects after a snapshot's revision, the newest first."""
@@ -155,7 +166,7 @@ class LogUpkeep:
         if any(each.name.last > end for each in listed):
             return f"revision {end + 1} is missing"
         for each in chain:
-            if why := self.damaged.get(each.name):
+            if why := await self.damage_of(each.name):
                 return why
         return None
 
@@ -164,6 +175,7 @@ class LogUpkeep:
             return
         names = {each.name for each in listed}
         self.damaged = {k: why for k, why in self.damaged.items() if k in names}
+        self._lacked_key &= names
         expired = await self._expired(folder, listed) if self._may_prune() else 0
         await self._remove(each for each in listed if each.name.last <= expired)
         listed = [each for each in listed if each.name.last > expired]

@@ -19,6 +19,7 @@ from e2d.snapshots.duties import SnapshotDuties
 from simulation.backups.product import Parts
 from simulation.backups.running import moves_of, run
 from simulation.backups.states import Users
+from simulation.backups.stores import keys_of
 from simulation.backups.world import World
 from tests.options import thorough
 
@@ -150,6 +151,19 @@ class LastWritesTests(SynchronousTestCase):
         self.damage()
         self.compact()
         self.assertIn("from 4 up to 7", self.stop())
+
+    def test_key_has_arrived(self) -> None:
+        """A segment whose key was missing for a while is not damaged."""
+        daemon = self.cluster.daemon
+        without_key = self.patch(self.world, "keys", keys_of(["secret of old"]))
+        self.assertIsNone(self.successResultOf(daemon._upkeep.end_of(daemon.folder, 0)))
+        without_key.restore()
+        self.put()
+        self.put()
+        self.world.wait(3)
+        self.assert_stored(
+            self.stop(lambda: self.life.become(self.life.state.compacted_at(5)))
+        )
 
     def test_backlog(self) -> None:
         """The limit that protects a running etcd does not hold for a file."""
