@@ -55,10 +55,8 @@ class Command:
     """
     A command that an operator can paste.
 
-    :param fixed: its first words, separated by spaces.
-    :param values: further words, which may have any characters.
-    :param where: a place, or the name of a node.
-    :param selector: the ``-c FILE`` or ``--socket PATH`` that an output has chosen.
+    :ivar where: a place, or the name of a node.
+    :ivar selector: the ``-c FILE`` or ``--socket PATH`` that an output has chosen.
     """
 
     argv: tuple[str, ...]
@@ -72,6 +70,7 @@ class Command:
         where: Place | str = HERE,
         selector: tuple[str, ...] = (),
     ) -> None:
+        """Take fixed words, separated by spaces, and values with any characters."""
         self.__attrs_init__((*fixed.split(), *values), where, selector)
 
     def with_options(self, *options: str) -> Command:
