@@ -38,7 +38,7 @@ from e2d.archive.recipients import Passphrase
 from e2d.archive.sealing import WrappedKey
 from e2d.fields import Fields, InvalidDocument, Mismatch
 from e2d.model import EtcdMember, EtcdRole, MemberID, Revision, format_id
-from e2d.model.instances import read_instance_id
+from e2d.model.instances import instance_fields, read_instance_id, read_scopes
 
 _SIGNATURE = "signature"
 _SIGNED_BY = "signed_by"
@@ -381,6 +381,7 @@ class ClusterHeartbeat:
     :param logged: a revision that the snapshots and the change log reach together; None
         if the heartbeat does not say.
     :param instances: the instance ids of those members that have one.
+    :param scopes: the scope of each instance id, where it is known.
     :param raft_term: 0 if the heartbeat does not say; likewise the next three.
     :param raft_index: one that the cluster had applied before it had ``revision``.
     :param recorded_at: the revision at which etcd recorded the last snapshot.
@@ -402,6 +403,7 @@ class ClusterHeartbeat:
     snapshot: str | None = None
     logged: int | None = None
     instances: tuple[tuple[MemberID, str], ...] = ()
+    scopes: tuple[tuple[str, str], ...] = ()
     raft_term: int = 0
     raft_index: int = 0
     recorded_at: int = 0
@@ -423,7 +425,10 @@ def heartbeat_path(folder: ClusterFolder) -> str:
 def encode_heartbeat(heartbeat: ClusterHeartbeat, signing_key: bytes | None) -> bytes:
     """Encode a heartbeat; see `encode_manifest` for the key."""
     voters = [each for each in heartbeat.members if each.role is EtcdRole.VOTER]
-    instances = {key: {"instance_id": each} for key, each in heartbeat.instances}
+    instances = {
+        member_id: instance_fields(instance_id, heartbeat.scopes)
+        for member_id, instance_id in heartbeat.instances
+    }
     document = {
         "format": HEARTBEAT_FORMAT,
         "name": heartbeat_path(heartbeat.folder),
@@ -506,6 +511,7 @@ def decode_heartbeat(
                 for each in voters
                 if (instance_id := each.optional("instance_id", read_instance_id))
             ),
+            scopes=read_scopes(voter.document for voter in voters),
         )
 
 

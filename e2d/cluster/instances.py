@@ -11,12 +11,23 @@ founding or a restore has no leader to ask. So for them nothing is gone while di
 lists an instance on which no node is heard: the disk may be there. To have heard one
 earlier is not enough, since a spare may have taken a seat meanwhile. Only the instances
 of the old voters themselves are left out, which a fence counts one by one.
+
+Note [Forgotten instances]
+
+EC2 forgets an instance about an hour after its end. An id that it does not know may
+also be too new, or of another account or region. So the scope in which an instance was
+listed is recorded, and its absence only counts in answers for that same scope. One
+answer may be stale, so the absence has to last. Discovery goes on asking, also after
+the claim of a restore, and an instance that is listed again is no longer gone.
 """
 
 from __future__ import annotations
 
-from attrs import frozen
+from collections.abc import Mapping
 
+from attrs import field, frozen
+
+from e2d.cluster.wording import list_names
 from e2d.model import Address, ClusterID, MemberID, MemberRef, NodeID
 
 
@@ -49,6 +60,11 @@ class InstanceView:
     :param gone: ids of the instances that will never run again.
     :param unreachable: the other instances, if no node is heard on them now.
     :param is_after_claim: whether discovery was asked after this node's last claim.
+    :param ending: the instances that are being terminated, or on which discovery's
+        verdict is expected soon. They may still serve.
+    :param scopes: where discovery has listed each instance, now or earlier.
+    :param forgotten: see Note [Forgotten instances]. They are ending, and then gone.
+    :param unlisted: the instances that discovery does not know, which proves nothing.
     """
 
     own_id: str | None = None
@@ -56,6 +72,26 @@ class InstanceView:
     gone: frozenset[str] = frozenset()
     unreachable: tuple[str, ...] = ()
     is_after_claim: bool = False
+    ending: frozenset[str] = frozenset()
+    scopes: Mapping[str, str] = field(factory=dict, hash=False)
+    forgotten: frozenset[str] = frozenset()
+    unlisted: frozenset[str] = frozenset()
+
+    def why_not_gone(self) -> str:
+        """The reason why unlisted instances do not count as gone; empty if none are."""
+        if not self.unlisted:
+            return ""
+        here = self.scopes.get(self.own_id or "")
+        recorded = {self.scopes[name] for name in self.unlisted if name in self.scopes}
+        why = "it may be looking in another account, region or network"
+        if here and recorded - {here}:
+            why = f"it looks in {here}, not in {list_names(sorted(recorded - {here}))}"
+        elif here and not recorded:
+            why = "no account and region were recorded (e2d 1.1 does not record them)"
+        elif recorded:
+            why = "it does not find this node's own instance either"
+        names = list_names(sorted(self.unlisted))
+        return f"discovery does not know {names}, which proves nothing because {why}"
 
     def gone_instance(
         self,

@@ -27,7 +27,7 @@ from e2d.cluster.memory.last_heard import (
     LastHeardPeers,
     PeersHeard,
 )
-from e2d.cluster.memory.placements import Placements, silent_instances
+from e2d.cluster.memory.placements import Placements, watched_instances
 from e2d.cluster.memory.raft_progress import LogPositions, RaftTraffic
 from e2d.cluster.memory.timers import ConditionTimers
 from e2d.cluster.observation import Observation
@@ -113,6 +113,7 @@ class Observer:
     :param instances: what discovery says now; None without a provider.
     :param space: the room that etcd has; None where nothing is defragmented.
     :param reported: this node's copy of a restart record that etcd could not store.
+    :param absences: for how long discovery has not known each watched instance.
     :param watch: tells discovery which instances are silent.
     """
 
@@ -134,6 +135,7 @@ class Observer:
     _change_log: Callable[[], ChangeLogState | None] = lambda: None
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
     _look_up_after: Callable[[float], bool] = lambda _seconds: False
+    _absences: Callable[[], Mapping[str, float]] = dict
     _instances: Callable[[], Sequence[Instance]] | None = None
     _watch: Callable[[Collection[str]], None] = lambda _ids: None
     _space: Callable[[], Awaitable[Space]] | None = None
@@ -258,8 +260,10 @@ class Observer:
         # The rest follows from these answers, together with those of earlier turns.
         if self._instances is not None:
             listed = self._instances()
-            seen = self._placements.update(Situation(seen, self._policy), listed)
-            self._watch(silent_instances(seen))
+            seen = self._placements.update(
+                Situation(seen, self._policy), listed, self._absences()
+            )
+            self._watch(watched_instances(seen))
             claim = seen.jobs.get(JobKind.CLAIM)
             if claim and claim.result is True and self._look_up_after(claim.since):
                 instances = evolve(seen.instances, is_after_claim=True)

@@ -17,7 +17,7 @@ Note [A partial answer gives seeds]
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from random import Random
 
 from attrs import define, field
@@ -85,6 +85,10 @@ async def look_up(
     return instances
 
 
+def _own_scope(instances: Sequence[Instance]) -> str | None:
+    return next((found.scope for found in instances if found.is_self), None)
+
+
 @define(eq=False, repr=False, kw_only=True)
 class DiscoveryService(RepeatingService):
     """
@@ -114,6 +118,7 @@ class DiscoveryService(RepeatingService):
     _wanted_at: float = field(default=-math.inf, init=False)
     _watched: frozenset[str] = field(default=frozenset(), init=False)
     _watched_since: float = field(default=-math.inf, init=False)
+    _absent_since: dict[str, float] = field(factory=dict, init=False)
     retry_seconds: float = field(init=False)
 
     @retry_seconds.default
@@ -129,6 +134,11 @@ class DiscoveryService(RepeatingService):
         """What the provider says now; nothing if the last lookup did not succeed."""
         is_fresh = self.has_answered and self._failure is None
         return (self.instances or ()) if is_fresh else ()
+
+    def absences(self) -> Mapping[str, float]:
+        """The watched ids that `current` lacks, and for how many seconds it has."""
+        absent = self._absent_since if self._failure is None else {}
+        return {name: max(0.0, self._listed_at - absent[name]) for name in absent}
 
     @property
     def addresses(self) -> tuple[Address, ...] | None:
@@ -191,7 +201,7 @@ class DiscoveryService(RepeatingService):
         """Find out soon whether these instances have ended, instead of those before."""
         before, self._watched = (
             self._watched,
-            frozenset(sorted(instance_ids)[:MAX_WATCHED]),
+            frozenset(list(instance_ids)[:MAX_WATCHED]),
         )
         if self._unsettled() - before:
             since, self._watched_since = self._watched_since, self._clock.seconds()
@@ -259,11 +269,17 @@ class DiscoveryService(RepeatingService):
             )
             if self.instances is not None:
                 self._on_change()
-        answer = await look_up(self._source, self._unsettled(), self._clock)
+        watched = self._unsettled()
+        answer = await look_up(self._source, watched, self._clock)
         # Clouds forget an instance some time after its end.
         listed = {None, *(each.instance_id for each in answer)}
         forgotten = [each for each in self._gone() if each.instance_id not in listed]
         found = (*answer, *forgotten[:MAX_WATCHED])
+        is_unbroken = _own_scope(found) == _own_scope(self.current())
+        since = self._absent_since if is_unbroken else {}
+        self._absent_since = {
+            name: since.get(name, self._clock.seconds()) for name in watched - listed
+        }
         is_news = found != self.instances or not self.has_answered or self._seeds
         if is_news or self._failure is not None:
             running = sum(each.state is InstanceState.RUNNING for each in found)

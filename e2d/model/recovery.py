@@ -190,6 +190,7 @@ class RestoreProposal:
     :param instances: the instance ids of its nodes. They are not compared, since an
         older e2d leaves them out of its promise.
     :param as_of: see `RestoredData`. It is not compared either.
+    :param scopes: the scope of each instance id, where it is known.
     """
 
     proposal_id: str
@@ -205,6 +206,7 @@ class RestoreProposal:
     assumed: bool = False
     instances: tuple[tuple[NodeID, str], ...] = field(default=(), eq=False)
     as_of: datetime | None = field(default=None, eq=False)
+    scopes: tuple[tuple[str, str], ...] = field(default=(), eq=False)
 
     @property
     def restorer(self) -> InitialMember:

@@ -57,6 +57,7 @@ class StoredCluster:
 
     :param voters: none if there is no heartbeat that can be read.
     :param instances: the instance ids of those voters that have one.
+    :param scopes: the scope of each instance id, where it is known.
     :param size: its size in force; None if it is not known.
     :param revision: the highest of its heartbeat and its backups.
     :param backup_revision: that its snapshots or its change log are known to have
@@ -80,6 +81,7 @@ class StoredCluster:
     cluster_id: ClusterID
     voters: tuple[EtcdMember, ...] = ()
     instances: tuple[tuple[MemberID, str], ...] = ()
+    scopes: tuple[tuple[str, str], ...] = ()
     size: int | None = None
     revision: int = field(default=0, eq=False)
     backup_revision: int = 0

@@ -18,10 +18,11 @@ from e2d.cluster.backups.snapshots import (
     should_take_snapshots,
 )
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
+from e2d.cluster.instances import InstanceView
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.stopping import safe_to_stop
 from e2d.interfaces import IGossipRing, ILoop
-from e2d.model import Alarm, DataKind, MemberRef, StoreState
+from e2d.model import Alarm, DataKind, StoreState
 from e2d.snapshots.cluster_state import folder_of
 
 _VOTE_SECONDS = 2.0
@@ -131,7 +132,7 @@ class SnapshotDuties:
         status = last.observation.status
         return heartbeat_content(last.observation), stored, status and status.raft_term
 
-    def instances(self) -> dict[MemberRef, str] | None:
+    def instances(self) -> InstanceView | None:
         """The instance ids of members, for the heartbeat."""
         return member_instances(self._loop.last_situation())
 

@@ -14,6 +14,7 @@ from twisted.logger import Logger
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.names import ClusterFolder
+from e2d.cluster.instances import InstanceView
 from e2d.cluster.recovery.fencing import HEARTBEAT_SECONDS
 from e2d.interfaces import (
     EtcdError,
@@ -21,7 +22,6 @@ from e2d.interfaces import (
     SnapshotFailed,
     StoreError,
 )
-from e2d.model import MemberRef
 from e2d.snapshots.claims import mark_as_used
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.stalls import StallWatch
@@ -68,7 +68,7 @@ class HeartbeatWriter:
     _nonce: Callable[[int], bytes]
     _cluster_name: str
     interval: float
-    _instances: Callable[[], Mapping[MemberRef, str] | None] = dict
+    _instances: Callable[[], InstanceView | None] = InstanceView
     _logged: Callable[[ClusterFolder], int | None] = lambda _folder: None
     _has_marked: bool = field(default=False, init=False)
 
@@ -110,9 +110,10 @@ class HeartbeatWriter:
             auth_was_on=max(state.auth_was_on, before.auth_was_on if before else 0),
             follows=follows,
             address=self._taker.generations.address,
+            scopes=tuple(instances.scopes.items()),
             instances=tuple(
                 (member.member_id, instance_id)
-                for member, instance_id in instances.items()
+                for member, instance_id in instances.by_member.items()
                 if member.cluster_id == state.folder.cluster_id
             ),
         )

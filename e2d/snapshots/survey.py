@@ -255,6 +255,7 @@ def _cluster(history: History) -> StoredCluster:
         cluster_id=folder.cluster_id,
         voters=() if beat is None else tuple(beat.members),
         instances=() if beat is None else beat.instances,
+        scopes=() if beat is None else beat.scopes,
         size=min(beat.size, MAX_SIZE) if beat and beat.size else None,
         revision=max(beat.revision if beat else 0, saved),
         backup_revision=saved,

@@ -394,6 +394,7 @@ class Composition(BaseComposition):
             nonce=secrets.token_bytes,
             ring=None if ring is None else ring.gossip,
             instances=None if discovery is None else discovery.current,
+            absences=dict if discovery is None else discovery.absences,
             look_up_after=discovery.look_up_after if discovery else lambda _at: False,
             watch=(lambda _ids: None) if discovery is None else discovery.watch,
             certificates=etcd.certificates.findings,

@@ -36,12 +36,14 @@ class Cloud:
     :ivar ids: the instance that each host is now.
     :ivar cut_off: the hosts that get no answer.
     :ivar seconds: how long an answer travels.
+    :ivar scope: the account and region of its answers.
     """
 
     instances: dict[str, Instance] = field(factory=dict)
     ids: dict[_Host, str] = field(factory=dict)
     cut_off: set[_Host] = field(factory=set)
     seconds: float = 0.0
+    scope: str | None = "1/north"
     _launched: int = 0
 
     def launch(self, host: _Host) -> None:
@@ -53,7 +55,22 @@ class Cloud:
     def say(self, host: _Host, state: InstanceState) -> None:
         """Give the instance of a host a state, true or not."""
         name = self.ids[host]
-        self.instances[name] = evolve(self.instances[name], state=state)
+        self.instances[name] = evolve(
+            self.instances[name], state=state, is_ending=False
+        )
+
+    def shut_down(self, host: _Host) -> None:
+        """Say that the instance of a host is being terminated."""
+        name = self.ids[host]
+        self.instances[name] = evolve(
+            self.instances[name], state=InstanceState.GOING, is_ending=True
+        )
+
+    def forget(self) -> None:
+        """Forget the instances that are gone, as EC2 does after an hour."""
+        for name, instance in list(self.instances.items()):
+            if instance.state is InstanceState.GONE:
+                del self.instances[name]
 
     def discovery(
         self,
@@ -90,7 +107,11 @@ class _Provider:
         if self._host in self._cloud.cut_off:
             raise DiscoveryFailed("no route")
         answer = [
-            evolve(each, is_self=name == self._cloud.ids[self._host])
+            evolve(
+                each,
+                is_self=name == self._cloud.ids[self._host],
+                scope=self._cloud.scope,
+            )
             for name, each in self._cloud.instances.items()
             if each.state is not InstanceState.GONE or name in watched
         ]

@@ -342,6 +342,7 @@ class SimulatedDaemon:
             store_fails=backups.store_fails if backups and changes else bool,
             change_log=changes.state if changes else lambda: None,
             instances=self._discovery.current if self._discovery else None,
+            absences=self._discovery.absences if self._discovery else dict,
             look_up_after=self._discovery.look_up_after
             if self._discovery
             else lambda _at: False,

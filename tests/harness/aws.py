@@ -225,6 +225,15 @@ class Cloud:
             self.move(added, host)
         return added
 
+    def forget(self, instance_id: str) -> None:
+        """Forget an instance, as EC2 does about an hour after its end."""
+        with self._lock:
+            for key, reservation in list(self.backend.reservations.items()):
+                kept = [one for one in reservation.instances if one.id != instance_id]
+                reservation.instances = kept
+                if not kept:
+                    del self.backend.reservations[key]
+
     def variables(self, instance_id: str, machine: Machine = HERE) -> dict[str, str]:
         """The environment of an instance, which gets its own metadata service."""
         metadata = _Metadata(self, instance_id)

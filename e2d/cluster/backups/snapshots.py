@@ -16,13 +16,14 @@ from __future__ import annotations
 
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.guards import two_clusters
+from e2d.cluster.instances import InstanceView
 from e2d.cluster.membership.members import MemberView
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import duration_text
-from e2d.model import EtcdRole, MemberRef, Serving
+from e2d.model import EtcdRole, Serving
 
 _LATE_SECONDS = 600.0
 """No warning comes sooner: a store may be unreachable for some minutes."""
@@ -94,10 +95,11 @@ def heartbeat_content(observation: Observation) -> object:
         for each in members
         if each.role is EtcdRole.VOTER
     }
-    return voters, keys.size, keys.snapshot, observation.instances.by_member
+    instances = observation.instances
+    return voters, keys.size, keys.snapshot, instances.by_member, instances.scopes
 
 
-def member_instances(situation: Situation | None) -> dict[MemberRef, str] | None:
+def member_instances(situation: Situation | None) -> InstanceView | None:
     """
     The instance ids for the heartbeat.
 
@@ -105,9 +107,9 @@ def member_instances(situation: Situation | None) -> dict[MemberRef, str] | None
         heartbeat has the id of a member that is down.
     """
     if situation is None or not situation.observation.instances.placements:
-        return {}
+        return InstanceView()
     observation = situation.observation
-    return None if observation.store is None else observation.instances.by_member
+    return None if observation.store is None else observation.instances
 
 
 def _has_store(view: MemberView) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import define, evolve, field
 
@@ -18,6 +18,12 @@ _MAX_NODES = 1024
 _GENERATIONS = 2
 """Whose stored ids are used: a restore fences the newest, and perhaps one more."""
 
+FORGOTTEN_SECONDS = 15.0
+"""
+For so long every answer must lack an instance: about four lookups, which leaves half of
+the heartbeat's watch for building the data. See Note [Forgotten instances].
+"""
+
 
 @define(eq=False)
 class Placements:
@@ -25,12 +31,19 @@ class Placements:
 
     _own_id: str | None = field(default=None, init=False)
     _heard: dict[NodeID, Placement] = field(factory=dict, init=False)
+    _scopes: dict[str, str] = field(factory=dict, init=False)
 
-    def update(self, situation: Situation, listed: Sequence[Instance]) -> Observation:
+    def update(
+        self,
+        situation: Situation,
+        listed: Sequence[Instance],
+        absences: Mapping[str, float],
+    ) -> Observation:
         """
         Take in the nodes of this turn.
 
         :param listed: what discovery says now.
+        :param absences: for how many seconds it has not known each watched instance.
         :return: the observation with the instances, and without seeds that are gone.
         """
         own = (each.instance_id for each in listed if each.is_self)
@@ -47,10 +60,27 @@ class Placements:
         heard = {each.instance_id for each in placements if each.alive} - {None}
         ended = {each for each in listed if each.state is InstanceState.GONE}
         left = [each for each in listed if each not in ended and not each.is_self]
+        placed = {place.instance_id for place in placements if place.instance_id}
+        self._keep_scopes(situation, listed, placed)
+        scope = next((found.scope for found in listed if found.is_self), None)
+        forgotten = {
+            name for name in absences if scope and self._scopes.get(name) == scope
+        }
+        gone = {found.instance_id for found in ended if found.instance_id}
+        gone |= {name for name in forgotten if absences[name] >= FORGOTTEN_SECONDS}
+        unlisted = absences.keys() - forgotten - heard
+        staying = {found.instance_id for found in listed if not found.is_ending}
+        known = placed | {found.instance_id for found in left if found.instance_id}
         view = InstanceView(
             own_id=self._own_id,
             placements=placements,
-            gone=frozenset(each.instance_id for each in ended if each.instance_id),
+            gone=frozenset(gone),
+            ending=frozenset(
+                known - staying - gone - unlisted - heard if listed else ()
+            ),
+            scopes=self._scopes,
+            forgotten=frozenset(forgotten),
+            unlisted=frozenset(unlisted),
             unreachable=tuple(
                 each.instance_id or str(each.address)
                 for each in left
@@ -66,6 +96,20 @@ class Placements:
             instances=view,
             unreached_seeds=tuple(each for each in seeds if each not in vacated),
         )
+
+    def _keep_scopes(
+        self, situation: Situation, listed: Sequence[Instance], placed: set[str]
+    ) -> None:
+        recovery = situation.recovery
+        scopes = (
+            *(pair for proposal in recovery.proposals for pair in proposal.scopes),
+            *(pair for cluster in recovery.stored for pair in cluster.scopes),
+            *self._scopes.items(),
+            *((found.instance_id, found.scope) for found in listed),
+        )
+        self._scopes = {
+            name: scope for name, scope in scopes if scope and name in placed
+        }
 
     def _hear(self, peers: Sequence[Peer]) -> None:
         heard = {key: evolve(each, alive=False) for key, each in self._heard.items()}
@@ -100,8 +144,12 @@ def _stored(situation: Situation) -> Iterator[Placement]:
             yield Placement(instance_id=instance_id, member=member)
 
 
-def silent_instances(observation: Observation) -> set[str]:
-    """The instances of nodes that are not heard, and that a decision may wait for."""
+def watched_instances(observation: Observation) -> list[str]:
+    """
+    The instances that discovery is asked for: stored ones, then the last heard first.
+
+    Their nodes are silent and a decision may wait for them, or their scope is missing.
+    """
     view, answers = observation.instances, observation.answers
     silent = {each.instance_id for each in view.placements}
     silent -= {each.instance_id for each in view.placements if each.alive}
@@ -113,4 +161,10 @@ def silent_instances(observation: Observation) -> set[str]:
             if (each.member and answers.get(each.member.member_id, True) is None)
             or (joining and joining.node_id == each.node_id and not each.alive)
         }
-    return {each for each in silent if each and each not in view.gone}
+    wanted = silent - (view.gone - view.forgotten)
+    if view.own_id in view.scopes:
+        alive = {place.instance_id for place in view.placements if place.alive}
+        wanted |= alive - view.scopes.keys()
+    ordered = sorted(view.placements[::-1], key=lambda place: bool(place.address))
+    names = dict.fromkeys(place.instance_id for place in ordered)
+    return [name for name in names if name and name in wanted]

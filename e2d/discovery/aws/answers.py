@@ -30,7 +30,7 @@ _THROTTLED = {
 
 _WANTED = {
     *("reservationSet", "instancesSet", "item", "instanceId", "instanceState", "name"),
-    *("privateIpAddress", "ipv6Address", "nextToken"),
+    *("privateIpAddress", "ipv6Address", "ownerId", "nextToken"),
     *("DescribeAutoScalingGroupsResult", "AutoScalingGroups", "Instances", "member"),
     *("DescribeAutoScalingInstancesResult", "AutoScalingInstances", "NextToken"),
     *("AutoScalingGroupName", "InstanceId", "LifecycleState", "AvailabilityZone"),
@@ -39,7 +39,7 @@ _WANTED = {
 }
 
 _MAX_ELEMENTS, _MAX_DEPTH = 20_000, 64
-"""A page has up to 1000 instances, each with eight elements of interest."""
+"""A page has up to 1000 instances, each with ten elements of interest."""
 
 _CHUNK_BYTES = 16 * 1024
 """About a millisecond of parsing."""
@@ -53,6 +53,7 @@ class Described:
     state: str
     ipv4: str | None
     ipv6: str | None
+    account: str | None = None
 
 
 @frozen
@@ -146,6 +147,7 @@ def instances(root: Element) -> list[Described]:
             _text(each, "instanceState/name"),
             _host(each.findtext("privateIpAddress")),
             _host(each.findtext("ipv6Address")),
+            reservation.findtext("ownerId"),
         )
         for reservation in _child(root, "reservationSet")
         for each in _child(reservation, "instancesSet")

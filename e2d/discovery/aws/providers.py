@@ -3,7 +3,15 @@
 
 An instance is gone only if EC2 calls it ``terminated``. One that is shutting down, or
 that its group has given up, may still run etcd. An id that EC2 does not know may be too
-new, or of another region or account.
+new, or of another region or account: see Note [Forgotten instances] in
+`e2d.cluster.instances`.
+
+Note [The scope of an answer]
+    The credentials, ``AWS_REGION`` or the endpoint may lead to another place than this
+    instance's, and a stale answer may lack recent instances
+    (https://docs.aws.amazon.com/ec2/latest/devguide/eventual-consistency.html). So each
+    request for ids also names this instance. Only if all of them find it does the
+    answer have a scope: this instance's account and region.
 
 Note [The outage of a zone]
     ``DescribeInstances`` then fails unless its ``InstanceId`` names only instances of
@@ -31,6 +39,7 @@ from e2d.discovery.context import ProviderContext
 from e2d.discovery.http import Session, Web
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
+from e2d.model.instances import read_instance_id
 
 _MAX_FILTER_VALUES = 200
 """https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/Using_Filtering.html"""
@@ -46,8 +55,11 @@ How those lifecycle states begin. An instance on standby still belongs to its gr
 https://docs.aws.amazon.com/autoscaling/ec2/userguide/ec2-auto-scaling-lifecycle.html
 """
 
-_Listing = tuple[dict[str, bool], dict[str, Described]]
-"""By id: whether a listed instance is meant to be a node, and what EC2 said so far."""
+_ENDING = {"Terminating", "Terminating:Wait", "Terminating:Proceed", "Terminated"}
+"""Not ``Terminating:Retained``, in which an instance waits for an operator."""
+
+_Listing = tuple[dict[str, str], dict[str, Described]]
+"""By id: the lifecycle state of each listed instance, and what EC2 said so far."""
 
 
 class _Provider:
@@ -69,29 +81,42 @@ class _Provider:
         """See `IDiscovery.discover`."""
         with self._web.session() as session:
             await self._identify(session)
+            own = {self._identity.instance_id} if self._identity else set()
+            finds_own = True
             client = QueryClient(self._context, session, await self._find_region())
             try:
                 listed, described = await self._list(client)
                 wanted = {*listed, *filter(EC2_ID.fullmatch, watched)}
                 rest = sorted(wanted - described.keys())
                 # As a filter: with InstanceId, one unknown id fails the whole request.
-                for start in range(0, len(rest), _MAX_FILTER_VALUES):
-                    batch = rest[start : start + _MAX_FILTER_VALUES]
-                    described |= await _describe(client, {"instance-id": batch})
+                for start in range(0, len(rest), _MAX_FILTER_VALUES - 1):
+                    batch = {*own, *rest[start : start + _MAX_FILTER_VALUES - 1]}
+                    found = await _describe(client, {"instance-id": sorted(batch)})
+                    finds_own = finds_own and own <= found.keys()
+                    described |= found
             except DiscoveryFailed as failed:
                 if not client.may_be_outage:
                     raise
                 raise await self._with_seeds(client, failed) from None
-        own = {self._identity.instance_id} if self._identity else set()
+        scope = self._scope(described) if finds_own else None
         return [
             Instance(
-                self._address(described.get(each)),
-                each,
-                _state(described.get(each), is_meant=listed.get(each, False)),
-                is_self=each in own,
+                self._address(described.get(name)),
+                name,
+                _state(described.get(name), listed.get(name)),
+                is_self=name in own,
+                is_ending=_is_ending(described.get(name), listed.get(name)),
+                scope=scope if name in described else None,
             )
-            for each in sorted({*listed, *own, *(wanted & described.keys())})
+            for name in sorted({*listed, *own, *(wanted & described.keys())})
         ]
+
+    def _scope(self, described: Mapping[str, Described]) -> str | None:
+        """See Note [The scope of an answer]."""
+        own = described.get(self._identity.instance_id) if self._identity else None
+        if own is None or not own.account:
+            return None
+        return read_instance_id(f"{own.account}/{self._own().region}")
 
     async def _list(self, client: QueryClient) -> _Listing:
         raise NotImplementedError
@@ -200,7 +225,7 @@ class AutoScalingGroup(_Provider):
         listed, self._zones = {}, {}
         for group in groups:
             for instance_id, member in group.items():
-                listed[instance_id] = not member.state.startswith(_OUTSIDE_THE_GROUP)
+                listed[instance_id] = member.state
                 self._zones.setdefault(member.zone, []).append(instance_id)
         if len(listed) <= _MAX_FILTER_VALUES:
             return listed, {}
@@ -243,7 +268,7 @@ class TaggedInstances(_Provider):
         # In any state, which spares a request for those that are watched.
         described = await _describe(client, self._filters)
         running = (key for key, each in described.items() if each.state in _RUNNING)
-        return dict.fromkeys(running, True), described
+        return dict.fromkeys(running, "InService"), described
 
     async def _batches(self, client: QueryClient) -> list[list[str]]:
         found = []
@@ -285,11 +310,16 @@ async def _instances(
     return {each.instance_id: each for each in found}
 
 
-def _state(described: Described | None, *, is_meant: bool) -> InstanceState:
+def _state(described: Described | None, lifecycle: str | None) -> InstanceState:
     # A group lists a new instance before EC2 does.
     state = "pending" if described is None else described.state
     if state == "terminated":
         return InstanceState.GONE
-    if is_meant and state in _RUNNING:
+    if lifecycle and not lifecycle.startswith(_OUTSIDE_THE_GROUP) and state in _RUNNING:
         return InstanceState.RUNNING
     return InstanceState.GOING
+
+
+def _is_ending(described: Described | None, lifecycle: str | None) -> bool:
+    state = None if described is None else described.state
+    return state == "shutting-down" or (state != "terminated" and lifecycle in _ENDING)
