@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cli.init import files, instructions
+from e2d.cli.init import files, instructions, settings
 from e2d.cli.init.command import init
 from e2d.config import load
 from e2d.host import host_facts
@@ -59,6 +59,13 @@ class InitTests(SynchronousTestCase):
         )
         self.assertTrue(node.snapshot.encryption)
         self.assertEqual(node.snapshot.key_files, ("/x/pki/escrow.pub",))
+
+    def test_survivor(self):
+        """Survivors recover only with a store, whose heartbeat shows a partition."""
+        members = settings.members("a,b,c", None, None)
+        for store, mode in (({"file": "s3://bucket/a/"}, "survivor"), ({}, "snapshot")):
+            node = settings.checked(settings.cluster_text(None, members, store))
+            self.assertEqual(node.recovery.mode.value, mode)
 
     def test_peers(self):
         """Names are certified, a common port is used, and text stays text."""

@@ -50,6 +50,14 @@ _OPTIONS = {
 }
 """The option that a key comes from, by the beginning of its path."""
 
+_RECOVERY = """
+# If most members are gone for good, the others restore the cluster by themselves.
+# Writes that neither they nor the backups have are then lost.
+recovery:
+  mode: survivor
+"""
+"""Only with a store: its heartbeat shows a majority that is merely cut off."""
+
 _ANY_MACHINE = "192.0.2.1"
 """The nodes may be other machines than this one. The address is from RFC 5737."""
 
@@ -171,7 +179,7 @@ def cluster_text(name: str | None, members: Members, snapshot: Keys) -> str:
 {as_yaml({"caCert": CA_CERT, "caKey": CA_KEY, "certs": certs})}
 # Backups. The escrow key decrypts them even after the CA has been replaced.
 # The URL must end with a slash.
-{backups if snapshot else indent(backups, "#")}"""
+{backups + _RECOVERY if snapshot else indent(backups, "#")}"""
 
 
 def agent_text(name: str | None, etcd: Keys, snapshot: Keys) -> str:
