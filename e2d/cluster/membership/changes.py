@@ -36,6 +36,7 @@ from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.membership.removal import next_removal
 from e2d.cluster.membership.size import size_to_record
 from e2d.cluster.observation import Observation
+from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import (
     AddMember,
@@ -199,7 +200,13 @@ def _promotion(membership: Membership) -> Step | None:
         ready = membership.observation.lasted(CaughtUp(view.member_id))
         if ready is None:
             return _catching_up(view, membership)
-        if _becomes_even(membership) and ready < membership.policy.even_patience:
+        # An even number only risks the quorum, and a closed cluster has no clients yet.
+        is_open = not is_quarantined(membership.situation)
+        if (
+            is_open
+            and _becomes_even(membership)
+            and ready < membership.policy.even_patience
+        ):
             return Wait(
                 code=Code.CHANGING,
                 reason=f"learner {title(view.member)} has caught up; waiting a short"
