@@ -148,6 +148,18 @@ class HeartbeatTests(SynchronousTestCase):
         junk = content.replace(b'"i-1"', b"[]")
         self.assertEqual(decode_heartbeat(junk, FOLDER, ()), HEARTBEAT)
 
+    def test_instance_scopes(self) -> None:
+        """A scope stands beside the unchanged id, and an invalid one is ignored."""
+        plain = evolve(HEARTBEAT, instances=((VOTER.member_id, "i-1"),))
+        beat = evolve(plain, scopes=(("i-1", "1/north"),))
+        content = encode_heartbeat(beat, None)
+        document = json.loads(encode_heartbeat(plain, None))
+        document["voters"][0]["instance_scope"] = "1/north"
+        self.assertEqual(json.loads(content), document)
+        self.assertEqual(decode_heartbeat(content, FOLDER, ()), beat)
+        junk = content.replace(b'"1/north"', b"[]")
+        self.assertEqual(decode_heartbeat(junk, FOLDER, ()), plain)
+
     def test_without_a_name(self) -> None:
         """The first heartbeats had no folder, size, interval or snapshot."""
         document = json.loads(encode_heartbeat(HEARTBEAT, None))
@@ -241,3 +253,9 @@ class LaterFieldsTests(SynchronousTestCase):
         """Raft's position, and the generations before."""
         stored = (self.released / "heartbeat-with-raft-1.json").read_bytes()
         self.assertEqual(decode_heartbeat(stored, FOLDER, [b"key"]), WITH_RAFT)
+
+    def test_heartbeat_with_scope(self) -> None:
+        """The account and region of a voter's instance."""
+        stored = (self.released / "heartbeat-with-scope-1.json").read_bytes()
+        heartbeat = decode_heartbeat(stored, FOLDER, [b"key"])
+        self.assertEqual(heartbeat.scopes, (("i-1", "123456789012/eu-west-1"),))

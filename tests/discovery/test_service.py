@@ -174,6 +174,28 @@ class DiscoveryServiceTests(SynchronousTestCase):
         self.assertEqual((self.next([N1]), self.source.watched), (30, set()))
         self.assertIn(GONE, lookups.instances)
 
+    def test_absences(self) -> None:
+        """A failure, another scope or a sighting starts an absence again."""
+        own = Instance(N1, "i-1", is_self=True, scope="a")
+        lookups = self.start([own])
+        lookups.watch(["i-3"])
+        for answer in (
+            DiscoveryFailed("a zone is down"),
+            [Instance(N1, "i-1", is_self=True)],
+            [own, Instance(N2, "i-3")],
+        ):
+            self.next(answer)
+            self.assertFalse(any(lookups.absences().values()))
+            self.next([own])
+            self.next([own])
+            self.assertEqual(lookups.absences(), {"i-3": 5})
+
+    def test_watches_the_first(self) -> None:
+        """The instances of a year ago do not crowd out those of today."""
+        self.start([N1]).watch(["i-z", *(f"i-{number}" for number in range(99))])
+        self.next([N1])
+        self.assertIn("i-z", self.source.watched)
+
     def test_watch_ends(self) -> None:
         """A machine that stays silent does not use up the cloud's rate limit."""
         self.start([N1]).watch(["i-3"])

@@ -50,11 +50,11 @@ def expect_whole(run: RecoveryRun, seconds: float = SOON) -> None:
         run.checks.violated("slow", f"not whole after {seconds} s")
 
 
-def expect_no_removal(run: RecoveryRun) -> None:
+def expect_no_removal(run: RecoveryRun, seconds: float = 45.0) -> None:
     """No member is removed, for less than ``evictAfter``."""
     removed: list[MemberID] = []
     run.simulation.removals.append(removed.append)
-    if run.within(45.0, lambda: removed):
+    if run.within(seconds, lambda: removed):
         run.checks.violated("haste", "a member was removed")
 
 
@@ -80,7 +80,8 @@ def others_restarted(run: RecoveryRun, cloud: Cloud) -> None:
 
 
 def going(run: RecoveryRun, cloud: Cloud) -> None:
-    """An instance is stopped, and later not listed."""
+    """An instance is stopped, and later not listed by a cloud without scopes."""
+    cloud.scope = None
     host = run.form()[0]
     run.switch_off([host])
     cloud.say(host, InstanceState.GOING)
@@ -190,6 +191,95 @@ def fleet_wrongly_gone(run: RecoveryRun, cloud: Cloud) -> None:
     run.simulation.heal()
 
 
+def _overnight(run: RecoveryRun, cloud: Cloud) -> None:
+    terminate(run, cloud, run.form())
+    cloud.forget()
+
+
+def _expect_halt(run: RecoveryRun, word: str) -> None:
+    """New nodes restore nothing, and say why. Then an operator helps."""
+    run.switch_on(run.add(3))
+    run.expect_no_restore(3 * SOON)
+    step = run.hosts[0].daemon.loop.decisions.plan
+    if word not in step.reason:
+        run.checks.violated("unexplained", str(step))
+    run.command(run.hosts[0])
+
+
+def forgotten(run: RecoveryRun, cloud: Cloud) -> None:
+    """The cloud has forgotten the fleet. That is confirmed during the watch."""
+    _overnight(run, cloud)
+    run.switch_on(run.add(3))
+    run.expect_no_restore(30.0)
+    for host in run.hosts:
+        if len(host.daemon.loop.last_situation().observation.instances.gone) < 3:
+            run.checks.violated("slow", "not confirmed by the end of the watch")
+
+
+def forgotten_restorers(run: RecoveryRun, cloud: Cloud) -> None:
+    """Only a claim names the forgotten instances."""
+    terminate(run, cloud, run.form())
+    run.switch_on(run.add(3))
+    run.until(lambda: run.checks.committed, None)
+    terminate(run, cloud, run.hosts)
+    cloud.forget()
+    run.switch_on(run.add(3))
+
+
+def other_account(run: RecoveryRun, cloud: Cloud) -> None:
+    """The new nodes ask where the old instances never were."""
+    _overnight(run, cloud)
+    cloud.scope = "2/north"
+    _expect_halt(run, "1/north")
+
+
+def not_recorded(run: RecoveryRun, cloud: Cloud) -> None:
+    """The heartbeat is one of e2d 1.1."""
+    cloud.scope = None
+    _overnight(run, cloud)
+    cloud.scope = "1/north"
+    _expect_halt(run, "recorded")
+
+
+def stale_answers(run: RecoveryRun, cloud: Cloud) -> None:
+    """A stopped instance is missing from two answers in three."""
+    host = run.form()[0]
+    run.switch_off([host])
+    cloud.say(host, InstanceState.GOING)
+    name = cloud.ids[host]
+    for _ in range(3):
+        instance = cloud.instances.pop(name)
+        expect_no_removal(run, 12.0)
+        cloud.instances[name] = instance
+        expect_no_removal(run, 6.0)
+    run.switch_on([host])
+
+
+def listed_again(run: RecoveryRun, cloud: Cloud) -> None:
+    """Stopped instances seem forgotten, and are listed again before the watch ends."""
+    old = run.form()
+    run.switch_off(old)
+    hidden = dict(cloud.instances)
+    cloud.instances.clear()
+    new = run.add(3)
+    run.switch_on(new)
+    run.simulation.run(25.0)
+    cloud.instances.update(hidden)
+    run.expect_no_restore(2 * SOON)
+    run.switch_off(new)
+    run.switch_on(old)
+
+
+def no_third_node(run: RecoveryRun, cloud: Cloud) -> None:
+    """A cluster that is restored on two nodes opens without waiting for a third."""
+    terminate(run, cloud, run.form()[:2])
+    run.switch_on(run.add(1))
+    run.until(lambda: run.checks.committed)
+    if not run.within(SOON, lambda: run.checks.opened[1:]):
+        run.checks.violated("slow", "the restored cluster stays closed")
+    run.switch_on(run.add(1))
+
+
 def _tell(story: Story, run: RecoveryRun) -> None:
     cloud = run.simulation.cloud = Cloud()
     story(run, cloud)
@@ -202,6 +292,8 @@ def in_cloud(story: Story, policy: Policy = PATIENCE) -> RecoveryScenario:
 
 
 NO_STORE = evolve(SURVIVOR, store=None)
+QUICK = evolve(STORED, snapshot_interval=10.0)
+"""Its watch takes 30 seconds, as that of a cluster with a change log."""
 
 SCENARIOS = {
     "terminated": evolve(in_cloud(terminated), make_ring=gossip_ring),
@@ -219,7 +311,21 @@ SCENARIOS = {
         partial(_tell, spares_took_over), evolve(NO_STORE, evict_after=SOON)
     ),
     "fleet_wrongly_gone": in_cloud(fleet_wrongly_gone, STORED),
+    "forgotten": in_cloud(forgotten, QUICK),
+    "no_third_node": in_cloud(no_third_node, evolve(SURVIVOR, even_patience=60.0)),
 }
+
+LONG_SCENARIOS = {
+    story.__name__: in_cloud(story, QUICK)
+    for story in (
+        forgotten_restorers,
+        other_account,
+        not_recorded,
+        stale_answers,
+        listed_again,
+    )
+}
+ALL_SCENARIOS = SCENARIOS | LONG_SCENARIOS
 
 _MEMORY = "cluster.memory.placements"
 
@@ -234,7 +340,7 @@ class GoneTests(SynchronousTestCase):
         """The invariants hold, and the cluster comes back with no operator."""
         failed = [
             f"{name}, {story}"
-            for name, scenario in SCENARIOS.items()
+            for name, scenario in (ALL_SCENARIOS if LONG else SCENARIOS).items()
             for story in failing_seeds(scenario, range(6 if LONG else 1))
         ]
         self.assertEqual(failed, [])
@@ -250,21 +356,32 @@ class MutantTests(SynchronousTestCase):
 
     def assert_caught(self, name: str, violated: str, *edits: Edit) -> None:
         """One of the first seeds of a scenario violates this."""
-        scenario = evolve(SCENARIOS[name], parts=changed_parts(name, edits))
+        scenario = evolve(ALL_SCENARIOS[name], parts=changed_parts(name, edits))
         with self.assertRaises(PropertyViolated) as caught:
             list(map(scenario.run, range(12)))
         self.assertEqual(caught.exception.property, violated)
 
     def test_by_address(self) -> None:
         """An instance counts as gone if one at its address is."""
-        old = "for each in ended if each.instance_id"
-        new = "for each in listed if each.address in {e.address for e in ended}"
+        old = "for found in ended if found.instance_id"
+        new = "for found in listed if found.address in {e.address for e in ended}"
         self.assert_caught("disk_moved", "haste", (_MEMORY, old, new))
 
     def test_going_counts(self) -> None:
         """So does one that is stopped."""
         edit = (_MEMORY, "is InstanceState.GONE", "is not InstanceState.RUNNING")
         self.assert_caught("going", "haste", edit)
+
+    def test_any_scope(self) -> None:
+        """An absence counts wherever discovery looks."""
+        edit = (_MEMORY, " and self._scopes.get(name) == scope", "")
+        self.assert_caught("other_account", "unwanted", edit)
+        self.assert_caught("not_recorded", "unwanted", edit)
+
+    def test_one_answer(self) -> None:
+        """The first answer that lacks an instance is believed."""
+        edit = (_MEMORY, ">= FORGOTTEN_SECONDS", ">= 0")
+        self.assert_caught("stale_answers", "haste", edit)
 
     def test_no_raft_silence(self) -> None:
         """The leader is not asked."""

@@ -81,6 +81,45 @@ class CloudTests(NetworkTestCase):
         self.live(type="aws/tags", matches=TAGS)
 
     @long
+    def test_scaled_to_zero(self) -> None:
+        """New instances restore the cluster after EC2 has forgotten the old ones."""
+        store = Path(self.mktemp()).absolute()
+        store.mkdir()
+        cluster = self.cluster(
+            discovery={"type": "aws/autoscaling-group"},
+            gossip={"keys": [KEY]},
+            snapshot={"file": f"file://{store}/"},
+        )
+        ids = self.cloud.group(3)
+        old = self.boot_group(cluster, 1)
+        until(
+            "there is a change log",
+            lambda: any(
+                '"logged"' in head.read_text() for head in store.rglob("head.json")
+            ),
+            scaled(120),
+        )
+        cluster.write(old[0])
+        for node in old:
+            node.stop()
+        self.cloud.groups.set_desired_capacity("orders", 0)
+        for instance_id in ids:
+            self.cloud.forget(instance_id)
+        self.cloud.groups.set_desired_capacity("orders", 3)
+        new = self.boot_group(cluster, 4)
+        cluster.check(*new)
+        self.assertNotIn("E2D-H23", "".join(node.log() for node in new))
+
+    def boot_group(self, cluster: Cluster, first: int) -> list[Node]:
+        """Start the nodes of all instances, and wait until they vote."""
+        ids = dict(enumerate(self.cloud.members(), start=first))
+        for number, instance_id in ids.items():
+            self.cloud.move(instance_id, f"10.77.0.{number}")
+        nodes = [self.boot(cluster, number, ids[number]) for number in ids]
+        cluster.await_voters(*(node.name for node in nodes))
+        return nodes
+
+    @long
     def test_endpoints(self) -> None:
         """``e2d endpoints`` finds the member from an instance that runs no daemon."""
         cluster = self.cluster(

@@ -69,15 +69,14 @@ class Placements:
         gone = {found.instance_id for found in ended if found.instance_id}
         gone |= {name for name in forgotten if absences[name] >= FORGOTTEN_SECONDS}
         unlisted = absences.keys() - forgotten - heard
-        staying = {found.instance_id for found in listed if not found.is_ending}
-        known = placed | {found.instance_id for found in left if found.instance_id}
+        by_id = {found.instance_id: found for found in listed if found.instance_id}
+        ending = {name for name in by_id if by_id[name].is_ending}
+        undecided = placed - by_id.keys() - unlisted - heard
         view = InstanceView(
             own_id=self._own_id,
             placements=placements,
             gone=frozenset(gone),
-            ending=frozenset(
-                known - staying - gone - unlisted - heard if listed else ()
-            ),
+            ending=frozenset((ending | undecided) - gone),
             scopes=self._scopes,
             forgotten=frozenset(forgotten),
             unlisted=frozenset(unlisted),

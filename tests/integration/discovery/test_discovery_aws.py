@@ -36,6 +36,7 @@ GROUP = Discovery(type="aws/autoscaling-group")
 NAMED = evolve(GROUP, matches=(("name", "orders"),))
 TAGGED = Discovery(type="aws/tags", matches=tuple(TAGS.items()))
 UNKNOWN = "i-0123456789abcdef0"
+SCOPE = f"123456789012/{REGION}"
 
 
 class CloudTestCase(TestCase):
@@ -125,6 +126,34 @@ class Contract(DiscoveryContract):
             self.cloud.backend.get_instance(self.other)._state.name = name
             found.append(await self.state(provider))
         self.assertEqual(found, ["running", "going", "going", "going", "gone"])
+
+    async def test_ending(self) -> None:
+        """An instance that is stopped will not end by itself."""
+        provider = self.provider()
+        for name in ("stopping", "stopped", "shutting-down"):
+            self.cloud.backend.get_instance(self.other)._state.name = name
+            answer = await provider.discover([self.other])
+            is_ending = any(instance.is_ending for instance in answer)
+            self.assertEqual(is_ending, name == "shutting-down", name)
+
+    async def scopes(self, provider: IDiscovery) -> dict[str, str | None]:
+        """The scopes in an answer, by id, while the other instance is watched."""
+        answer = await provider.discover([self.other])
+        return {instance.instance_id: instance.scope for instance in answer}
+
+    async def test_forgotten(self) -> None:
+        """An answer has a scope only if the request for ids finds this instance."""
+        provider = self.provider()
+        self.assertEqual((await self.scopes(provider))[self.other], SCOPE)
+        self.cloud.groups.terminate_instance(self.other, True)
+        self.cloud.forget(self.other)
+        self.assertEqual(await self.scopes(provider), {self.own: SCOPE})
+        self.cloud.interfere = lambda asked: (
+            (200, "<R><reservationSet/></R>")
+            if self.other in asked.form.values()
+            else None
+        )
+        self.assertEqual(await self.scopes(provider), {self.own: None})
 
     async def test_replaced(self) -> None:
         """One request tells of those that are listed and those that are watched."""
@@ -220,6 +249,14 @@ class GroupTests(Contract, CloudTestCase):
             found[name] = await self.state(provider)
         self.assertEqual(found, expected)
 
+    async def test_ending_in_the_group(self) -> None:
+        """A termination hook ends by itself, unlike the other ways out of a group."""
+        provider = self.provider()
+        for name in ("Terminating:Wait", "Terminating:Retained", "Detaching"):
+            self.cloud.members()[self.other].lifecycle_state = name
+            is_ending = any(found.is_ending for found in await provider.discover())
+            self.assertEqual(is_ending, name == "Terminating:Wait", name)
+
     async def test_too_new(self) -> None:
         """An instance that only its group knows yet runs, without an address."""
         self.cloud.interfere = lambda asked: (
@@ -305,6 +342,13 @@ class TagTests(Contract, CloudTestCase):
             [["us-gov-west-1", "sts"], ["us-gov-west-1", "ec2"]],
         )
 
+    async def test_looks_elsewhere(self) -> None:
+        """Another region gives no scope, nor does an account without this instance."""
+        elsewhere = self.provider(AWS_REGION="us-east-2")
+        self.assertEqual(await self.scopes(elsewhere), {self.own: None})
+        stranger = self.provider(AWS_REGION=REGION, **self.cloud.variables(UNKNOWN))
+        self.assertEqual(set((await self.scopes(stranger)).values()), {None})
+
     async def test_nobody(self) -> None:
         """That no instance has the tags is an answer."""
         provider = self.provider(evolve(TAGGED, matches=(("cluster", "other"),)))
@@ -313,7 +357,8 @@ class TagTests(Contract, CloudTestCase):
     async def test_no_address(self) -> None:
         """An instance without an address is not left out."""
         self.cloud.move(self.other, None)
-        self.assertIn(Instance(None, self.other), await self.provider().discover())
+        answer = await self.provider().discover()
+        self.assertIn(Instance(None, self.other, scope=SCOPE), answer)
 
     async def test_dual_stack(self) -> None:
         """The address is of the family that this node gossips with."""
