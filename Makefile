@@ -138,6 +138,7 @@ programs:
 	@scripts/fetch-serf || test -z "$$CI"
 	@scripts/fetch-nft || test -z "$$CI"
 	@scripts/fetch-seaweedfs || test -z "$$CI"
+	@scripts/fetch-opentofu || test -z "$$CI"
 	@scripts/fetch-axe || test -z "$$CI"
 	@scripts/fetch-glibc || test -z "$$CI"
 	@scripts/fetch-conda "$(CURDIR)/build/actionlint" actionlint actionlint || test -z "$$CI"

@@ -1,0 +1,46 @@
+# A network and a cluster in an empty account. The region comes from AWS_REGION.
+#
+#   tofu init
+#   tofu apply -var package=../../../build/dist/e2d_VERSION_amd64.deb
+
+terraform {
+  required_providers {
+    aws = { source = "hashicorp/aws" }
+  }
+}
+
+variable "package" {
+  type = string
+}
+
+module "etcd" {
+  source = "./.."
+  name   = "orders"
+  # Taken from the associations, so that the routes exist for as long as the instances do.
+  subnet_ids   = aws_route_table_association.zone[*].subnet_id
+  client_cidrs = [aws_vpc.main.cidr_block]
+  package      = var.package
+}
+
+output "endpoint" {
+  value = module.etcd.endpoint
+}
+
+output "ca_cert" {
+  value = module.etcd.ca_cert
+}
+
+output "client_cert" {
+  value     = module.etcd.clients["client"].cert
+  sensitive = true
+}
+
+output "client_key" {
+  value     = module.etcd.clients["client"].key
+  sensitive = true
+}
+
+output "escrow_key" {
+  value     = module.etcd.escrow_key
+  sensitive = true
+}
