@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from itertools import count
@@ -19,7 +19,7 @@ from urllib.parse import unquote
 
 from attrs import frozen
 
-from e2d.rpc.channel import open_channel
+from e2d.rpc.channel import GrpcChannel, open_channel
 from e2d.rpc.errors import CallError
 from e2d.rpc.methods import AUTHENTICATE, PUT, RANGE, Method
 from tests.harness.cluster_node import Node
@@ -75,17 +75,25 @@ class SteadyWriter:
     It speaks gRPC: etcd's gateway refuses client certificates once there are users.
     """
 
-    def __init__(self, nodes: Sequence[Node]) -> None:
-        keys = nodes[0].keys
-        tls = (
-            {"ca": keys["caCert"], **keys["certs"]["client"]} if "certs" in keys else {}
-        )
-        self._channels = [open_channel("127.0.0.1", n.client, **tls) for n in nodes]
-        self._auth = keys["etcd"].get("auth")
+    def __init__(
+        self, channels: Sequence[GrpcChannel], auth: Mapping[str, str] | None = None
+    ) -> None:
+        self._channels = channels
+        self._auth = auth
         self._token: tuple[tuple[str, str], ...] = ()
         self._failures = 0
         self._numbers = count()
         self.writes: list[Write] = []
+
+    @classmethod
+    def to(cls, nodes: Sequence[Node]) -> SteadyWriter:
+        """A writer with the credentials of these nodes."""
+        keys = nodes[0].keys
+        tls = (
+            {"ca": keys["caCert"], **keys["certs"]["client"]} if "certs" in keys else {}
+        )
+        channels = [open_channel("127.0.0.1", node.client, **tls) for node in nodes]
+        return cls(channels, keys["etcd"].get("auth"))
 
     @contextmanager
     def writing(self) -> Iterator[None]:

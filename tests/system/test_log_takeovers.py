@@ -47,7 +47,7 @@ class TakeoverTests(LogCase):
         self.stored(self.put(self.ring, self.nodes[0]), *self.nodes)
         # The heartbeats that follow the founding are over by then.
         self.ring.await_looks(2, *self.nodes)
-        self.client = SteadyWriter(self.nodes)
+        self.client = SteadyWriter.to(self.nodes)
 
     def log_writer(self):
         """Wait until the store has a new write, and return the node that stored it."""

@@ -176,7 +176,7 @@ class LossWindowTests(LogCase):
         random, errors = Random(seed), []
         kinds = [*islice(cycle((AT_ONCE, IN_WINDOW, WRITER_FIRST)), ROUNDS), None]
         cluster, nodes = self.secured(newest())
-        writer = SteadyWriter(nodes)
+        writer = SteadyWriter.to(nodes)
         with writer.writing():
             first = writer.writes[0]
             for pair in pairwise(kinds):

@@ -49,7 +49,7 @@ class StopCase(LogCase):
     @contextmanager
     def load(self, nodes):
         """Write to each node, and give the one that writes the log."""
-        self.clients = [SteadyWriter([node]) for node in nodes]
+        self.clients = [SteadyWriter.to([node]) for node in nodes]
         with ExitStack() as stack:
             for client in self.clients:
                 stack.enter_context(client.writing())

@@ -132,7 +132,7 @@ class ClusterTests(RestoreTestCase):
         start(cluster)
         self.assertTrue(admits(first, "client"))
         members = [node.identity() for node in nodes]
-        writer = SteadyWriter(nodes)
+        writer = SteadyWriter.to(nodes)
         with writer.writing():
             install(first)
             self.assertEqual(first.stop(), 0)

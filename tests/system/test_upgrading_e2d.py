@@ -41,7 +41,7 @@ class UpgradeTests(LogCase):
         self.backups = {"file": self.directory()["file"]}
         self.ring = self.backed_up(snapshot=self.backups, gossip={"keys": [KEY]})
         self.nodes = self.ring.prepare(3)
-        self.writer = SteadyWriter(self.nodes)
+        self.writer = SteadyWriter.to(self.nodes)
         self.reader = Reader(self, "upgrading-e2d")
         self.stops_seen = defaultdict(list)
 
