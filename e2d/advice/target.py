@@ -29,6 +29,7 @@ _TAKE_SOCKET = {
     "resume",
     "scale",
     "status",
+    "wait",
     "why",
 }
 _TAKE_NO_CONFIG = {"completion", "config schema", "explain", "init", "version"}

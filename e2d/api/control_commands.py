@@ -6,7 +6,7 @@ A command gets the body of the request and who sent it, and returns the answer.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 
@@ -14,6 +14,7 @@ from attrs import asdict
 
 from e2d.api.documents import preview_document
 from e2d.api.request_parsing import (
+    BadRequest,
     parse_empty,
     parse_given_order,
     parse_key,
@@ -24,6 +25,7 @@ from e2d.api.request_parsing import (
     parse_restart_order,
     parse_size,
     parse_stage,
+    parse_wait,
 )
 from e2d.cluster.restarts.record import Task
 from e2d.interfaces import (
@@ -41,7 +43,7 @@ from e2d.interfaces import (
 )
 from e2d.model import KeySurvey, NodeKeys, format_id
 from e2d.model.summary import Paused
-from e2d.status.document import Snapshot
+from e2d.status.document import BackupGoal, Snapshot, WaitAnswer
 from e2d.status.json_form import Document, to_json
 
 
@@ -193,6 +195,31 @@ def snapshot_commands(snapshots: ISnapshotControl | None) -> dict[str, Command]:
         return {"taken": taken, "newest": to_json(Snapshot.of(newest))}
 
     return {"/snapshot": Command("take a snapshot", save)}
+
+
+def wait_commands(
+    checks: Mapping[str, Callable[[], Awaitable[str | None]]],
+) -> dict[str, Command]:
+    """:param checks: by condition; each returns why that does not hold."""
+
+    async def run(condition: str, body: bytes, _by: str) -> Document:
+        parse_wait(body)
+        return dict(to_json(WaitAnswer(await checks[condition]())))
+
+    return {f"/wait/{name}": Command("wait", partial(run, name)) for name in checks}
+
+
+def backup_wait_commands(
+    check: Callable[[BackupGoal | None, float], Awaitable[WaitAnswer]] | None,
+) -> dict[str, Command]:
+    """:param check: None if no store is configured."""
+
+    async def run(body: bytes, _by: str) -> Document:
+        if check is None:
+            raise BadRequest("this node makes no backups: set snapshot.file")
+        return dict(to_json(await check(*parse_wait(body))))
+
+    return {"/wait/backed-up": Command("wait for a backup", run)}
 
 
 async def refuse_as_agent(_body: bytes, _by: str) -> Document:

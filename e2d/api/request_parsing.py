@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import NoReturn
 
 from e2d import fields as check
@@ -26,6 +27,8 @@ from e2d.fields import Fields, InvalidDocument, Mismatch
 from e2d.interfaces import ORIGINAL
 from e2d.model import GIVEN_FILE, KeyName, Pause, SnapshotSource, is_lineage
 from e2d.model.trust import Stage
+from e2d.status.document import BackupGoal
+from e2d.status.json_form import from_json
 
 DEFAULT_PAUSE_SECONDS = 3600.0
 """A pause always ends, so that a forgotten one does not disable e2d for ever."""
@@ -45,6 +48,10 @@ RFC3339 = re.compile(
 )
 
 _key_name = check.matching("[0-9a-f]{8}", "the 8 hex digits that identify a gossip key")
+_milliseconds = check.typed(int, "milliseconds", lambda count: 0 <= count < 1 << 53)
+_goal = check.converted(
+    check.typed(dict, "an object"), "a goal", partial(from_json, BackupGoal)
+)
 _member = check.line(MAX_MEMBER_LENGTH)
 _lineage = check.typed(str, "16 hex digits", is_lineage)
 _snapshot = check.typed(
@@ -64,6 +71,13 @@ _reason = check.typed(
 
 class BadRequest(Exception):
     """The body of a request is not valid. The message is one line for the client."""
+
+
+def parse_wait(body: bytes) -> tuple[BackupGoal | None, float]:
+    """Parse the goal of a wait, and the seconds for which it has lasted."""
+    with _request(body, "goal", "waited_ms") as fields:
+        goal = fields.optional("goal", _goal)
+        return goal, (fields.optional("waited_ms", _milliseconds) or 0) / 1000
 
 
 def parse_pause(body: bytes, *, now_at: datetime, by: str) -> Pause:

@@ -331,7 +331,9 @@ class CommandPage:
         by = f"uid {uid}"
         assert request.content is not None
         body = request.content.read()
-        self._log.info(
+        is_poll = request.path.startswith(b"/wait/")
+        self._log.emit(
+            LogLevel.debug if is_poll else LogLevel.info,
             "{by} (pid {pid}) asks to {command}",
             by=by,
             pid=pid,

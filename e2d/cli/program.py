@@ -22,6 +22,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
         "Show whether the cluster is healthy and, if not, what to do.",
     ),
     "why": ("status.commands", "Show the last decisions and the reasons for them."),
+    "wait": ("wait", "Wait until this node serves, may stop, or is backed up."),
     "explain": ("explain", "Explain a code from the status or the log."),
     "endpoints": ("endpoints", "Print the URLs at which clients reach etcd."),
     "etcdctl": ("etcdctl", "Run etcdctl on this cluster."),

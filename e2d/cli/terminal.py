@@ -108,7 +108,8 @@ class NotForAgent(click.ClickException):
 def require_agent_command(config: str) -> None:
     """:raises NotForAgent: this command does not work with an agent's file."""
     command = click.get_current_context().find_root().invoked_subcommand
-    if command not in {"config", "keys", "snapshot", "status", "why", "endpoints"}:
+    usable = {"config", "keys", "snapshot", "status", "wait", "why", "endpoints"}
+    if command not in usable:
         raise NotForAgent(str(command), config)
 
 

@@ -130,6 +130,14 @@ class EtcdQueries:
             others={} if mine is None else await self._ask_others(mine, known or ()),
         )
 
+    async def ask_at(self, client_url: str) -> Answers:
+        """Query another node's member. ``others`` then includes that member."""
+        client = self._peers.client((client_url,))
+        found = Answers() if client is None else await evolve(self, client=client).ask()
+        if (status := found.status) is None:
+            return found
+        return evolve(found, others={**found.others, status.member_id: status})
+
     async def _keys(self) -> ClusterKeys:
         """All keys of e2d, at one revision. Too many to read count as undecodable."""
         found: list[tuple[bytes, bytes]] = []

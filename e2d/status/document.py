@@ -234,6 +234,27 @@ class Decisions:
     decisions: tuple[Decision, ...]
 
 
+@frozen
+class BackupGoal:
+    """A revision, and the folder in the store of the generation that has it."""
+
+    folder: str
+    revision: int
+
+
+@frozen
+class WaitAnswer:
+    """
+    One check of a condition of ``e2d wait``.
+
+    :param reason: why the condition does not hold; None if it does.
+    :param goal: to be sent with the next request, since the daemon may restart.
+    """
+
+    reason: str | None
+    goal: BackupGoal | None = None
+
+
 def target_of(status: Report | Status) -> Target:
     """The daemon that a status is about, for the commands that it advises."""
     return status.node.target(status.other_nodes)

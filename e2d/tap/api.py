@@ -64,6 +64,7 @@ def api_parts(
         # The API speaks HTTP/1.1. Only backups use h2, and import it in a thread.
         import_without("twisted.web.server", optional="h2")
     from e2d.api.control_commands import (
+        backup_wait_commands,
         key_commands,
         refuse_as_agent,
         rotation_commands,
@@ -74,11 +75,13 @@ def api_parts(
 
     # The commands of a feature that is off say so.
     commands = key_commands(None) | snapshot_commands(None) | rotation_commands(None)
+    commands |= backup_wait_commands(None)
     for feature in features:
         commands |= feature.commands()
     if configuration.is_agent:
         refusal = Command("control the cluster", refuse_as_agent)
-        commands = {"/snapshot": commands["/snapshot"], "*": refusal}
+        commands = {path: commands[path] for path in ("/snapshot", "/wait/backed-up")}
+        commands["*"] = refusal
     address, socket = configuration.api.addr, socket_of(configuration)
     links = link_directories(os.geteuid(), os.environ.get("XDG_RUNTIME_DIR"))
     service = ApiService(reactor, view, commands, address, socket, links, target)

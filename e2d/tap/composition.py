@@ -24,6 +24,7 @@ from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.reporter import Reporter
 from e2d.convergence.restarts import DefragJob, RestartOrders, RestartRunner
 from e2d.convergence.service import ConvergenceService
+from e2d.convergence.waiting import NodeChecks
 from e2d.etcd.defrag import Defragmenter
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import Command, IFeature, IGossipRing, ILoop
@@ -93,6 +94,19 @@ class _LoopParts(Feature):
     def commands(self) -> Mapping[str, Command]:
         """Those about this node, members, recoveries, restarts and defragmentation."""
         return self._make_commands()
+
+
+@frozen(eq=False, repr=False)
+class _WaitParts(Feature):
+    """The checks of ``e2d wait``."""
+
+    _checks: NodeChecks
+
+    def commands(self) -> Mapping[str, Command]:
+        """A command for each condition."""
+        from e2d.api.control_commands import wait_commands
+
+        return wait_commands(self._checks.by_condition())
 
 
 class Composition(BaseComposition):
@@ -184,6 +198,14 @@ class Composition(BaseComposition):
             timeline=(lambda: None) if backups is None else backups.timeline.current,
         )
         loop.summarize_with(view.summary)
+        checks = NodeChecks(
+            loop=loop,
+            view=view,
+            queries=EtcdQueries(clock=reactor, client=etcd.client, peers=etcd.peers),
+            join_problem=etcd.launcher.join_problem,
+            store_problem=backups.checks.store_problem if backups else lambda: None,
+        )
+        features.append(_WaitParts((), checks))
         # A service that two features list has its place with the first.
         services = list(dict.fromkeys(self._services_of(features, view)))
         return DaemonParts(

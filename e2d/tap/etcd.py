@@ -29,7 +29,7 @@ from e2d.etcd.client.session import ClusterSessions
 from e2d.etcd.data.directory import DataDirectory
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.etcd.data.record_store import RecordStore
-from e2d.etcd.process.command_line import EtcdSettings, PeerAccess
+from e2d.etcd.process.command_line import EtcdSettings
 from e2d.etcd.process.launcher import Launcher
 from e2d.etcd.process.lifecycle import SupervisionLimits
 from e2d.etcd.process.supervisor import EtcdSupervisor
@@ -77,7 +77,7 @@ class EtcdParts(Feature):
     renewer: CertificateRenewer | None
     on_disk: RunInPool
     peer_port: PeerPort | None
-    peer_access: Callable[[], PeerAccess | None]
+    launcher: Launcher
 
     def report(self, report: Report) -> Report:
         """Add when the certificates expire."""
@@ -89,7 +89,8 @@ class EtcdParts(Feature):
         if self.renewer is not None:
             yield from coded(WarningCode.CERTIFICATE, *self.renewer.warnings)
         if self.peer_port is not None:
-            yield from self.peer_port.warnings(self.peer_access(), self.server.state())
+            access = self.launcher.peer_access
+            yield from self.peer_port.warnings(access, self.server.state())
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""
@@ -191,7 +192,7 @@ def etcd_parts(
         renewer,
         on_disk,
         peer_port,
-        lambda: launcher.peer_access,
+        launcher,
     )
 
 

@@ -38,7 +38,7 @@ class RotationParts(Feature):
         return evolve(
             file,
             report=evolve(file.report, all_named=bool(port.all_named)),
-            requires_name=self._etcd.peer_access() is PeerAccess.RESTRICTED,
+            requires_name=self._etcd.launcher.peer_access is PeerAccess.RESTRICTED,
             once_named=port.once_named,
         )
 

@@ -107,7 +107,9 @@ class PruningTests(PruningCase):
         node = OneNode()
         idle = SimpleNamespace(problem=None, report=lambda: None)
         node.features.append(
-            BackupParts((), *[None] * 5, node.loop, self.service, None, idle, idle)
+            BackupParts(
+                (), *[None] * 5, node.loop, self.service, None, None, idle, idle
+            )
         )
         node.run()
         self.addCleanup(node.service.stopService)

@@ -46,19 +46,32 @@ class NoAnswer(Exception):
         self.hangs = number == errno.ETIMEDOUT
 
 
+class Denied(Unreachable):
+    """This user may not use the control socket."""
+
+
 def get(path: str, route: str) -> Document:
     """
     Read a document from the socket at a path. Errors are those of `parse_answer`.
 
     :raises click.Abort: the command was interrupted.
     """
+    return _send(path, format_request("GET", route))
+
+
+def post(path: str, route: str, body: Document) -> Document:
+    """The same as `get`, for a request that has a body and changes nothing."""
+    return _send(path, format_request("POST", route, body))
+
+
+def _send(path: str, request: bytes) -> Document:
     deadline = time.monotonic() + ANSWER_TIMEOUT_SECONDS  # noqa: TID251 - no reactor
     answer = bytearray()
     try:
         with aborting_on_interrupt(), socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(ANSWER_TIMEOUT_SECONDS)
             connection.connect(path)
-            connection.sendall(format_request("GET", route))
+            connection.sendall(request)
             while (left := deadline - time.monotonic()) > 0:  # noqa: TID251 - no reactor
                 connection.settimeout(left)
                 data = connection.recv(64 * 1024)
@@ -128,9 +141,11 @@ def unreachable(
     failures: Sequence[tuple[str, NoAnswer]], remedy: str = _LOST
 ) -> Unreachable:
     """The error for sockets at which no daemon answers, each with its reason."""
+    kind = Unreachable
     if any(error.is_denied for _, error in failures):
+        kind = Denied
         remedy = "run this as the user that runs e2d, or as root"
     elif any(error.hangs for _, error in failures):
         remedy = "e2d is not responding, but its etcd may still serve; see its log"
     where = "; ".join(f"{path}: {error}" for path, error in failures)
-    return Unreachable(f"no daemon answers ({where}): {remedy}")
+    return kind(f"no daemon answers ({where}): {remedy}")

@@ -50,6 +50,7 @@ from e2d.etcd.process.preflight import (
     bind_obstacle,
     data_in_use_problem,
     disk_problem,
+    join_obstacle,
     start_obstacle,
 )
 from e2d.etcd.process.procfs import Processes
@@ -64,6 +65,7 @@ from e2d.etcd.process.versions import is_supported, version_refusal, version_war
 from e2d.interfaces import DataDirectoryError, IDaemonReactor
 from e2d.model import (
     ChildProblem,
+    EtcdMember,
     EtcdStart,
     EtcdVersion,
     InitialState,
@@ -297,6 +299,32 @@ class Launcher:
             problem = error.problem
         return (
             None if problem is None else Advice(f"{problem.message}; ", problem.remedy)
+        )
+
+    async def join_problem(
+        self, voters: Sequence[EtcdMember], size_bytes: int
+    ) -> str | None:
+        """Why etcd could not replace one of these voters, whose data has this size."""
+        settings = self.settings
+        peers = tuple((NodeName(voter.name), voter.peer_urls[0]) for voter in voters)
+        start = EtcdStart(
+            name=NodeName("any"), peers=peers, token="", state=InitialState.EXISTING
+        )
+        lines = {p.version.line for p in self._peers() if p.name in dict(peers)}
+        try:
+            binary = await self._chooser.for_start(start, self._peers())
+            self._require_allowed(binary.version)
+            if binary.version.line not in lines:
+                return f"etcd is {binary.version} here, but no voter runs that line"
+            if self._command is not None:
+                return None  # it runs as a learner
+            command = await self._checked_command(binary, evolve(start, peers=()), None)
+            await self._binary_finder.check_flags(binary, command[1:])
+        except LaunchFailed as error:
+            return Advice(f"{error.problem.message}; ", error.problem.remedy)
+        urls = [url for _name, url in peers]
+        return await self._run_in_pool(
+            lambda: join_obstacle(settings, urls, size_bytes, self._processes)
         )
 
     def _new_port_problem(self) -> ChildProblem | None:

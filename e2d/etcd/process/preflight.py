@@ -9,14 +9,19 @@ checks, and look like an etcd that is ready.
 from __future__ import annotations
 
 import errno
+import os
 import socket
 from collections.abc import Iterable
+from tempfile import TemporaryFile
+from urllib.parse import urlsplit
 
 from e2d.advice import Advice, Command
+from e2d.etcd.process.command_line import EtcdSettings
 from e2d.etcd.process.diagnosis import LISTEN_RULES
 from e2d.etcd.process.procfs import Processes, RunningProcess
 from e2d.interfaces import DataDirectoryError
 from e2d.model import Address, ChildProblem, ProblemKind
+from e2d.support.files import explain_error, require_room
 
 _PROBLEM_KINDS = {
     errno.EACCES: ProblemKind.PERMISSION_DENIED,
@@ -52,6 +57,28 @@ def start_obstacle(
     if user is not None:
         return data_in_use_problem(data_dir, user)
     return bind_obstacle(listen_addresses, processes)
+
+
+def join_obstacle(
+    settings: EtcdSettings, urls: Iterable[str], size_bytes: int, processes: Processes
+) -> str | None:
+    """Why a new member could not listen, store so many bytes, or reach these peers."""
+    if problem := bind_obstacle(settings.listen_addresses, processes):
+        return problem.message
+    try:
+        require_room(settings.data_dir, size_bytes)
+        with TemporaryFile(dir=settings.data_dir, buffering=0) as probe:
+            probe.write(b"e2d")
+            os.fsync(probe.fileno())
+    except OSError as error:
+        return explain_error(error, settings.data_dir, "write")
+    for url in urls:
+        try:
+            peer = urlsplit(url)
+            socket.create_connection((peer.hostname, peer.port or 0), timeout=2).close()
+        except (OSError, ValueError) as error:
+            return f"cannot connect to the member at {url}: {error}"
+    return None
 
 
 def bind_obstacle(

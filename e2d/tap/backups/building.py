@@ -51,6 +51,7 @@ from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.timeline import TimelineReader
+from e2d.snapshots.waiting import BackupChecks
 from e2d.support.jobs import JobRunner
 from e2d.support.services import ResourceService
 from e2d.tap.backups.parts import BackupParts, Rechecks
@@ -220,6 +221,7 @@ def backup_parts(
         loop,
         snapshots,
         log_wait,
+        BackupChecks(reactor, duties, taker, store_check),
         heartbeats,
         drills,
         changes,

@@ -33,6 +33,7 @@ from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.taking import SnapshotTaker
 from e2d.snapshots.timeline import TimelineReader
+from e2d.snapshots.waiting import BackupChecks
 from e2d.status.report import ChangeLogReport, PlanReport, Report, SnapshotReport
 from e2d.status.warnings import StatusWarning, choices, coded
 from e2d.tap.feature import Feature
@@ -77,6 +78,7 @@ class BackupParts(Feature):
     _loop: ILoop
     snapshots: SnapshotService
     log_wait: LogWait
+    checks: BackupChecks
     _heartbeats: HeartbeatService
     _drills: DrillService
     _changes: ChangeLogService | None = None
@@ -218,10 +220,11 @@ class BackupParts(Feature):
             yield f"no heartbeat was written to the snapshot store: {why}"
 
     def commands(self) -> Mapping[str, Command]:
-        """The one that takes a snapshot now."""
-        from e2d.api.control_commands import snapshot_commands
+        """The commands that take a snapshot, and that check for a backup."""
+        from e2d.api.control_commands import backup_wait_commands, snapshot_commands
 
-        return snapshot_commands(self.snapshots)
+        waits = backup_wait_commands(self.checks.backed_up)
+        return snapshot_commands(self.snapshots) | waits
 
 
 @define(eq=False, repr=False)

@@ -35,6 +35,7 @@ def parts(log=None, situation=None, **own):
         loop=SimpleNamespace(last_situation=lambda: situation),
         snapshots=SimpleNamespace(report=lambda: report),
         log_wait=None,
+        checks=None,
         heartbeats=SimpleNamespace(problem=None),
         drills=SimpleNamespace(report=lambda: None),
         changes=log and changes,

@@ -1,0 +1,136 @@
+"""``e2d wait``: asks the daemon for a condition until that holds."""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import click
+
+from e2d.cli.daemon import exchange
+from e2d.cli.daemon.access import DaemonLocation, daemon_options, socket_candidates
+from e2d.cli.daemon.finding import find_daemon
+from e2d.cli.terminal import (
+    Failed,
+    NotForAgent,
+    Unreachable,
+    aborting_on_interrupt,
+    echo,
+    understood,
+)
+from e2d.config.quantities import parse_duration
+from e2d.status.document import Status, WaitAnswer
+from e2d.status.json_form import to_json
+
+_LEAST_PAUSE_SECONDS = 0.2
+_MOST_PAUSE_SECONDS = 2.0
+"""Between two checks. Each one has the daemon ask all members, or the store."""
+
+_QUIET_SECONDS = 5.0
+"""A shorter wait prints nothing. The user's own daemon has its socket by then."""
+
+_MAX_TIMEOUT_SECONDS = 365 * 24 * 3600.0
+
+
+class _TimeIsUp(BaseException):
+    """The time limit was reached. Like an interrupt, it can be raised anywhere."""
+
+
+@click.command()
+@click.option(
+    "--for",
+    "condition",
+    required=True,
+    type=click.Choice(["serving", "joined", "safe-to-stop", "backed-up"]),
+    help="The condition.",
+)
+@click.option(
+    "--timeout", metavar="DURATION", help="The time limit, such as 5m.  [default: none]"
+)
+@daemon_options
+def wait(where: DaemonLocation, condition: str, timeout: str | None) -> None:
+    """
+    Wait until a condition holds on this node, even if e2d has not started yet.
+
+    serving: etcd serves clients here, with quorum.
+
+    joined: the same, or the cluster has all its members and this node can replace one.
+
+    safe-to-stop: a majority serves without this node, and its member is not waiting to
+    be removed or replaced.
+
+    backed-up: the snapshot store has all keys that were written before this command.
+
+    At the time limit, the command prints the reason and exits with 1.
+    """
+    reason = "e2d has not answered"
+    try:
+        with aborting_on_interrupt(), _time_limit(timeout):
+            for latest in _reasons(where, condition):
+                reason = latest
+    except _TimeIsUp:
+        raise Failed(f"not {condition} after {timeout}: " + reason) from None
+
+
+def _reasons(where: DaemonLocation, condition: str) -> Iterator[str]:
+    """Yield why the condition does not hold, until it does."""
+    began = time.monotonic()  # noqa: TID251 - no reactor
+    answer = WaitAnswer("")
+    has_told = False
+    while True:
+        waited = time.monotonic() - began  # noqa: TID251 - no reactor
+        sockets = socket_candidates(where)
+        try:
+            path, sent = find_daemon(sockets)
+            status = understood(Status, sent)
+            if status.agent is not None and condition != "backed-up":
+                raise NotForAgent(f"wait --for {condition}", status.node.config)
+            yield answer.reason or "e2d is still checking; " + status.plan.reason
+            body = {"goal": to_json(answer.goal), "waited_ms": int(waited * 1000)}
+            sent = exchange.post(path, f"wait/{condition}", body)
+            answer = understood(WaitAnswer, sent)
+        except exchange.NoAnswer as error:
+            answer = WaitAnswer(f"e2d does not answer: {error}", answer.goal)
+        except Unreachable as error:
+            # One of several sockets may belong to the daemon of another user.
+            is_final = len(sockets) == 1 or waited > _QUIET_SECONDS
+            if isinstance(error, exchange.Denied) and is_final:
+                raise
+            answer = WaitAnswer(error.message, answer.goal)
+        if answer.reason is None:
+            return
+        yield answer.reason
+        if waited > _QUIET_SECONDS and not has_told:
+            echo("still waiting: " + answer.reason, err=True)
+            has_told = True
+        time.sleep(min(_LEAST_PAUSE_SECONDS + waited / 20, _MOST_PAUSE_SECONDS))
+
+
+@contextmanager
+def _time_limit(text: str | None) -> Iterator[None]:
+    """Raise `_TimeIsUp` in a block that lasts too long, also if the daemon hangs."""
+
+    def expire(*_signal: object) -> None:
+        raise _TimeIsUp
+
+    seconds = 0.0 if text is None else _parse_timeout(text)
+    before = signal.signal(signal.SIGALRM, expire)
+    signal.setitimer(signal.ITIMER_REAL, seconds)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, before)
+
+
+def _parse_timeout(text: str) -> float:
+    try:
+        if 0 < (seconds := parse_duration(text)) <= _MAX_TIMEOUT_SECONDS:
+            return seconds
+        problem = "out of range"
+    except ValueError as error:
+        problem = str(error)
+    message = f"{text[:40]!a} is {problem}; write 30s or 5m"
+    raise click.BadParameter(message, param_hint="--timeout")

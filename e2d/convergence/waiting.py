@@ -1,0 +1,144 @@
+"""Checks the conditions of ``e2d wait`` that are about this node's place in etcd."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+
+from attrs import frozen
+
+from e2d.cluster.guards import paused_anywhere
+from e2d.cluster.membership.members import title
+from e2d.cluster.situation import Situation
+from e2d.convergence.etcd_queries import Answers, EtcdQueries
+from e2d.interfaces import IDaemonView, ILoop
+from e2d.model import Absent, ChildFailed, Empty, EtcdMember, EtcdRole, Lost, NodeStatus
+from e2d.status.node_status import plan_in_force
+from e2d.status.report import Report
+
+_NO_MAJORITY = "a majority of the voters would not serve without this node"
+
+
+@frozen(kw_only=True)
+class NodeChecks:
+    """
+    Each check takes a new turn of the loop, and returns why it fails, or None.
+
+    :param join_problem: why etcd could not join these voters, given their data's size.
+    :param store_problem: why this node could not continue the backups.
+    """
+
+    _loop: ILoop
+    _view: IDaemonView
+    _queries: EtcdQueries
+    _join_problem: Callable[[Sequence[EtcdMember], int], Awaitable[str | None]]
+    _store_problem: Callable[[], str | None]
+
+    def by_condition(self) -> dict[str, Callable[[], Awaitable[str | None]]]:
+        """The checks, by their names on the command line."""
+        return {
+            "serving": self.serving,
+            "joined": self.joined,
+            "safe-to-stop": self.safe_to_stop,
+        }
+
+    async def serving(self) -> str | None:
+        """Check that etcd serves clients here."""
+        await self._loop.next_situation()
+        report = self._view.report()
+        return None if report.ready else _reason(report)
+
+    async def joined(self) -> str | None:
+        """Check that this node serves, or can replace a member of a full cluster."""
+        situation = await self._loop.next_situation()
+        report = self._view.report()
+        if report.ready:
+            return None
+        cluster = await self._ask_cluster(situation)
+        if cluster.status is None or cluster.members is None:
+            return "no member with quorum answers this node; " + _reason(report)
+        if report.plan.kind != "wait" or not _is_spare(situation, cluster):
+            return _reason(report)
+        return (
+            _replacement_problem(situation, cluster)
+            or self._store_problem()
+            or await self._join_problem(_voters(cluster), cluster.status.db_size_bytes)
+        )
+
+    async def safe_to_stop(self) -> str | None:
+        """Check that the cluster does not need this node."""
+        situation = await self._loop.next_situation()
+        report = self._view.report()
+        seen = situation.observation
+        if seen.quorum:
+            return _why_member_stays(report)
+        if isinstance(seen.data, Empty) and not report.jobs:
+            return None
+        cluster = await self._ask_cluster(situation)
+        votes = any(situation.policy.peer_url in v.peer_urls for v in _voters(cluster))
+        is_down = isinstance(seen.child, Absent | ChildFailed) and not report.jobs
+        if cluster.members is None or (votes and not is_down):
+            return _reason(report)
+        return None  # a quorum has just answered, and this node had no part in it
+
+    async def _ask_cluster(self, situation: Situation) -> Answers:
+        for peer in situation.peers:
+            if peer.alive and peer.status is NodeStatus.RUNNING:
+                return await self._queries.ask_at(peer.meta.client_url)
+        return Answers()
+
+
+def _reason(report: Report) -> str:
+    return plan_in_force(report.plan, report.loop).reason
+
+
+def _voters(cluster: Answers) -> list[EtcdMember]:
+    return [member for member in cluster.members or () if member.role is EtcdRole.VOTER]
+
+
+def _why_member_stays(report: Report) -> str | None:
+    cluster = report.cluster
+    if cluster.status is not None and cluster.status.member_id in cluster.leaving:
+        return "this member is waiting to be removed or replaced; " + _reason(report)
+    if report.safe_to_stop:
+        return None
+    return _NO_MAJORITY if report.writable else _reason(report)
+
+
+def _is_spare(situation: Situation, cluster: Answers) -> bool:
+    """Whether no place is free, and this node is empty or a learner that keeps up."""
+    policy = situation.policy
+    if cluster.keys is None or cluster.status is None:
+        return False
+    size = cluster.keys.size.size if cluster.keys.size else policy.required_size
+    if len(_voters(cluster)) < size:
+        return False
+    if (own := situation.observation.status) is not None:
+        later = cluster.others.get(own.member_id)  # it was asked after the voter
+        is_current = later is not None and later.revision >= cluster.status.revision
+        return own.role is EtcdRole.LEARNER and is_current
+    members = cluster.members or ()
+    learners = 1 if policy.spares or cluster.keys.removal_requests else 0
+    return (
+        isinstance(situation.observation.data, Empty | Lost)
+        and len(members) >= size + learners
+        and not any(policy.peer_url in member.peer_urls for member in members)
+    )
+
+
+def _replacement_problem(situation: Situation, cluster: Answers) -> str | None:
+    seen = situation.observation
+    if paused := paused_anywhere(situation):
+        return paused.reason
+    if cluster.alarms != ():
+        return "etcd has an alarm, or does not tell this node whether it has one"
+    if cluster.keys is not None and seen.node_id in cluster.keys.departed:
+        return "an operator removed this node's member, so it is not invited again"
+    for voter in _voters(cluster):
+        if cluster.others.get(voter.member_id) is None:
+            return f"member {title(voter)} does not answer this node"
+    for peer in situation.peers:
+        serves = peer.alive and peer.status is NodeStatus.RUNNING
+        store = None if peer.state is None else peer.state.store
+        if serves and store not in {None, situation.policy.store}:
+            return f"{peer.name} has another snapshot.file than this node"
+    return next((str(found) for found in seen.certificates if found.stops), None)

@@ -1,0 +1,74 @@
+"""Checks the conditions of ``e2d wait`` that are about the snapshot store."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from twisted.internet.interfaces import IReactorTime
+
+from e2d.interfaces import ClusterChangeRefused, SnapshotFailed
+from e2d.model import NewestBackup, StoreState
+from e2d.snapshots.duties import SnapshotDuties
+from e2d.snapshots.store_check import StoreCheck
+from e2d.snapshots.taking import SnapshotTaker
+from e2d.status.document import BackupGoal, WaitAnswer
+
+_RECENT_SECONDS = 30.0
+"""For how long an answer of the store shows that this node can read the backups."""
+
+
+@frozen
+class BackupChecks:
+    """Each check reads the store itself, so it works on any node."""
+
+    _clock: IReactorTime
+    _duties: SnapshotDuties
+    _taker: SnapshotTaker
+    _store_check: StoreCheck
+
+    async def backed_up(self, goal: BackupGoal | None, waited: float) -> WaitAnswer:
+        """
+        Check that a restore would reach a revision.
+
+        :param goal: of the last answer; None stands for the present revision.
+        :param waited: seconds since the command began.
+        :raises ClusterChangeRefused: the cluster has left the goal's generation.
+        """
+        if not self._duties.serves():
+            return WaitAnswer("etcd does not serve e2d on this node", goal)
+        try:
+            state = await self._taker.observe()
+        except SnapshotFailed as error:
+            return WaitAnswer(str(error), goal)
+        if goal is None:
+            # The record of a snapshot raises the revision, but needs no backup.
+            last = None if state.changed else state.last_snapshot
+            goal = BackupGoal(str(state.folder), (last or state).revision)
+        if goal.folder != str(state.folder):
+            raise ClusterChangeRefused(
+                "the cluster was restored during the wait, and may have lost revision"
+                f" {goal.revision}: check the latest writes"
+            )
+        newest = self._newest(waited)
+        if isinstance(newest, str):
+            return WaitAnswer(newest, goal)
+        if not newest.source.name.startswith(f"{goal.folder}/"):
+            return WaitAnswer("the newest backup is of another generation", goal)
+        if (newest.revision or 0) < goal.revision:
+            reason = f"the store has revision {newest.revision} of {goal.revision}"
+            return WaitAnswer(reason, goal)
+        return WaitAnswer(None, goal)
+
+    def store_problem(self) -> str | None:
+        """Why this node cannot read the newest backup; None if it can."""
+        newest = self._newest(_RECENT_SECONDS)
+        return newest if isinstance(newest, str) else None
+
+    def _newest(self, max_age: float) -> NewestBackup | str:
+        """The backup that a restore would take, or why that is not known."""
+        found = self._store_check.current_answer(max_age=0.0)
+        if found is not None and found.state is StoreState.UNCLEAR:
+            return "cannot read the snapshot store: " + found.words
+        if found is None or self._clock.seconds() - found.asked_at > max_age:
+            return "the snapshot store has not answered yet"
+        return found.newest or found.doubt or "the snapshot store has no backup"
