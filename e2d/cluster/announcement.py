@@ -16,6 +16,7 @@ from e2d.cluster.diagnosis.quorum import (
 from e2d.cluster.maintenance.defrag import own_report
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import held_member, own_data
+from e2d.cluster.recovery.countdown import state_to_report
 from e2d.cluster.situation import Situation
 from e2d.model import (
     Absent,
@@ -176,7 +177,7 @@ def own_state(
         invitation=invitation,
         seen_positions=observation.seen_positions,
         voter_list=_voter_list_to_report(situation, data, before),
-        recovery=situation.recovery.report,
+        recovery=state_to_report(situation),
         follows_restarts=True,
         knows_clones=True,
         trust=None if observation.ca_file is None else observation.ca_file.report,

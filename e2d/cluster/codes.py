@@ -117,6 +117,9 @@ class Code(Enum):
     AGENT_WAITS = "E2D-W49"
     """A backup agent cannot use etcd, or has not been able to read the store."""
 
+    INSTANCES_AWAITED = "E2D-W60"
+    """A restore waits for discovery to confirm that the old instances are gone."""
+
     GAVE_UP = "E2D-H01"
     """etcd ended so often in a row that a person should look."""
 

@@ -132,6 +132,11 @@ class QuorumUnheard:
 
 
 @frozen
+class SeemsLost:
+    """Nothing shows that the cluster serves, so the watch of its heartbeat runs."""
+
+
+@frozen
 class EtcdNotAnswering:
     """etcd served, still runs, and does not answer its health checks."""
 
@@ -184,6 +189,7 @@ Condition = (
     | LeaderUnreached
     | NoQuorum
     | QuorumUnheard
+    | SeemsLost
     | EtcdNotAnswering
     | LogOlder
     | VoterUnheard

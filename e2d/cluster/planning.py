@@ -23,6 +23,7 @@ from e2d.cluster.conditions import Condition
 from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.cut_off import cut_off_conditions, explain_cut_off
 from e2d.cluster.diagnosis.leader import leader_conditions
+from e2d.cluster.diagnosis.lost_majority import explain_lost_majority
 from e2d.cluster.diagnosis.quorum import no_quorum, quorum_conditions
 from e2d.cluster.diagnosis.tcp_gossip import tcp_gossip_conditions
 from e2d.cluster.diagnosis.tls import explain_by_tls
@@ -157,7 +158,7 @@ def plan(situation: Situation) -> Plan:
     answers = (answer for rule in rules if (answer := rule(situation)) is not None)
     decided = next(answers)
     if isinstance(decided, Wait | Halt):
-        decided = explain_cut_off(decided, situation)
+        decided = explain_cut_off(explain_lost_majority(decided, situation), situation)
     if not isinstance(decided, Plan):
         decided = plan_of(decided, look_again_after(decided, situation))
     explained = explain_by_tls(_allowed(decided, situation), situation)

@@ -50,7 +50,13 @@ COMMIT_LOOK_SECONDS = 0.2
 """Between two turns of a restore that waits for promises or for a learner."""
 
 _RECOVERING = frozenset(
-    {Code.RESTORE_DUE, Code.RESTORING, Code.QUARANTINED, Code.CHECKING_STORE}
+    {
+        Code.RESTORE_DUE,
+        Code.RESTORING,
+        Code.QUARANTINED,
+        Code.CHECKING_STORE,
+        Code.INSTANCES_AWAITED,
+    }
 )
 
 PROMOTED_SECONDS = 60.0

@@ -319,6 +319,8 @@ class RecoveryState:
     :param failures: how often in a row it has failed to restore.
     :param problem: why that was, in a line.
     :param quota_bytes: the quota of its etcd; None without an order for a restore.
+    :param watch_seconds: what is left of its watch; None unless that concerns others.
+    :param saw_writes: whether it saw the old cluster write after that seemed lost.
     """
 
     record: RecoveryRecord = RecoveryRecord()
@@ -331,3 +333,5 @@ class RecoveryState:
     problem: str | None = None
     cause: FailureCause = FailureCause()
     quota_bytes: int | None = None
+    watch_seconds: int | None = None
+    saw_writes: bool = False

@@ -85,6 +85,7 @@ NOTHING_TO_TYPE = {
     "E2D-W29": "it ends by itself",
     "E2D-W32": "it ends by itself within seconds",
     "E2D-W45": "the disk is repaired, or a defect of e2d is reported",
+    "E2D-W60": "it ends by itself, or becomes E2D-H23",
     "E2D-W22": "an address, a firewall or a certificate is mended",
 }
 

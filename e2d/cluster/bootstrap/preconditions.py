@@ -169,13 +169,15 @@ def _undecodable_peers(situation: Situation) -> Wait | None:
 def _unclear_disks(situation: Situation) -> Halt | Wait | None:
     unclear = [each for each in situation.peers if each.data in _UNCLEAR]
     if unclear:
+        has_backups = situation.recovery.local.state.has_backups
+        goal = "restore the backup" if has_backups else "create a new, empty cluster"
         return Halt(
             code=Code.DATA_UNCLEAR,
             reason="no new cluster is created, because a node's data is missing or"
             " unreadable and may belong to an existing cluster:"
             f" {_list_peers(unclear)}",
-            remedy="mount or repair the disk on those nodes; to create a new, empty"
-            " cluster instead, move their data directories away",
+            remedy=f"mount or repair the disk on those nodes; to {goal} instead,"
+            " move their data directories away",
         )
     return (
         unknown_disks(situation)
@@ -197,7 +199,7 @@ def _cluster_exists(situation: Situation) -> Wait | None:
             code=Code.NOT_INVITED,
             reason="waiting to be invited to join: the cluster already exists, with"
             f" data on {list_with_states(holders)}",
-            remedy=WHY_NOT_INVITED,
+            remedy=_whom_to_ask(situation.policy, holders),
         )
     if founding_peers:
         return Wait(
@@ -226,6 +228,16 @@ def _cluster_exists(situation: Situation) -> Wait | None:
         remedy="start the nodes with data; if their disks are permanently lost,"
         f" restart e2d on {source} and then here to create a new, empty cluster",
     )
+
+
+def _whom_to_ask(policy: Policy, holders: Sequence[Peer]) -> str:
+    """Advice for a node that is not invited. Among a minority, none may serve."""
+    live = [peer for peer in holders if peer.alive]
+    if 2 * len(live) > policy.required_size:
+        return WHY_NOT_INVITED
+    name = (live or holders)[0].name
+    status = Command("e2d status", where=name)
+    return Advice("if this lasts, run ", status, f" on {name}")
 
 
 def _not_beside_peers(situation: Situation) -> Wait | None:

@@ -47,6 +47,8 @@ _LOOKS_LOST = _WITHOUT_QUORUM | {
     Code.LOST,
     Code.STORE_HOLDS,
     Code.RESTORE_DUE,
+    Code.INSTANCES_AWAITED,
+    Code.NOT_INVITED,
 }
 
 

@@ -30,7 +30,7 @@ from e2d.model import (
     SurvivorSource,
     format_id,
 )
-from e2d.model.instances import read_instance_id
+from e2d.model.instances import instance_fields, read_instance_id, read_scopes
 from e2d.model.recovery import FailureCause
 
 MAX_ITEMS = 32
@@ -67,7 +67,10 @@ def as_text(message: str) -> str:
 
 def proposal_to_json(proposal: RestoreProposal) -> _Document:
     """A proposal as a JSON object."""
-    instances = {node: {"instance_id": each} for node, each in proposal.instances}
+    instances = {
+        node: instance_fields(name, proposal.scopes)
+        for node, name in proposal.instances
+    }
     as_of = {"as_of": proposal.as_of.isoformat()} if proposal.as_of else {}
     return {
         "id": proposal.proposal_id,
@@ -114,6 +117,9 @@ def proposal_from_json(value: object) -> RestoreProposal:
             for each in fields.required("nodes", check.list_of(Fields))
             if (instance_id := each.optional("instance_id", read_instance_id))
         ),
+        scopes=read_scopes(
+            node.document for node in fields.required("nodes", check.list_of(Fields))
+        ),
     )
     if not (proposal.nodes and proposal.size and proposal.generation):
         raise InvalidDocument("a proposed restore has no nodes, size or generation")
@@ -156,6 +162,7 @@ def record_from_json(value: object) -> RecoveryRecord:
 
 def state_to_json(state: RecoveryState) -> _Document:
     """What a node reports, as a JSON object."""
+    watch = {"watch_seconds": state.watch_seconds, "saw_writes": state.saw_writes}
     return {
         **record_to_json(state.record),
         "lineage": state.lineage,
@@ -166,6 +173,7 @@ def state_to_json(state: RecoveryState) -> _Document:
         "failures": state.failures,
         **_problem_to_json(state.problem, state.cause),
         **({} if state.quota_bytes is None else {"quota_bytes": state.quota_bytes}),
+        **({} if state.watch_seconds is None else watch),
     }
 
 
@@ -185,6 +193,8 @@ def state_from_json(value: object) -> RecoveryState:
         has_backups=fields.required("has_backups", check.boolean),
         failures=fields.required("failures", _number),
         quota_bytes=fields.optional("quota_bytes", _number),
+        watch_seconds=fields.optional("watch_seconds", _number),
+        saw_writes=fields.document.get("saw_writes") is True,
         problem=_problem(fields),
         cause=_cause(fields),
     )

@@ -22,6 +22,12 @@ watch takes three minutes instead in two cases. If the change log was off or beh
 data volume that attaches late has more than a second of writes that the store lacks.
 And a cluster that was seen to write after it seemed lost is probably only cut off: the
 new nodes may watch it for days, and a short outage must not replace it.
+
+Note [When the watch begins]
+
+A cluster that has lost its store serves with a heartbeat that stands still. So only the
+time since the cluster seems lost counts: no node reports a quorum, and empty nodes, who
+may be out of its reach, have a fence or expect one. An operator has judged the latter.
 """
 
 from __future__ import annotations
@@ -29,10 +35,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum
 from functools import partial
+from math import inf
 
-from attrs import frozen
+from attrs import evolve, frozen
 
-from e2d.cluster.conditions import Condition, QuorumUnheard, VoterUnheard
+from e2d.cluster.conditions import Condition, QuorumUnheard, SeemsLost, VoterUnheard
 from e2d.cluster.policy import Policy
 from e2d.cluster.recovery.view import RecoveryNode
 from e2d.cluster.situation import Situation
@@ -42,6 +49,7 @@ from e2d.model import (
     DataKind,
     EtcdMember,
     EtcdRole,
+    GossipState,
     JobKind,
     LogPosition,
     MemberID,
@@ -63,6 +71,8 @@ HEARTBEAT_SECONDS = 10.0
 
 LONG_INTERVAL = 60.0
 """The same for e2d 1.0, and the unit of the long watch: see Note [The short watch]."""
+
+WROTE_LATE = "wrote after it seemed lost"
 
 _ANSWER_SECONDS = 10.0
 _LAST_SEGMENT_SECONDS = 5.0
@@ -101,12 +111,14 @@ class OldVoter:
     :param account: None if it may still run.
     :param moved: whether it is here at another peer URL than the list has.
     :param unstarted_at: its peer URLs if it never started, so that its name is its ID.
+    :param is_ending: whether discovery is expected to account for it soon.
     """
 
     name: str
     account: Account | None
     moved: bool = False
     unstarted_at: tuple[str, ...] = ()
+    is_ending: bool = False
 
     @property
     def title(self) -> str:
@@ -161,14 +173,23 @@ def is_assumed(found: Sequence[Fence]) -> bool:
 
 def may_return(situation: Situation) -> bool:
     """Whether old voters may have been switched on just before this node's claim."""
-    found, ended = fences(situation), {*PROVED, Account.GONE}
+    found = fences(situation)
     # See Note [A disk may outlive its instance] in `e2d.cluster.instances`.
     if not found or not situation.observation.instances.is_after_claim:
         return True
-    return bool(situation.recovery.far_rivals) or any(
-        each.is_one_address or not ended.issuperset(v.account for v in each.voters)
-        for each in found
+    return bool(situation.recovery.far_rivals) or not all(
+        _has_ended(fence, situation.observation.instances.unreachable)
+        for fence in found
     )
+
+
+def _has_ended(fence: Fence, unreachable: Sequence[str]) -> bool:
+    ended = {*PROVED, Account.GONE}
+    # If every listed instance is heard, no unknown one has taken a free seat.
+    in_cloud = any(voter.account is Account.GONE for voter in fence.listed)
+    known = fence.listed if in_cloud and not unreachable else fence.voters
+    accounted = all(voter.account in ended for voter in known)
+    return accounted and fence.holds(ended) and not fence.is_one_address
 
 
 def fences(situation: Situation) -> tuple[Fence, ...]:
@@ -302,7 +323,10 @@ def _old_voter(
         return OldVoter(seat.name, Account.SILENT)
     named = view.order is not None and seat.name in view.order.gone
     urls = seat.peer_urls if seat.name == f"{seat.member_id or 0:x}" else ()
-    return OldVoter(seat.name, Account.NAMED if named else None, unstarted_at=urls)
+    soon = evolve(instances, gone=instances.gone | instances.ending)
+    ends = soon.gone_instance(cluster_id, seat.member_id, seat.node_id)
+    account = Account.NAMED if named else None
+    return OldVoter(seat.name, account, unstarted_at=urls, is_ending=ends is not None)
 
 
 _IN_PLACE: dict[DataKind | None, Account] = {
@@ -317,6 +341,21 @@ _IN_PLACE: dict[DataKind | None, Account] = {
 def _is_same(node: RecoveryNode, seat: _Seat) -> bool:
     same_member = node.member is not None and node.member.member_id == seat.member_id
     return same_member or node.node_id == seat.node_id
+
+
+def expected_fences(found: Iterable[Fence]) -> list[Fence]:
+    """The fences once the old instances have ended, and the new ones are heard."""
+
+    def later(voters: Iterable[OldVoter]) -> tuple[OldVoter, ...]:
+        return tuple(
+            evolve(voter, account=Account.GONE) if voter.is_ending else voter
+            for voter in voters
+        )
+
+    return [
+        evolve(fence, listed=later(fence.listed), possible=later(fence.possible))
+        for fence in found
+    ]
 
 
 def unaccounted(found: Iterable[Fence]) -> tuple[str, ...]:
@@ -357,6 +396,30 @@ def fencing_conditions(situation: Situation) -> Sequence[Condition]:
     return tuple(map(VoterUnheard, unproved(fences(situation))))
 
 
+def watch_conditions(situation: Situation) -> Sequence[Condition]:
+    """That the cluster seems lost: see Note [When the watch begins]."""
+    view = situation.recovery
+    # A node that is left alone takes long to declare the others dead.
+    suspects = {
+        peer.node_id
+        for peer in situation.peers
+        if peer.gossip_state is GossipState.SUSPECT
+    }
+    if any(node.has_quorum and node.node_id not in suspects for node in view.nodes):
+        return ()
+    expected = expected_fences(fences(situation))
+    is_open = not view.held and seconds_to_watch(situation, expected) is None
+    return () if is_open else (SeemsLost(),)
+
+
+def _lost_for(situation: Situation) -> float:
+    """The most that counts of a watch: see Note [When the watch begins]."""
+    view = situation.recovery
+    by_hand = view.order is not None and view.order.by is not None and not view.held
+    since = situation.observation.since.get(QuorumUnheard() if by_hand else SeemsLost())
+    return inf if since is None else max(0.0, view.store.asked_at - since)
+
+
 def _silence_left(situation: Situation, name: str) -> float | None:
     """
     Seconds until a voter's silence counts; None if it never does.
@@ -393,10 +456,9 @@ def seconds_to_watch(situation: Situation, found: Sequence[Fence]) -> float | No
     return max((0.0, *filter(None, silences), *watches))
 
 
-def why_watch_is_long(situation: Situation, found: Sequence[Fence]) -> str:
-    """In a sentence; empty if it is short or over. See Note [The short watch]."""
-    _seconds, why = max(((0.0, ""), *_watches(situation, found)))
-    return why and f"the wait is longer because the old cluster {why}"
+def longest_watch(situation: Situation, found: Sequence[Fence]) -> tuple[float, str]:
+    """The seconds that are left, and any cause of Note [The short watch]."""
+    return max(((0.0, ""), *_watches(situation, found)))
 
 
 def long_interval(policy: Policy, stored: StoredCluster | None = None) -> float:
@@ -428,24 +490,32 @@ def _watches(
     # Only a cluster that still serves can tell its own heartbeat from a clone's.
     own = (view.local.holds, keys.generation) if keys and view.far_rivals else None
     doubted |= view.far_rivals if own else set()
+    lost_for = _lost_for(situation)
     last = view.committed
     ended = last.replaces if last is not None and not last.assumed else ()
     for each in (c for c in view.stored if (c.cluster_id, c.generation) != own):
         outlives = _outlives_quorum(situation, each)
-        may_outlive = outlives or (each.moved and each.written_after is None)
+        may_outlive = may_outlive_quorum(situation, each)
         interval = (long_interval if may_outlive else watched_interval)(policy, each)
         why = "had no current change log, or ran an older e2d"
-        why = "wrote after it seemed lost" if may_outlive else why
+        why = WROTE_LATE if may_outlive else why
         is_known = each.cluster_id in ended or view.holders(each.cluster_id)
         suspect = each.cluster_id in doubted or not is_known
         if suspect and hurried and outlives:
             yield HURRIED_INTERVALS * interval - each.still_for - store_down, why
         elif not hurried and (each.cluster_id in doubted or (each.moved and suspect)):
-            left = WATCHED_INTERVALS * interval - each.still_for
+            left = WATCHED_INTERVALS * interval - min(each.still_for, lost_for)
             yield left, why if interval > HEARTBEAT_SECONDS else ""
     if not hurried and doubted - {each.cluster_id for each in view.stored}:
         why = "may still write its first heartbeat"
-        yield WATCHED_INTERVALS * long_interval(policy) - view.store.watched_for, why
+        watched_for = min(view.store.watched_for, lost_for)
+        yield WATCHED_INTERVALS * long_interval(policy) - watched_for, why
+
+
+def may_outlive_quorum(situation: Situation, stored: StoredCluster) -> bool:
+    """Whether a cluster has written since it seemed lost, or at an unknown time."""
+    is_unknown = stored.moved and stored.written_after is None
+    return is_unknown or _outlives_quorum(situation, stored)
 
 
 def _outlives_quorum(situation: Situation, stored: StoredCluster) -> bool:

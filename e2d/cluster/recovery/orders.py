@@ -16,10 +16,12 @@ from attrs import evolve
 
 from e2d.advice import Advice, Command, cut
 from e2d.advice.recovery import gone_option, restore_command
+from e2d.cluster.conditions import SeemsLost
 from e2d.cluster.diagnosis.cut_off import serves_elsewhere
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.peers import UNCLEAR
+from e2d.cluster.recovery.choosing import backup_restorer
 from e2d.cluster.recovery.documents import MAX_TEXT, as_text
 from e2d.cluster.recovery.fencing import (
     Account,
@@ -31,7 +33,14 @@ from e2d.cluster.recovery.fencing import (
 from e2d.cluster.recovery.steps import RecordRecovery
 from e2d.cluster.recovery.view import RecoveryView
 from e2d.cluster.situation import Situation
-from e2d.model import ClusterID, JobKind, OrderKind, RecoveryOrder, format_id
+from e2d.model import (
+    ChildFailed,
+    ClusterID,
+    JobKind,
+    OrderKind,
+    RecoveryOrder,
+    format_id,
+)
 from e2d.model.recovery import CANCELLING, FailureCause, RestoreOffer
 
 ORDER_LIFETIME = timedelta(hours=1)
@@ -39,6 +48,9 @@ ORDER_LIFETIME = timedelta(hours=1)
 
 STOP_LIFETIME = timedelta(minutes=1)
 """An order to stop lasts this long even with a quorum, so that all nodes hear it."""
+
+FOR_GOOD = frozenset({Account.REPLACED, Account.GONE, Account.SILENT})
+"""The accounts by which ``recovery.mode: survivor`` gives a voter up."""
 
 _OTHER = FailureCause()
 
@@ -120,6 +132,7 @@ def _is_over(situation: Situation, order: RecoveryOrder) -> bool:
     return order.by is None and (
         broken_premise(situation, order) is not None
         or not _is_quorum_lost_for_good(situation, order.cluster_id)
+        or not can_open(situation)
     )
 
 
@@ -182,7 +195,7 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
         return None
     if backup is None:
         return give_up(situation, order, unusable_backup(view, saved))
-    if saved <= revision and saved < stored.revision:
+    if saved <= revision and saved < stored.revision and order.by is not None:
         why = (
             "the survivors missed an election, and may lack writes that the backup has"
         )
@@ -190,6 +203,27 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
         return give_up(situation, order, why)
     newer = evolve(order, serial=order.serial + 1, snapshot=backup)
     return _record(situation, newer, f"using {backup.title}: the survivors are behind")
+
+
+def take_over(situation: Situation) -> RecordRecovery | None:
+    """Restore the backup on this empty node, since the survivor has failed."""
+    view = situation.recovery
+    order = view.order
+    if order is None or not view.has_work or view.local.holds:
+        return None
+    heir = backup_restorer(situation)
+    _stored, backup = view.competing_backup
+    if heir is None or backup is None or _is_over(situation, order):
+        return None
+    failed = [node for node in view.holders(order.cluster_id) if node.state.problem]
+    if order == view.record.order and backup != order.snapshot:
+        why = "the backup has moved on"
+    elif order != view.record.order and failed and heir.restorer is view.local:
+        why = Advice(f"{failed[0].name} failed: ", failed[0].state.problem or "")
+    else:
+        return None
+    newer = evolve(order, serial=order.serial + 1, snapshot=backup)
+    return _record(situation, newer, Advice(f"using {backup.title}: ", why))
 
 
 def other_history(situation: Situation) -> str | None:
@@ -243,13 +277,20 @@ def _order_by_itself(situation: Situation) -> RecordRecovery | None:
     if not policy.restores_from_survivors or cluster_id is None:
         return None
     seconds = seconds_without_quorum(situation.observation)
+    if isinstance(situation.observation.child, ChildFailed):
+        seconds = situation.observation.lasted(SeemsLost()) or 0.0
     if seconds < min(REPORTED_AFTER, policy.replaced_after):
         return None
     found = fences(situation)
     # Voters that have moved or are only said to be gone may still find each other.
-    is_proved = not (unproved(found) or any(v.moved for f in found for v in f.voters))
+    # With a store, the watch of the heartbeat gives the latter that time.
+    has_moved = any(voter.moved for fence in found for voter in fence.voters)
+    is_proved = not (unproved(found) or has_moved)
+    is_due = is_proved or (policy.store is not None and not has_moved)
     if (
-        (seconds < policy.replaced_after and not is_proved)
+        (seconds < policy.replaced_after and not is_due)
+        or not can_open(situation)
+        or serves_elsewhere(situation) is not None
         or any(each.has_quorum for each in view.nodes)
         or recovery_forbidden(situation) is not None
         or {*view.held, *(each.cluster_id for each in found)} != {cluster_id}
@@ -266,7 +307,25 @@ def _order_by_itself(situation: Situation) -> RecordRecovery | None:
         " regain quorum"
     )
     # Another turn would wait five seconds for the answers of this etcd.
-    return evolve(_record(situation, order, what), stops_etcd=is_proved)
+    return evolve(_record(situation, order, what), stops_etcd=is_due)
+
+
+def can_open(situation: Situation) -> bool:
+    """
+    Whether enough nodes stay for a restored cluster to accept clients.
+
+    If the last node of a group that is scaled to zero restored, it would leave a
+    generation whose voters nobody can account for.
+    """
+    policy = situation.policy
+    instances = situation.observation.instances
+    staying = [
+        node
+        for node in situation.recovery.nodes
+        if instances.by_node.get(node.node_id) not in instances.ending
+    ]
+    needed = 1 if policy.serves_at_once else min(2, policy.required_size)
+    return len(staying) >= needed
 
 
 def _is_quorum_lost_for_good(
@@ -277,8 +336,7 @@ def _is_quorum_lost_for_good(
     unclear = any(each.data in UNCLEAR for each in situation.recovery.nodes)
     if fence is None or unclear or unaccounted(fences(situation)):
         return False  # only a person or discovery says that a voter is gone
-    gone = {Account.REPLACED, Account.GONE, Account.SILENT}
-    left = [each for each in fence.voters if each.account not in gone]
+    left = [each for each in fence.voters if each.account not in FOR_GOOD]
     all_moved = fence.size > 1 and all(each.moved for each in left)
     no_majority = 2 * len(left) <= fence.size
-    return (no_majority or all_moved) and fence.holds({*gone, Account.PRESENT})
+    return (no_majority or all_moved) and fence.holds({*FOR_GOOD, Account.PRESENT})

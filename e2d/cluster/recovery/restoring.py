@@ -11,36 +11,38 @@ way back: `e2d.cluster.recovery.quarantine` goes on from there.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from math import ceil
+from math import inf
 
 from attrs import evolve
 
 from e2d.advice import Advice, Command, on_nodes
 from e2d.advice.recovery import gone_option, restore_command
 from e2d.cluster.codes import Code
-from e2d.cluster.conditions import PromisesAwaited
+from e2d.cluster.conditions import PromisesAwaited, QuorumUnheard
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
 from e2d.cluster.jobs import job_for, start_when_due
 from e2d.cluster.quota import why_too_large
 from e2d.cluster.recovery.choosing import (
     Choice,
+    backup_restorer,
     choose,
     describe_source,
     log_advice,
     not_by_itself,
 )
+from e2d.cluster.recovery.countdown import STORE_PATIENCE, countdown
 from e2d.cluster.recovery.documents import MAX_ITEMS
 from e2d.cluster.recovery.fencing import (
     HURRIED_INTERVALS,
     Fence,
     describe_fences,
+    expected_fences,
     fences,
     is_assumed,
     may_return,
     seconds_to_watch,
     unaccounted,
     unproved,
-    why_watch_is_long,
 )
 from e2d.cluster.recovery.orders import give_up, or_keep, prefer_backup
 from e2d.cluster.recovery.promises import (
@@ -53,10 +55,12 @@ from e2d.cluster.recovery.promises import (
 from e2d.cluster.recovery.steps import DiscardRestore, RecordRecovery
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Step, Wait
-from e2d.cluster.wording import duration_text, list_names
+from e2d.cluster.wording import list_names
 from e2d.model import (
     InitialMember,
+    Job,
     JobKind,
+    RecoveryOrder,
     RestoreClaim,
     RestoredData,
     RestorePhase,
@@ -76,11 +80,8 @@ before the claim has by then seen the claim, or its cluster has written a heartb
 PROMISE_SECONDS = 45.0
 """For all promises to an order, while the others are stopped: a stop may take 24 s."""
 
-STORE_PATIENCE = 30.0
-"""Seconds after which a person's order goes on without a store that hangs."""
-
-_LAST_SECONDS = 2.0
-"""Of a watch, with quick turns: an unchanged store does not wake the loop."""
+_TAKEOVER_SECONDS = 30.0
+"""For an empty node to restore the backup in place of a survivor that has failed."""
 
 
 def restore(situation: Situation) -> Step | None:
@@ -110,12 +111,14 @@ def _wanted(situation: Situation, choice: Choice) -> RestoreProposal | Step:
     view, found = situation.recovery, fences(situation)
     seconds = seconds_to_watch(situation, found)
     if seconds is None:
-        return _listening(situation) or _not_fenced(situation, found)
-    missing = _nodes_missing(situation) or _store_missing(situation)
-    if missing is not None:
+        waits = _instances_awaited(situation, found)
+        if waits is None:
+            return _listening(situation) or _not_fenced(situation, found)
+    elif missing := _nodes_missing(situation) or _store_missing(situation):
         return missing
-    countdown = _countdown(situation, choice, found, seconds)
-    waits = countdown or _not_heard(situation, found)
+    else:
+        waits = countdown(situation, choice, found, seconds)
+        waits = waits or _not_heard(situation, found)
     if choice.restorer is not view.local:
         return waits or _another_restores(situation, choice)
     if waits and not view.has_work and any(map(_still_writes, view.stored)):
@@ -154,11 +157,37 @@ def _not_heard(situation: Situation, found: Sequence[Fence]) -> Wait | None:
     return _listening(situation)
 
 
+def _instances_awaited(situation: Situation, found: Sequence[Fence]) -> Wait | None:
+    """Wait, for a limited time, while discovery is expected to close the fence."""
+    view = situation.recovery
+    instances = situation.observation.instances
+    patience = 0.0
+    if view.order is not None and view.has_work and view.order.by is None:
+        patience = inf  # the node that gave it knows more, or is about to drop it
+    elif view.has_work:
+        return None
+    elif seconds_to_watch(situation, expected_fences(found)) is not None:
+        patience = situation.policy.quorum_patience
+    elif instances.own_id and instances.unreachable:
+        patience = situation.policy.listen_patience  # the listing may be out of date
+    if (situation.observation.lasted(QuorumUnheard()) or 0.0) >= patience:
+        return None
+    reason = (
+        "the restore waits for discovery to confirm that the old cluster is gone"
+        f" ({describe_fences(found)})"
+    )
+    if unreachable := list_names(instances.unreachable):
+        reason += f"; these instances have neither ended nor joined: {unreachable}"
+    return Wait(code=Code.INSTANCES_AWAITED, reason=reason)
+
+
 def _not_fenced(situation: Situation, found: Sequence[Fence]) -> Halt:
     why = f"the old cluster may still be serving ({describe_fences(found)})"
     instances = situation.observation.instances
     if instances.gone and instances.unreachable:
         why += f", and its disks may be on {list_names(instances.unreachable)}"
+    if clause := instances.why_not_gone():
+        why += f"; {clause}"
     recover = Command("e2d recover", *gone_option(unaccounted(found)))
     if situation.recovery.has_work:
         return Halt(
@@ -225,36 +254,6 @@ def _store_missing(situation: Situation) -> Wait | None:
     )
 
 
-def _countdown(
-    situation: Situation, choice: Choice, found: Sequence[Fence], seconds: float
-) -> Wait | None:
-    if seconds <= 0:
-        return None
-    view, unreachable = situation.recovery, unproved(found)
-    signs = [f"{' or '.join(unreachable)} comes back"] if unreachable else []
-    again = " again" if any(each.moved for each in view.stored) else ""
-    signs.append(f"the old cluster writes to the snapshot store{again}")
-    why = why_watch_is_long(situation, found)
-    is_stalled = situation.observation.now - view.store.asked_at > STORE_PATIENCE
-    if is_stalled and not (view.order and view.order.now):
-        why = "the countdown is suspended while the store is not responding"
-    return Wait(
-        code=Code.RESTORE_DUE,
-        reason=f"{choice.restorer.name} restores in {duration_text(ceil(seconds))}"
-        f" unless {', or '.join(signs)}{why and f' ({why})'}; it will use"
-        f" {describe_source(situation, choice.source)}; old voters:"
-        f" {describe_fences(found)}",
-        remedy=Advice(
-            "wait, or run ",
-            Command("e2d recover --now"),
-            " to restore at once, or ",
-            Command("e2d recover --stop"),
-            " to prevent the restore",
-        ),
-        due=0.0 if seconds <= _LAST_SECONDS else None,
-    )
-
-
 def _another_restores(situation: Situation, choice: Choice) -> Wait | Halt:
     name, problem = choice.restorer.name, choice.restorer.state.problem
     if problem is not None and not situation.recovery.has_work:
@@ -316,12 +315,8 @@ def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
     if data is not None and (request.old_serves or served):
         problem = problem or data.too_large or _too_large_elsewhere(situation, data)
     if problem is not None and order is not None:
-        failure = job.failure if job and job.failure else RestoreFailure(problem)
-        who = f"{view.local.name} failed"
-        why: str = Advice(f"{who}: ", problem)
-        if order.cluster_id and order.snapshot:
-            why = or_keep(view, Advice(f"{who}: ", failure.reason), *failure.offers)
-        return give_up(situation, order, why, failure.cause)
+        assert job is not None
+        return _order_failed(situation, order, job, problem)
     if problem is not None:
         halt = _failed(view.local.name, problem, view.local.state.cause)
         return start_when_due(observation, request) or halt
@@ -331,6 +326,22 @@ def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
         or start_when_due(observation, request)
         or Wait(code=Code.RESTORING, reason=reason)
     )
+
+
+def _order_failed(
+    situation: Situation, order: RecoveryOrder, job: Job, problem: str
+) -> Step:
+    view = situation.recovery
+    failure = job.failure or RestoreFailure(problem)
+    who = f"{view.local.name} failed"
+    why: str = Advice(f"{who}: ", problem)
+    is_recent = situation.observation.now - job.since < _TAKEOVER_SECONDS
+    if is_recent and view.local.holds and (heir := backup_restorer(situation)):
+        reason = Advice(f"waiting for {heir.restorer.name} to use the backup: ", why)
+        return Wait(code=Code.RESTORING, reason=reason)
+    if order.cluster_id and order.snapshot:
+        why = or_keep(view, Advice(f"{who}: ", failure.reason), *failure.offers)
+    return give_up(situation, order, why, failure.cause)
 
 
 def _too_large_elsewhere(situation: Situation, data: RestoredData) -> str | None:
@@ -397,6 +408,7 @@ def _proposal(
         ordered=view.has_work,
         assumed=is_assumed(found) or bool(view.far_rivals),
         instances=tuple(situation.observation.instances.by_node.items()),
+        scopes=tuple(situation.observation.instances.scopes.items()),
     )
     unwilling = [
         n.name for n in view.others if proposal.names(n.node_id) and not n.state.willing

@@ -12,14 +12,19 @@ from collections.abc import Sequence
 
 from e2d.cluster.conditions import Condition, PromisesAwaited
 from e2d.cluster.guards import forbidden
-from e2d.cluster.recovery.fencing import fences, fencing_conditions, seconds_to_watch
+from e2d.cluster.recovery.fencing import (
+    fences,
+    fencing_conditions,
+    seconds_to_watch,
+    watch_conditions,
+)
 from e2d.cluster.recovery.old_members import (
     old_member_conditions,
     set_aside_replaced,
     stop_etcd,
     why_stopped,
 )
-from e2d.cluster.recovery.orders import update_order
+from e2d.cluster.recovery.orders import take_over, update_order
 from e2d.cluster.recovery.promises import CAN_PROMISE, learn_outcome, promise
 from e2d.cluster.recovery.quarantine import install
 from e2d.cluster.recovery.restoring import claim_late, restore
@@ -31,6 +36,7 @@ from e2d.model import Absent, ChildFailed, DataKind, JobKind, OrderKind, Serving
 _ACTIONS = (
     learn_outcome,
     update_order,
+    take_over,
     set_aside_replaced,
     promise,
     restore,
@@ -101,6 +107,7 @@ def recovery_conditions(situation: Situation) -> Sequence[Condition]:
     return (
         *(() if own is None else (PromisesAwaited(own.proposal_id),)),
         *fencing_conditions(situation),
+        *watch_conditions(situation),
         *old_member_conditions(situation),
     )
 

@@ -392,11 +392,11 @@ class OtherGenerationTests(SynchronousTestCase):
 class HurryTests(SynchronousTestCase):
     """``--now``, a minute after the quorum was lost."""
 
-    def preview(self, *voters, written_after=None, **more):
+    def preview(self, *voters, written_after=None, lost_for=60.0, **more):
         """Its last line."""
         answer = store(*voters, moved=True, written_after=written_after, **more)
         seen = with_empty(survivor(answer), 2)
-        return typed(lasting(seen, 60.0, POLICY), now=True).lines[-1]
+        return typed(lasting(seen, lost_for, POLICY), now=True).lines[-1]
 
     def test_moved_before(self):
         """A heartbeat from before the loss holds nothing up."""
@@ -418,7 +418,9 @@ class HurryTests(SynchronousTestCase):
         """The preview says how short the silence is, unless it is long enough."""
         line = self.preview(1, 4, 5, still_for=70.0)
         self.assertRegex(line, "^WARNING: .* may still be running.* as 1 m 10 s ago")
-        self.assertNotIn("WARNING", self.preview(1, 4, 5, still_for=180.0))
+        self.assertIn("WARNING", self.preview(1, 4, 5, still_for=180.0))
+        line = self.preview(1, 4, 5, still_for=180.0, lost_for=180.0)
+        self.assertNotIn("WARNING", line)
 
     def test_logged_since(self):
         """A change that was stored since the loss is a sign of life, too."""

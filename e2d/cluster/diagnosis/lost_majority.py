@@ -1,0 +1,89 @@
+"""Tells a survivor and the new nodes what became of the voters, and what happens."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from e2d.advice import Advice, Command
+from e2d.advice.recovery import gone_option
+from e2d.cluster.codes import Code
+from e2d.cluster.guards import recovery_forbidden
+from e2d.cluster.recovery.fencing import (
+    Account,
+    Fence,
+    describe_fences,
+    expected_fences,
+    fence_by_data,
+    fences,
+    unaccounted,
+)
+from e2d.cluster.recovery.orders import FOR_GOOD, can_open
+from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Halt, Wait
+from e2d.cluster.wording import list_names
+
+_NEEDS_QUORUM = {Code.STARTING, Code.NO_QUORUM, Code.NOT_ENOUGH, Code.NOT_INVITED}
+
+
+def explain_lost_majority(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+    """Replace the advice to start members that are gone, or to ask one that serves."""
+    view = situation.recovery
+    if step.code not in _NEEDS_QUORUM or len(view.held) != 1 or view.has_work:
+        return step
+    fence = fence_by_data(situation, view.held[0])
+    if fence is None or any(node.has_quorum for node in view.nodes):
+        return step
+    name = view.holders(fence.cluster_id)[0].name
+    ask_survivor = Advice("run ", Command("e2d status", where=name), f" on {name}")
+    voters = describe_fences([fence])
+    unreachable = list_names(situation.observation.instances.unreachable)
+    if _is_lost(fence):
+        reason = f"etcd has no quorum, and too few voters are left for one: {voters}"
+    elif unreachable and all(map(_is_lost, expected_fences([fence]))):
+        ending = list_names(voter.name for voter in fence.voters if voter.is_ending)
+        reason = (
+            f"etcd has no quorum, and the instances of {ending} are ending or gone;"
+            f" their disks may still be on {unreachable}"
+        )
+    elif step.code is Code.NOT_INVITED:
+        reason = f"this node cannot join while no reachable member has quorum: {voters}"
+        return evolve(step, reason=reason, remedy=ask_survivor)
+    else:
+        return step
+    remedy = _automatic(situation, ask_survivor) or _by_hand(situation)
+    return evolve(step, reason=reason, remedy=remedy)
+
+
+def _is_lost(fence: Fence) -> bool:
+    lost = sum(voter.account in {*FOR_GOOD, Account.LOST} for voter in fence.voters)
+    return 2 * lost >= fence.size
+
+
+def _automatic(situation: Situation, ask_survivor: str) -> str | None:
+    """The last conditions of an automatic restore; None if there will be none."""
+    view = situation.recovery
+    if forbidden := recovery_forbidden(situation):
+        return Advice(f"{forbidden.reason}; ", forbidden.remedy or "wait for that")
+    expected = expected_fences(fences(situation))
+    if not situation.policy.restores_from_survivors or view.order:
+        return None
+    if any(v.account in (None, Account.LOST) for f in expected for v in f.voters):
+        return None
+    restores = "e2d restores the cluster automatically"
+    if not can_open(situation):
+        return f"start a new node, and {restores}"
+    if unaccounted(fences(situation)):
+        restores += " once those instances are gone or run e2d"
+    later = _by_hand(situation) if view.local.holds else ask_survivor
+    return Advice(f"{restores}; if this lasts, ", later)
+
+
+def _by_hand(situation: Situation) -> str:
+    names = unaccounted(fences(situation))
+    return Advice(
+        f"make sure that {list_names(names)} cannot run again, and " if names else "",
+        "run ",
+        Command("e2d recover", *gone_option(names)),
+        " to restore the cluster from the newest data; it shows what would be lost,"
+        " and asks first",
+    )

@@ -1,0 +1,111 @@
+"""
+The countdown before a restore, which all nodes show alike.
+
+Each node watches the store on its own clock, from its own start. The restorer's watch
+counts, so the restorer reports what is left of it. So does a node that saw the old
+cluster write after it seemed lost: an automatic restore waits for that watch, too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import ceil
+
+from attrs import evolve
+
+from e2d.advice import Advice, Command
+from e2d.cluster.codes import Code
+from e2d.cluster.recovery.choosing import Choice, choose, describe_source
+from e2d.cluster.recovery.fencing import (
+    WROTE_LATE,
+    Fence,
+    describe_fences,
+    fences,
+    longest_watch,
+    may_outlive_quorum,
+    seconds_to_watch,
+    unproved,
+)
+from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Wait
+from e2d.cluster.wording import duration_text
+from e2d.model import RecoveryState
+
+STORE_PATIENCE = 30.0
+"""Seconds after which a person's order goes on without a store that hangs."""
+
+_LAST_SECONDS = 2.0
+"""Of a watch, with quick turns: an unchanged store does not wake the loop."""
+
+
+def state_to_report(situation: Situation) -> RecoveryState | None:
+    """This node's report about recoveries, with its watch if that concerns others."""
+    view = situation.recovery
+    if view.report is None or not isinstance(choice := choose(situation), Choice):
+        return view.report
+    saw_writes = not _is_stalled(situation) and any(
+        may_outlive_quorum(situation, cluster) for cluster in view.stored[-1:]
+    )
+    seconds = None
+    if choice.restorer is view.local:
+        seconds = seconds_to_watch(situation, fences(situation))
+    elif saw_writes:
+        seconds, _why = longest_watch(situation, fences(situation))
+    if seconds is None:
+        return view.report
+    return evolve(view.report, watch_seconds=ceil(seconds), saw_writes=saw_writes)
+
+
+def _is_stalled(situation: Situation) -> bool:
+    age = situation.observation.now - situation.recovery.store.asked_at
+    return age > STORE_PATIENCE
+
+
+def _time_left(
+    situation: Situation, choice: Choice, found: Sequence[Fence], own_seconds: float
+) -> tuple[float, str]:
+    """The seconds, and what the old cluster did if they are more than usual."""
+    view = situation.recovery
+    _seconds, why = longest_watch(situation, found)
+    is_automatic = view.order is None or view.order.by is None
+    watches = [
+        (float(state.watch_seconds), WROTE_LATE if state.saw_writes else why)
+        for node in view.others
+        if (state := node.state).watch_seconds is not None
+        and (node is choice.restorer or (node.state.saw_writes and is_automatic))
+    ]
+    is_witness = why == WROTE_LATE and is_automatic
+    if is_witness or choice.restorer.state.watch_seconds is None:
+        watches.append((own_seconds, why))
+    return max(watches)
+
+
+def countdown(
+    situation: Situation, choice: Choice, found: Sequence[Fence], own_seconds: float
+) -> Wait | None:
+    """The wait for a sign of the old cluster; None if it is over."""
+    seconds, why = _time_left(situation, choice, found, own_seconds)
+    if seconds <= 0:
+        return None
+    view, unreachable = situation.recovery, unproved(found)
+    signs = [f"{' or '.join(unreachable)} comes back"] if unreachable else []
+    again = " again" if any(each.moved for each in view.stored) else ""
+    signs.append(f"the old cluster writes to the snapshot store{again}")
+    why = why and f"the wait is longer because the old cluster {why}"
+    if _is_stalled(situation) and not (view.order and view.order.now):
+        why = "the countdown is suspended while the store is not responding"
+    return Wait(
+        code=Code.RESTORE_DUE,
+        reason=f"{choice.restorer.name} restores in {duration_text(ceil(seconds))}"
+        f" unless {', or '.join(signs)}{why and f' ({why})'}; it will use"
+        f" {describe_source(situation, choice.source)}; old voters:"
+        f" {describe_fences(found)}",
+        remedy=Advice(
+            "wait, or run ",
+            Command("e2d recover --now"),
+            " to restore at once, or ",
+            Command("e2d recover --stop"),
+            " to prevent the restore",
+        ),
+        due=0.0 if seconds <= _LAST_SECONDS else None,
+    )
