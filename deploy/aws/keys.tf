@@ -7,6 +7,17 @@ locals {
   pki_parameters = "/e2d/${var.name}/pki"
 }
 
+resource "terraform_data" "first_name" {
+  input = var.name
+  lifecycle {
+    ignore_changes = [input]
+    postcondition {
+      condition     = self.input == var.name
+      error_message = "The cluster ${self.input} cannot be renamed: it would lose its keys and backups. Call the module again for a new cluster."
+    }
+  }
+}
+
 resource "tls_private_key" "first_ca" {
   algorithm   = "ECDSA"
   ecdsa_curve = "P256"
@@ -34,6 +45,7 @@ resource "aws_kms_key" "parameters" {
   description             = "Encrypts the keys of ${local.name}, which its backups need"
   enable_key_rotation     = true
   deletion_window_in_days = 30
+  depends_on              = [terraform_data.first_name]
 }
 
 resource "aws_ssm_parameter" "ca_key" {
@@ -68,28 +80,4 @@ resource "aws_ssm_parameter" "escrow_key" {
 
 data "tls_public_key" "escrow" {
   private_key_pem = aws_ssm_parameter.escrow_key.value
-}
-
-resource "tls_private_key" "client" {
-  for_each    = var.clients
-  algorithm   = "ECDSA"
-  ecdsa_curve = "P256"
-}
-
-resource "tls_cert_request" "client" {
-  for_each        = var.clients
-  private_key_pem = tls_private_key.client[each.key].private_key_pem
-  subject {
-    common_name = each.key
-  }
-}
-
-resource "tls_locally_signed_cert" "client" {
-  for_each              = var.clients
-  cert_request_pem      = tls_cert_request.client[each.key].cert_request_pem
-  ca_cert_pem           = aws_ssm_parameter.ca_cert.value
-  ca_private_key_pem    = aws_ssm_parameter.ca_key.value
-  allowed_uses          = ["client_auth", "digital_signature"]
-  validity_period_hours = 365 * 24
-  early_renewal_hours   = 120 * 24
 }

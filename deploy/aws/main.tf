@@ -91,10 +91,6 @@ resource "aws_launch_template" "node" {
   }
   lifecycle {
     precondition {
-      condition     = length(local.refused_settings) == 0
-      error_message = "The module depends on its own ${join(", ", local.refused_settings)}. Remove that from the settings."
-    }
-    precondition {
       # EC2's limit applies before the encoding in base64.
       condition     = length(local.user_data) * 3 / 4 <= 16384
       error_message = "The user data exceeds EC2's limit of 16 KB. Shorten the settings."
@@ -143,13 +139,15 @@ resource "aws_autoscaling_group" "nodes" {
   instance_refresh {
     strategy = "Rolling"
     preferences {
-      # One instance is launched, and then one is terminated.
+      # One instance is launched, and then one is terminated, however AWS rounds: see
+      # MaxHealthyPercentage of RefreshPreferences in its API reference.
       min_healthy_percentage = 100
       max_healthy_percentage = 110
-      # The next step should find the last handover finished.
+      # The launch hook has done the waiting. The default would add five minutes.
       instance_warmup = 60
-      skip_matching   = true
-      auto_rollback   = true
+      # There is no auto_rollback. The provider changes the group before it starts the refresh, so
+      # AWS would roll back to the broken version:
+      # https://github.com/hashicorp/terraform-provider-aws/issues/34189
     }
   }
 

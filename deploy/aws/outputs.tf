@@ -11,11 +11,7 @@ output "ca_cert" {
 output "clients" {
   description = "By each client's name: its cert and key in PEM, and when the certificate expires."
   sensitive   = true
-  value = { for name, issued in tls_locally_signed_cert.client : name => {
-    cert    = issued.cert_pem
-    key     = tls_private_key.client[name].private_key_pem
-    expires = issued.validity_end_time
-  } }
+  value       = module.common.clients
 }
 
 output "escrow_key" {

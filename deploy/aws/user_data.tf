@@ -1,37 +1,25 @@
 # What an instance boots from. It holds no secret, and any change starts a refresh.
 
-locals {
-  defaults = {
-    apiVersion          = "e2d.crit.sh/v1beta1"
-    kind                = "Configuration"
-    dataDir             = "/var/lib/e2d"
-    requiredClusterSize = local.size
-    cluster             = { name = var.name }
-    caCert              = "/etc/e2d/pki/ca.crt"
-    caKey               = "/etc/e2d/pki/ca.key"
-    certs               = { clientCommonName = "e2d" }
-    discovery           = { type = "aws/autoscaling-group", matches = { name = local.name } }
-    recovery            = { mode = "survivor" }
-    snapshot            = { file = local.store, encryption = true }
-  }
-  # The settings add to these lists.
-  lists = {
-    certs    = { altNames = flatten([aws_lb.etcd.dns_name, try(var.settings.certs.altNames, [])]) }
-    snapshot = { keyFiles = flatten(["/etc/e2d/escrow.pub", try(var.settings.snapshot.keyFiles, [])]) }
-  }
-  configuration = {
-    for key, value in merge(local.defaults, var.settings) :
-    key => try(merge(local.defaults[key], value, try(local.lists[key], {})), value)
-  }
+module "common" {
+  source    = "../common"
+  name      = var.name
+  size      = local.size
+  discovery = { type = "aws/autoscaling-group", matches = { name = local.name } }
+  store     = local.store
+  balancer  = aws_lb.etcd.dns_name
+  settings  = merge(var.settings, { membership = local.membership, snapshot = local.snapshot })
+  clients   = var.clients
+  ca_cert   = aws_ssm_parameter.ca_cert.value
+  ca_key    = aws_ssm_parameter.ca_key.value
+}
 
-  refused_settings = setintersection(
-    flatten([for key, value in var.settings : [key, formatlist("%s.%s", key, try(keys(value), []))]]),
-    [
-      "api.addr", "apiVersion", "caCert", "caKey", "clientAddr", "cluster.name", "dataDir",
-      "discovery.matches", "discovery.type", "gossipAddr", "kind", "overrideName", "peerAddr",
-      "requiredClusterSize", "snapshot.encryption", "snapshot.file",
-    ],
-  )
+locals {
+  # In a refresh, the fourth instance joins as a learner, which proves that the members reach it.
+  membership = merge({ spares = 1 }, try(var.settings.membership, {}))
+  # S3's global endpoint is in another region, which a VPC endpoint does not reach.
+  snapshot = merge(try(var.settings.snapshot, {}), {
+    s3 = merge({ region = local.region }, try(var.settings.snapshot.s3, {}))
+  })
 
   environment = {
     AWS_REGION = local.region
@@ -57,7 +45,7 @@ locals {
   cloud_config = {
     write_files = concat(local.scripts, local.units, [
       { path = "/etc/e2d-aws.conf", content = join("", [for key, value in local.environment : "${key}=${value}\n"]) },
-      { path = "/etc/e2d/e2d.yaml", content = yamlencode(local.configuration) },
+      { path = "/etc/e2d/e2d.yaml", content = module.common.configuration },
       { path = "/etc/e2d/escrow.pub", content = data.tls_public_key.escrow.public_key_pem },
     ])
     runcmd = [["/usr/local/sbin/e2d-boot"]]

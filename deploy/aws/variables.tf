@@ -1,5 +1,5 @@
 variable "name" {
-  description = "The cluster's name, unique in the account and region. Another name is another cluster."
+  description = "The cluster's name, unique in the account and region. It cannot be changed."
   type        = string
   nullable    = false
   validation {

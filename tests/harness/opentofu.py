@@ -78,7 +78,9 @@ class Tofu:
         # Each command hashes the providers, and AWS's has 1.3 GB. So it gets scripts.
         fetched = TOFU.parents[1] / "plugins/registry.terraform.io"
         for program in fetched.glob("*/*/*/*/terraform-provider-*"):
-            script = self.plugins / "registry.opentofu.org" / program.relative_to(fetched)
+            script = (
+                self.plugins / "registry.opentofu.org" / program.relative_to(fetched)
+            )
             script.parent.mkdir(parents=True)
             script.write_text(f'#!/bin/sh\nexec "{program}" "$@"\n')
             script.chmod(0o755)
@@ -123,7 +125,7 @@ class Tofu:
 
 
 def publish_image(architecture: str = "amd64", day: str = "2026-01-01") -> str:
-    """Add an official image of Debian 13 to the moto of this process, and return its ID."""
+    """Add an image of Debian 13 to this process's moto, and return its ID."""
     backend = ec2_backends[DEFAULT_ACCOUNT_ID][REGION]
     image = Ami(
         backend,
@@ -141,7 +143,7 @@ def publish_image(architecture: str = "amd64", day: str = "2026-01-01") -> str:
 
 
 def make_subnets(zones: Iterable[str] = "abc") -> list[str]:
-    """Add the VPC 10.0.0.0/16 to the moto of this process, with a subnet in each zone."""
+    """Add the VPC 10.0.0.0/16 to this process's moto, with a subnet in each zone."""
     backend = ec2_backends[DEFAULT_ACCOUNT_ID][REGION]
     vpc = backend.create_vpc("10.0.0.0/16")
     return [
@@ -193,7 +195,9 @@ class Moto:
         """The parameters of each request for this action."""
         return [form for form in self.forms if form["Action"] == action]
 
-    def _answer(self, environ: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
+    def _answer(
+        self, environ: WSGIEnvironment, start: StartResponse
+    ) -> Iterable[bytes]:
         request = Request(environ, populate_request=False)
         body = request.get_data()
         environ["wsgi.input"] = BytesIO(body)
@@ -227,5 +231,6 @@ class Moto:
                     f"{put['NotificationTypes.member.1']}</NotificationType></member>"
                     for put in self.asked("PutNotificationConfiguration")
                 )
-                return f"<NotificationConfigurations>{members}</NotificationConfigurations>"
+                tag = "NotificationConfigurations"
+                return f"<{tag}>{members}</{tag}>"
         return None
