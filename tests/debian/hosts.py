@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import tempfile
+from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
 from shutil import rmtree
@@ -52,15 +53,32 @@ def _children(pid: int) -> list[int]:
 
 
 class Host:
-    """A machine with a disk of its own, on which Debian has just been installed."""
+    """
+    A machine with a disk of its own, on which Debian has just been installed.
 
-    def __init__(self, machine: Machine, root: Path = DEBIAN) -> None:
+    :param files: the contents of further files on that disk, by their paths.
+    :param variables: ``NAME=value``, for root's shell.
+    """
+
+    def __init__(
+        self,
+        machine: Machine,
+        root: Path = DEBIAN,
+        files: Mapping[str, bytes] | None = None,
+        variables: Sequence[str] = (),
+    ) -> None:
         self.machine = machine
+        self._variables = variables
         self._root = root
         name = f"e2d-{os.urandom(4).hex()}"
         self._directory = Path(tempfile.gettempdir(), name)
         for each in ("disk", "work", "root", "cgroup"):
             (self._directory / each).mkdir(parents=True)
+        self.disk = self._directory / "disk"
+        for path, content in (files or {}).items():
+            file = self.disk / path.lstrip("/")
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_bytes(content)
         self.boot()
 
     def boot(self) -> None:
@@ -100,20 +118,33 @@ class Host:
         self._process.wait(timeout=scaled(120))
         self.boot()
 
-    def destroy(self) -> None:
-        """Cut its power, and remove its disk."""
+    def shut_down(self) -> None:
+        """Shut it down in order."""
+        self.attempt("systemctl poweroff")
+        self._process.wait(timeout=scaled(120))
+
+    def cut_power(self) -> None:
+        """End all its processes at once."""
         if self._process.poll() is None:
             os.kill(self._init, signal.SIGKILL)
         self._process.wait(timeout=scaled(60))
+
+    def destroy(self) -> None:
+        """Cut its power, and remove its disk."""
+        self.cut_power()
         rmtree(self._directory)
+
+    def shell(self) -> tuple[str, ...]:
+        """The command for root's shell there."""
+        return (
+            *("nsenter", "--all", f"--target={self._init}", "env", "-i", "HOME=/root"),
+            *("PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8"),
+            *("DEBIAN_FRONTEND=noninteractive", *self._variables, "bash"),
+        )
 
     def attempt(self, script: str) -> Outcome:
         """Run lines of shell there as root."""
-        return run(
-            *("nsenter", "--all", f"--target={self._init}", "env", "-i", "HOME=/root"),
-            *("PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8"),
-            *("DEBIAN_FRONTEND=noninteractive", "bash", "-ec", f"exec 2>&1\n{script}"),
-        )
+        return run(*self.shell(), "-ec", f"exec 2>&1\n{script}")
 
     def sh(self, script: str) -> str:
         """The output of lines of shell that must succeed."""
