@@ -292,6 +292,8 @@ def in_cloud(story: Story, policy: Policy = PATIENCE) -> RecoveryScenario:
 
 
 NO_STORE = evolve(SURVIVOR, store=None)
+ALONE = evolve(NO_STORE, serves_at_once=True)
+"""Only the fence keeps a lone survivor from restoring."""
 QUICK = evolve(STORED, snapshot_interval=10.0)
 """Its watch takes 30 seconds, as that of a cluster with a change log."""
 
@@ -306,9 +308,9 @@ SCENARIOS = {
     "restorer": in_cloud(restorer, STORED),
     "majority": in_cloud(majority, SURVIVOR),
     "majority_no_store": in_cloud(majority, NO_STORE),
-    "majority_moved": in_cloud(majority_moved, NO_STORE),
+    "majority_moved": in_cloud(majority_moved, ALONE),
     "spares_took_over": RecoveryScenario(
-        partial(_tell, spares_took_over), evolve(NO_STORE, evict_after=SOON)
+        partial(_tell, spares_took_over), evolve(ALONE, evict_after=SOON)
     ),
     "fleet_wrongly_gone": in_cloud(fleet_wrongly_gone, STORED),
     "forgotten": in_cloud(forgotten, QUICK),
