@@ -164,6 +164,6 @@ def watched_instances(observation: Observation) -> list[str]:
     if view.own_id in view.scopes:
         alive = {place.instance_id for place in view.placements if place.alive}
         wanted |= alive - view.scopes.keys()
-    ordered = sorted(view.placements[::-1], key=lambda place: bool(place.address))
-    names = dict.fromkeys(place.instance_id for place in ordered)
+    ordered = sorted(view.placements, key=lambda place: place.address is None)
+    names = dict.fromkeys(place.instance_id for place in reversed(ordered))
     return [name for name in names if name and name in wanted]
