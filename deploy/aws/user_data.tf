@@ -16,7 +16,7 @@ module "common" {
 locals {
   # In a refresh, the fourth instance joins as a learner, which proves that the members reach it.
   membership = merge({ spares = 1 }, try(var.settings.membership, {}))
-  # S3's global endpoint is in another region, which a VPC endpoint does not reach.
+  # If the metadata service failed once, e2d would fall back to S3's global endpoint.
   snapshot = merge(try(var.settings.snapshot, {}), {
     s3 = merge({ region = local.region }, try(var.settings.snapshot.s3, {}))
   })
