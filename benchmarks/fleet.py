@@ -17,6 +17,7 @@ It needs root, and builds the package; ``E2D_DIST=build`` takes that of ``make d
 from __future__ import annotations
 
 import argparse
+import gc
 import json
 import sys
 from contextlib import closing
@@ -63,6 +64,8 @@ def main() -> None:
         return
     results = []
     with closing(Fleet()) as fleet:
+        # A collection among moto's many objects would hold the writer up.
+        gc.freeze()
         for event in events:
             outcome = play(fleet, event)
             print(f"{event}: {len(outcome.lost)} of {len(outcome.writes)} writes lost")

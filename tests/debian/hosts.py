@@ -40,7 +40,7 @@ trap 'find "$group" -depth -type d -delete' EXIT
 sh -c 'echo $$ >"$0/cgroup.procs"; exec "$@"' "$group" \
     systemd-nspawn --quiet --boot --register=no --keep-unit --console=pipe \
     --link-journal=no --resolv-conf=off --directory="$2/root" --machine="$name" \
-    --network-namespace-path="/run/netns/$3" --bind="$4"
+    --network-namespace-path="/run/netns/$3" --capability=CAP_NET_ADMIN --bind="$4"
 """
 """
 Runs in a mount namespace of its own, so it leaves no mount. Each systemd needs a cgroup

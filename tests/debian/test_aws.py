@@ -12,7 +12,7 @@ import re
 from base64 import b64decode
 from collections.abc import Sequence
 from datetime import timedelta
-from typing import Any
+from typing import Any, ClassVar
 from urllib.parse import urlsplit
 
 from e2d.archive import sealing, segments
@@ -23,11 +23,13 @@ from tests.harness.environments import must, run
 from tests.harness.fleet.deployment import Fleet, fleet_missing
 from tests.harness.fleet.events import Outcome, play
 from tests.harness.fleet.group import GroupInstance
+from tests.harness.fleet.policy import rights_of, s3_call
 from tests.harness.opentofu import REGION
 from tests.options import long
 
 UNUSED_RIGHTS = {
     "s3:AbortMultipartUpload": "after a failed upload of a large snapshot",
+    "autoscaling:RecordLifecycleActionHeartbeat": "while a launch or an end is slow",
     "s3:DeleteObject": "once backups are old enough to be merged or pruned",
     "ssm:UpdateInstanceInformation": "by SSM's agent",
     "ssmmessages:CreateControlChannel": "by SSM's agent",
@@ -56,6 +58,12 @@ class FleetTests(SynchronousTestCase):
         skip = fleet_missing()
 
     _shared: Fleet | None = None
+    _to_run: ClassVar[set[str]] = set()
+
+    def __init__(self, name: str = "runTest") -> None:
+        """Count the tests, because trial has no ``tearDownClass``."""
+        super().__init__(name)
+        self._to_run.add(self.id())
 
     def setUp(self) -> None:
         """Apply the module, unless an earlier test has."""
@@ -63,11 +71,12 @@ class FleetTests(SynchronousTestCase):
             FleetTests._shared = Fleet()
             atexit.register(FleetTests._shared.close)
         self.fleet = FleetTests._shared
-        self.addCleanup(self.close_after_failure)
+        self.addCleanup(self.release_fleet)
 
-    def close_after_failure(self) -> None:
-        """Keep one failure from causing the next."""
-        if not self._passed:
+    def release_fleet(self) -> None:
+        """End the fleet after the last test, or after a failure."""
+        self._to_run.discard(self.id())
+        if not self._to_run or not self._passed:
             FleetTests._shared = None
             self.fleet.close()
 
@@ -235,3 +244,28 @@ class FleetTests(SynchronousTestCase):
         outcome = play(self.fleet, "reboot")
         self.assert_undisturbed(outcome)
         self.assertEqual(outcome.launched, [])
+
+
+class PolicyTests(SynchronousTestCase):
+    """The check of the calls can fail."""
+
+    def allows(self, method: str, url: str, **statement: object) -> bool:
+        """Whether a statement allows a request to S3."""
+        [right] = rights_of({"Statement": [{"Effect": "Allow", **statement}]})
+        return right.allows(s3_call(method, url))
+
+    def test_action_and_resource(self) -> None:
+        """Both must match."""
+        right = {"Action": "s3:GetObject", "Resource": "arn:aws:s3:::b/backups/*"}
+        self.assertTrue(self.allows("HEAD", "/b/backups/a", **right))
+        self.assertFalse(self.allows("GET", "/b/backups/a?versionId=1", **right))
+        self.assertFalse(self.allows("GET", "/b/package", **right))
+        self.assertRaises(KeyError, self.allows, "GET", "/b/backups/a?acl", **right)
+
+    def test_condition(self) -> None:
+        """Its key must be there, and match."""
+        condition = {"StringLike": {"s3:prefix": "backups/*"}}
+        right = {"Action": "s3:ListBucket", "Resource": "*", "Condition": condition}
+        self.assertTrue(self.allows("GET", "/b?list-type=2&prefix=backups%2F", **right))
+        self.assertFalse(self.allows("GET", "/b?list-type=2&prefix=package", **right))
+        self.assertFalse(self.allows("GET", "/b?list-type=2", **right))

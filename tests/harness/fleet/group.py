@@ -123,10 +123,10 @@ class Group:
         return [instance for instance in self.instances if instance.is_wanted]
 
     def is_quiet(self) -> bool:
-        """Whether every machine that runs is in service, and a healthy target."""
+        """Whether all machines are in service, and enough are healthy targets."""
         healthy = self.balancer.hosts("healthy")
-        return all(
-            instance.is_wanted and instance.machine.host in healthy
+        return len(healthy) >= self._model.desired_capacity and all(
+            instance.is_wanted and instance.state == "InService"
             for instance in self.instances
             if instance.listed.instance.state != "terminated"
         )
@@ -144,9 +144,7 @@ class Group:
             self._network.cut(instance.machine)
         for instance in instances:
             instance.has_power = False
-            instance.destroy()
             self._start(self._end_in_ec2, instance)
-        for instance in instances:
             instance.listed.health_status = "Unhealthy"
             instance.is_wanted = False
 
@@ -359,16 +357,17 @@ class Group:
 
     def _end_in_ec2(self, instance: GroupInstance) -> None:
         self._set_ec2_state(instance, "shutting-down")
+        self._wait(lambda: instance.host)
         if instance.has_power:
             instance.has_power = False
-            self._wait(lambda: instance.host)
             instance.host.shut_down()
             self._network.cut(instance.machine)
-            instance.destroy()
         else:
+            self._start(instance.host.cut_power)
             self._sleep(_SHUTTING_DOWN_SECONDS)
         self._wait(lambda: not self.holds_shutdowns)
         self._set_ec2_state(instance, "terminated")
+        self._start(instance.destroy)
 
     def _set_ec2_state(self, instance: GroupInstance, name: str) -> None:
         with self._account.lock:
