@@ -224,7 +224,7 @@ def backup_wait_commands(
 
 async def refuse_as_agent(_body: bytes, _by: str) -> Document:
     """A backup agent's answer to all other commands."""
-    raise ClusterChangeRefused("this is a backup agent: it only takes POST /snapshot")
+    raise ClusterChangeRefused("this is a backup agent: it does not control etcd")
 
 
 def recovery_commands(recovery: IRecoveryControl) -> dict[str, Command]:

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 
 import click
 
+from e2d.advice import quoted
 from e2d.cli.daemon import exchange
 from e2d.cli.daemon.access import DaemonLocation, daemon_options, socket_candidates
 from e2d.cli.daemon.finding import find_daemon
@@ -86,7 +87,9 @@ def _reasons(where: DaemonLocation, condition: str) -> Iterator[str]:
             path, sent = find_daemon(sockets)
             status = understood(Status, sent)
             if status.agent is not None and condition != "backed-up":
-                raise NotForAgent(f"wait --for {condition}", status.node.config)
+                raise NotForAgent(
+                    quoted("wait", "--for", condition), status.node.config
+                )
             yield answer.reason or "e2d is still checking; " + status.plan.reason
             body = {"goal": to_json(answer.goal), "waited_ms": int(waited * 1000)}
             sent = exchange.post(path, f"wait/{condition}", body)

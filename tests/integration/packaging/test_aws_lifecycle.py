@@ -55,6 +55,7 @@ def status(data="empty", member=None, size=None, **other):
 NODES = {
     "alone": status(),
     "spare": status(ready=True),
+    "invited": status("joining started", ready=True),
     "restoring": status(ready=False),
     "paused": status(ready=True, pause={"by": "root"}),
     "halted": status(ready=True, warnings=["E2D-H14: two clusters"]),
@@ -103,6 +104,10 @@ class LaunchTests(LifecycleTestCase):
     def test_broken(self):
         """A node that cannot join a serving cluster is stopped and abandoned."""
         self.assertEqual(self.calls(node="echo spare"), ["stop", "ABANDON e2d-launch"])
+
+    def test_broken_after_invitation(self):
+        """A node that began to join is abandoned, although it cannot ask etcd."""
+        self.assertIn("ABANDON e2d-launch", self.calls(node="echo invited"))
 
     def test_cut_off(self):
         """A node that sees none of the instances in service is abandoned."""

@@ -1,0 +1,49 @@
+"""Tests of `e2d.cli.wait`, without a daemon."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+
+from click.testing import CliRunner, Result
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cli.program import program
+from tests.harness.other_user import NOBODY
+
+
+class WaitTests(SynchronousTestCase):
+    """The socket's directory is empty."""
+
+    def setUp(self) -> None:
+        """Make that directory."""
+        self.directory = tempfile.mkdtemp()
+        self.addCleanup(os.rmdir, self.directory)
+
+    def wait(self, timeout: str) -> Result:
+        """Run the command."""
+        options = ["--socket", f"{self.directory}/e2d.sock", "--timeout", timeout]
+        return CliRunner().invoke(program, ["wait", "--for", "serving", *options])
+
+    def test_wrong_timeout(self) -> None:
+        """A time limit that cannot be kept is wrong usage."""
+        for timeout in ("0s", "-1s", "soon", "", "99999999h"):
+            self.assertEqual(self.wait(timeout).exit_code, 2, timeout)
+
+    def test_no_daemon(self) -> None:
+        """The time limit gives exit code 1, also without a daemon."""
+        result = self.wait("10ms")
+        self.assertEqual(result.exit_code, 1)
+        self.assertIn("after 10ms", result.output)
+
+    def test_no_permission(self) -> None:
+        """A socket that this user may not use is not waited for."""
+        self.wait("10ms")  # loads the modules, which the other user may not read
+        os.chmod(self.directory, 0)
+        if os.geteuid() == 0:
+            os.seteuid(NOBODY)
+            self.addCleanup(os.seteuid, 0)
+        result = self.wait("1m")
+        self.assertEqual(result.exit_code, 3)
+        self.assertIn("root", result.output)
