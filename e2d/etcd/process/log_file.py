@@ -58,6 +58,12 @@ An etcd that fails again and again repeats its errors. Etcd's own log has all of
 
 _RECENT_ERRORS_LIMIT = 100
 
+_REMOVED_PANIC = "failed to find local ID in cluster members"
+"""
+Etcd panics so if a request arrives between its member's removal and its exit
+(``IsLocalMemberLearner`` in ``membership/cluster.go``). The exit itself is reported.
+"""
+
 _SHUTDOWN_ERRORS = (
     "use of closed network connection",
     "erver closed",
@@ -330,6 +336,7 @@ class LogFollower:
         # Other text is usage or the trace of a panic: for developers.
         severity = Severity.levelWithName((line.level or LogLevel.DEBUG).value)
         is_shutdown = (line.field("error") or "").endswith(_SHUTDOWN_ERRORS)
+        is_shutdown |= _REMOVED_PANIC in line.message
         if line.is_error and (is_shutdown or self._is_repeated(line.text)):
             severity = Severity.debug
         self._log.emit(

@@ -177,8 +177,8 @@ class LastWrites(RepeatingService):
         """Store the last writes and log the result. True if the store has them all."""
         if self._folder is None:
             self._log.info(
-                "e2d has not seen this member serve, so it does not check whether the"
-                " snapshot store has its last writes"
+                "This node holds no member that e2d has seen serve, so e2d does not"
+                " check whether the snapshot store has its last writes"
             )
             return False
         stored = self._changes.stored_revision(self._folder) if self._changes else None

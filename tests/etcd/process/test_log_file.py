@@ -282,6 +282,14 @@ class LogFollowerTests(SynchronousTestCase):
         os.write(self.writer, _LONG)
         self._finish(self.follower.stop())
 
+    def test_panic_after_removal(self) -> None:
+        """A removed member's panic is no alarm, but still reaches the diagnosis."""
+        self._finish(self.follower.start())
+        os.write(self.writer, b"panic: failed to find local ID in cluster members\n")
+        self._finish(self.follower.stop())
+        self.assertEqual(self.events[0]["log_level"].name, "debug")
+        self.assertEqual(len(self.lines), 1)
+
     def test_usage_is_for_developers(self) -> None:
         """Other text is logged at level debug."""
         self._finish(self.follower.start())
