@@ -221,7 +221,7 @@ SCENARIOS = {
         size=5,
         faults=(*KILLS, *PARTITIONS),
     ),
-    "majority_away": _S(stories.majority_away, SURVIVOR),
+    "majority_away": _S(stories.majority_away, evolve(SURVIVOR, serves_at_once=True)),
     "majority_not_dead": _S(stories.majority_not_dead),
     "only_cut_off": _S(stories.only_cut_off),
     "removed_while_cut_off": _S(stories.removed_while_cut_off),

@@ -15,7 +15,7 @@ from simulation.etcd.restorer import FakeRestorer
 from simulation.recovery.scenarios import HOURLY_SURVIVOR
 from simulation.recovery.stories import expect_backup
 from simulation.swim.simulation import PropertyViolated
-from tests.options import LONG, long, thorough
+from tests.options import long, thorough
 from tests.simulation.recovery_mutants import changed_parts
 from tests.simulation.test_gone import terminate
 from tests.simulation.test_watch import (
@@ -25,7 +25,7 @@ from tests.simulation.test_watch import (
     logged,
     start_at_once,
 )
-from tests.simulation.trying import failing_seeds, sample
+from tests.simulation.trying import failing_seeds
 
 
 def plans(hosts):
@@ -263,12 +263,17 @@ class UnattendedTests(SynchronousTestCase):
 
     timeout = 3600.0
 
+    def test_still_heartbeat(self):
+        """A4: a cluster that has served without its store is still noticed."""
+        self.assertEqual(SCENARIOS["still_heartbeat"].run(0), 0)
+
+    @long
     def test_scenarios(self):
         """Each ends with one cluster."""
         failed = [
             f"{name}, {story}"
-            for name, scenario in sample(SCENARIOS.items())
-            for story in failing_seeds(scenario, range(6 if LONG else 1))
+            for name, scenario in SCENARIOS.items()
+            for story in failing_seeds(scenario, range(4))
         ]
         self.assertEqual(failed, [])
 

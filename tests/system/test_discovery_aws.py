@@ -110,6 +110,42 @@ class CloudTests(NetworkTestCase):
         cluster.check(*new)
         self.assertNotIn("E2D-H23", "".join(node.log() for node in new))
 
+    @long
+    def test_two_terminated(self) -> None:
+        """The survivor restores the cluster, and no node calls an operator."""
+        store = Path(self.mktemp()).absolute()
+        store.mkdir()
+        cluster = self.cluster(
+            discovery={"type": "aws/autoscaling-group"},
+            gossip={"keys": [KEY]},
+            snapshot={"file": f"file://{store}/"},
+            recovery={"mode": "survivor"},
+        )
+        del cluster.keys["healthCheckInterval"]
+        self.cloud.group(3)
+        survivor, *lost = self.boot_group(cluster, 1)
+        until(
+            "there is a change log",
+            lambda: any(
+                '"logged"' in head.read_text() for head in store.rglob("head.json")
+            ),
+            scaled(120),
+        )
+        cluster.write(survivor)
+        for node in lost:
+            self.network.cut(node.places.machine)
+        for node in lost:
+            node.crash()
+        ids = {
+            number: self.cloud.replace(instance_id, f"10.77.0.{number}")
+            for number, instance_id in enumerate(list(self.cloud.members())[1:], 4)
+        }
+        nodes = [survivor, *(self.boot(cluster, *pair) for pair in ids.items())]
+        until("it serves", nodes[1].ready, scaled(120))
+        cluster.await_voters("n1", "n4", "n5")
+        cluster.check(*nodes)
+        self.assertNotIn("E2D-H", "".join(node.log() for node in nodes))
+
     def boot_group(self, cluster: Cluster, first: int) -> list[Node]:
         """Start the nodes of all instances, and wait until they vote."""
         ids = dict(enumerate(self.cloud.members(), start=first))

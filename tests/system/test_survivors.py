@@ -153,6 +153,29 @@ class BehindTests(LogCase):
 
 @long
 @on_newest_line
+class DamagedTests(LogCase):
+    """The only survivor's database is damaged, in ``recovery.mode: survivor``."""
+
+    def test_backup_instead(self, etcd: EtcdLine) -> None:
+        """An empty node restores the backup, and the damaged data is set aside."""
+        cluster = self.backed_up(
+            etcd, snapshot={**self.directory(), **LOGGED}, recovery={"mode": "survivor"}
+        )
+        *dead, node = cluster.found()
+        self.stored(self.put(cluster, node), *dead, node)
+        lose(*dead)
+        node.crash()
+        database = node.data / "member/snap/db"
+        content = database.read_bytes()
+        database.write_bytes(content[:8192].ljust(len(content), b"\xff"))
+        start(node, *dead)
+        until("they serve", dead[0].ready, 2 * FORMING, POLL)
+        self.assert_same_keys(cluster, node, *dead)
+        self.assertEqual(len(set_aside(node)), 1)
+
+
+@long
+@on_newest_line
 class CloneTests(LogCase):
     """A copy of a node's data directory has run beside it, with the same store."""
 

@@ -31,7 +31,7 @@ def explain_lost_majority(step: Wait | Halt, situation: Situation) -> Wait | Hal
     if step.code not in _NEEDS_QUORUM or len(view.held) != 1 or view.has_work:
         return step
     fence = fence_by_data(situation, view.held[0])
-    if fence is None or any(node.has_quorum for node in view.nodes):
+    if fence is None or any(n.has_quorum or n.state.record.phase for n in view.nodes):
         return step
     name = view.holders(fence.cluster_id)[0].name
     ask_survivor = Advice("run ", Command("e2d status", where=name), f" on {name}")

@@ -53,6 +53,10 @@ def state_to_report(situation: Situation) -> RecoveryState | None:
         seconds, _why = longest_watch(situation, fences(situation))
     if seconds is None:
         return view.report
+    if seconds and not _is_stalled(situation):
+        # After a slow step, such as stopping etcd, the store's answer is old.
+        age = int(situation.observation.now - view.store.asked_at)
+        seconds = max(1.0, seconds - age)
     return evolve(view.report, watch_seconds=ceil(seconds), saw_writes=saw_writes)
 
 

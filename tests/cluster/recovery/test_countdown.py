@@ -4,6 +4,8 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.cluster.recovery.countdown import state_to_report
+from e2d.cluster.recovery.documents import state_from_json, state_to_json
 from e2d.cluster.recovery.rules import what_recovery_awaits
 from e2d.cluster.situation import Situation
 from tests.cluster.builders import NOW
@@ -27,6 +29,13 @@ class CountdownTests(SynchronousTestCase):
         """The cause is named."""
         self.assertRegex(self.reason(), "in 3 m .* no current change log")
         self.assertRegex(self.reason(moved=True), "in 3 m .* after it seemed lost")
+
+    def test_reported(self):
+        """The restorer's watch reaches the other nodes, less the age of its answer."""
+        answer = evolve(store(1, interval=10.0, moved=True), asked_at=NOW - 7.0)
+        state = state_to_report(Situation(lost(answer), POLICY))
+        heard = state_from_json(state_to_json(state))
+        self.assertEqual((heard.watch_seconds, heard.saw_writes), (173, True))
 
     def test_store_hangs(self):
         """Its last answer is old."""
