@@ -5,13 +5,19 @@ from __future__ import annotations
 import json
 import subprocess
 
-import yaml
+from werkzeug.exceptions import NotFound
+from werkzeug.middleware.shared_data import SharedDataMiddleware
+from werkzeug.serving import make_server
 
+from tests.debian.cloud_hosts import CloudTestCase
 from tests.debian.hosts import SHARED, DebianTestCase, Host, package
 from tests.docs.pages import blocks
+from tests.harness.bundle import HOST, dist_file
+from tests.harness.discovery_sources import serve
 from tests.harness.manual import Reader, Shell
 from tests.harness.s3_server import CREDENTIALS, s3_missing, start_s3
 from tests.options import long
+from tests.packaging.tree import ROOT
 
 NUMBERS = (15, 16, 17)
 
@@ -142,35 +148,39 @@ class TakeoverTests(DebianTestCase):
 
 
 @long
-class CloudTests(DebianTestCase):
-    """
-    The configuration and the commands of the user data.
+class CloudTests(CloudTestCase):
+    """The guide for other clouds, with the cloud-init of Debian 12 and 13."""
 
-    Containers have no disks and no role, so the volume is a bind mount and the
-    credentials are variables.
-    """
+    server_name = "packages.example.com"
 
     if s3_missing():
         skip = s3_missing()
 
     def test_user_data(self) -> None:
-        """Three machines form a cluster, which has a backup in the bucket."""
+        """Three machines form a cluster on volumes, with backups and no warning."""
         reader = Reader(self, "cloud")
-        store = self.network.machine(100)
-        with store.entered():
-            server = start_s3(store.host)
-            data = yaml.safe_load(
-                first_yaml("cloud").replace("my-bucket", server.bucket())
+        (self.directory / "e2d.deb").symlink_to(dist_file(f"e2d_*_{HOST}.deb"))
+        (self.directory / "find-volume").symlink_to(ROOT / "deploy/find-volume")
+        downloads = SharedDataMiddleware(NotFound(), {"/": str(self.directory)})
+        with self.server.entered():
+            address = self.server.host
+            serve(self, make_server(address, 443, downloads, ssl_context=self.tls))
+            store = start_s3(address)
+            reader.blanks = {"my-bucket": store.bucket(), "10.0.2.": "10.77.0."}
+        role = {**CREDENTIALS, "AWS_ENDPOINT_URL_S3": store.endpoint}
+        variables = [f"{name}={value}" for name, value in role.items()]
+        hosts = []
+        for number, release in zip(NUMBERS, (12, 13, 13), strict=True):
+            files = self.seed(f"n{number}", first_yaml("cloud")) | self.volume(
+                "virtio-1"
             )
-        variables = {**CREDENTIALS, "AWS_ENDPOINT_URL_S3": server.endpoint}
-        environment = "".join(f"{name}={value}\n" for name, value in variables.items())
-        deb, config, _ = data["write_files"]
-        volume = yaml.safe_load(config["content"])["dataDir"]
-        hosts = [self.host(number) for number in NUMBERS]
+            hosts.append(self.boot(number, release, files, variables))
         for host in hosts:
-            host.sh(f"mkdir /srv/lost+found {volume}; mount --bind /srv {volume}")
-            host.sh(f"cp {package()} {deb['path']}")
-            host.write(config["path"], config["content"])
-            host.write("/etc/e2d.conf", environment)
-            host.sh("\n".join(data["runcmd"]))
+            host.wait("cloud-init status | grep done; mountpoint /var/lib/e2d")
+        reader.type_next(shell(hosts[0]))
+        archive = hosts[0].sh("tar -cz node | base64 -w0")
+        for host in hosts[1:]:
+            host.sh(f"echo {archive} | base64 -d | tar -xz")
         reader.type_next(*map(shell, hosts))
+        reader.type_next(*map(shell, hosts))
+        self.assertEqual(hosts[0].status()["warnings"], [])

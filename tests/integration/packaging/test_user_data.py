@@ -1,4 +1,4 @@
-"""How the user data of the manual finds its volume, with files as disks."""
+"""How ``deploy/find-volume`` finds its volume, with files as disks."""
 
 from __future__ import annotations
 
@@ -7,12 +7,10 @@ import signal
 import subprocess
 from pathlib import Path
 
-import yaml
-
 from twisted.trial.unittest import SkipTest
 
-from tests.docs.pages import blocks
 from tests.harness.cases import SynchronousTestCase
+from tests.packaging.tree import ROOT
 
 PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
 
@@ -53,8 +51,7 @@ class VolumeTests(SynchronousTestCase):
 
     def start(self, *wrapper: str) -> subprocess.Popen[str]:
         """Run the script. Its ``sleep`` ends when the test sends a line."""
-        files = yaml.safe_load(blocks("cloud", "yaml")[0])["write_files"]
-        [script] = [x["content"] for x in files if x["path"] == "/root/find-volume"]
+        script = (ROOT / "deploy/find-volume").read_text()
         pattern = f"{self.directory}/by-id/*"
         process = subprocess.Popen(
             [

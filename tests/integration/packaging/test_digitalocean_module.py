@@ -1,0 +1,103 @@
+"""What OpenTofu makes of DigitalOcean's module. tests/debian boots its droplets."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+from tests.docs.pages import blocks
+from tests.harness.cases import SynchronousTestCase
+from tests.harness.digitalocean import VPC, Account
+from tests.harness.discovery_sources import TOKEN
+from tests.harness.opentofu import Tofu, TofuFailed
+from tests.options import long
+
+
+def planned(tofu: Tofu, *options: str) -> dict[str, dict]:
+    """The resources that an apply would change, as they would be afterwards."""
+    tofu.run("plan", "-out=plan", *options)
+    changes = json.loads(tofu.run("show", "-json", "plan"))["resource_changes"]
+    return {
+        item["address"]: item["change"]["after"]
+        for item in changes
+        if item["change"]["actions"] != ["no-op"]
+    }
+
+
+class ModuleTests(SynchronousTestCase):
+    """The package is a few bytes."""
+
+    def setUp(self) -> None:
+        """Open an account."""
+        self.account = Account(self)
+        self.package = Path(self.mktemp(), "e2d_1_amd64.deb").absolute()
+        self.package.parent.mkdir()
+        self.package.write_text("first")
+
+    def assert_refused(self, tofu: Tofu, name: str, value: object) -> None:
+        """The module's own check stops a plan with this value."""
+        text = value if isinstance(value, str) else json.dumps(value)
+        error = self.assertRaises(TofuFailed, tofu.run, "plan", f"-var={name}={text}")
+        self.assertRegex(str(error), f"(condition failed|Invalid value for).*{name}")
+
+    def test_example(self) -> None:
+        """It plans three droplets, and calls the module as the manual does."""
+        tofu = self.account.module(self.package, "digitalocean/example")
+        tofu.variables["ssh_key"] = "1"
+        self.assertIn("module.etcd.digitalocean_droplet.node[2]", tofu.run("plan"))
+        call = blocks("digitalocean", "terraform")[0].strip()
+        example = (tofu.directory / "main.tf").read_text()
+        self.assertIn(call.replace("./e2d/deploy/digitalocean", "./.."), example)
+
+    @long
+    def test_bad_input(self) -> None:
+        """It is refused before anything is created."""
+        tofu = self.account.module(self.package)
+        arm64 = self.package.with_name("e2d_1_arm64.deb")
+        arm64.touch()
+        self.assert_refused(tofu, "package", str(arm64))
+        self.assert_refused(tofu, "client_cidrs", [])
+        self.assert_refused(tofu, "ssh_keys", [])
+        self.assert_refused(tofu, "discovery_token", "")
+        self.assert_refused(tofu, "ca_cert", "without a key")
+        self.assert_refused(tofu, "settings", {"clientAddr": "0.0.0.0:2379"})
+
+    @long
+    def test_exposure(self) -> None:
+        """The user data has no key but the bucket's, and few ports are open."""
+        self.account.module(self.package).apply()
+        user_data = self.account.droplets()[0]["user_data"]
+        self.assertNotRegex(user_data, f"PRIVATE KEY|{TOKEN}|readwrite")
+        [firewall] = self.account.resources["firewalls"].values()
+        admitted = {
+            rule["ports"]: rule["sources"]["addresses"]
+            for rule in firewall["inbound_rules"]
+            if rule["sources"].get("addresses")
+        }
+        self.assertEqual(admitted, {"22": ["10.77.0.0/24"], "2379": ["10.77.0.0/24"]})
+
+    @long
+    def test_changes(self) -> None:
+        """A change touches no droplet or volume, but the ones that are replaced."""
+        tofu = self.account.module(self.package)
+        tofu.apply()
+        self.assertEqual(planned(tofu), {})
+        self.assert_refused(tofu, "name", "other")
+        self.assert_refused(tofu, "region", "ams3")
+        self.assert_refused(tofu, "vpc_id", VPC.replace("5", "6"))
+        self.package.write_text("second")
+        tofu.variables |= {
+            "image_id": "debian-12-x64",
+            "instance_type": "c-4",
+            "disk_gib": 20,
+            "ssh_keys": ["2"],
+            "settings": {"recovery": {"requireSnapshot": True}},
+        }
+        package = "digitalocean_spaces_bucket_object.package"
+        self.assertEqual(set(planned(tofu)), {package})
+        volume = "digitalocean_volume.node[1]"
+        changes = planned(tofu, f"-replace={volume}")
+        droplet = changes.pop("digitalocean_droplet.node[1]")
+        self.assertEqual(set(changes), {package, volume})
+        self.assertEqual((droplet["image"], droplet["size"]), ("debian-12-x64", "c-4"))
+        self.assertEqual(changes[volume]["size"], 20)
