@@ -1,7 +1,7 @@
 """
 A cluster from ``deploy/aws`` needs no operator. ``benchmarks/fleet.py`` has the times.
 
-The tests share one fleet, which is replaced after a failure. Each also runs alone.
+The tests share one fleet, unless one leaves it broken. Each also runs alone.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import gzip
 import re
 from base64 import b64decode
 from collections.abc import Sequence
+from contextlib import ExitStack
 from datetime import timedelta
 from typing import Any, ClassVar
 from urllib.parse import urlsplit
@@ -71,16 +72,27 @@ class FleetTests(SynchronousTestCase):
             FleetTests._shared = Fleet()
             atexit.register(FleetTests._shared.close)
         self.fleet = FleetTests._shared
-        self.addCleanup(self.release_fleet)
-
-    def release_fleet(self) -> None:
-        """End the fleet after the last test, or after a failure."""
-        self._to_run.discard(self.id())
-        if not self._to_run or not self._passed:
-            FleetTests._shared = None
-            self.fleet.close()
+        self._is_settled = True
 
     def tearDown(self) -> None:
+        """Check the machines, and keep the fleet if another test can use it."""
+        self._to_run.discard(self.id())
+        FleetTests._shared = None
+        with ExitStack() as stack:
+            stack.callback(self.fleet.close)
+            self.assert_well_behaved()
+            if self._to_run and self._is_settled:
+                FleetTests._shared = self.fleet
+                stack.pop_all()
+
+    def play(self, event: str) -> Outcome:
+        """Let an event happen."""
+        self._is_settled = False
+        outcome = play(self.fleet, event)
+        self._is_settled = True
+        return outcome
+
+    def assert_well_behaved(self) -> None:
         """No node has halted, or has gone beyond its rights or its mocks."""
         self.assertEqual(self.fleet.account.refused, set())
         for instance in self.fleet.group.instances:
@@ -187,7 +199,7 @@ class FleetTests(SynchronousTestCase):
     def test_refresh(self) -> None:
         """A refresh replaces all three, and by then every right has shown its use."""
         self.publish_ssm_agent()
-        outcome = play(self.fleet, "refresh")
+        outcome = self.play("refresh")
         self.assert_undisturbed(outcome)
         self.assertEqual(set(outcome.after), set(outcome.launched))
         self.assert_ended_in_order(outcome.before)
@@ -205,29 +217,29 @@ class FleetTests(SynchronousTestCase):
 
     def test_image_cannot_install(self) -> None:
         """A refresh stops at an image on which the package cannot be installed."""
-        self.assert_refresh_stopped(play(self.fleet, "broken-install"))
+        self.assert_refresh_stopped(self.play("broken-install"))
 
     def test_image_cannot_run_etcd(self) -> None:
         """A refresh stops at an image on which e2d runs, but etcd crashes."""
-        outcome = play(self.fleet, "broken-etcd")
+        outcome = self.play("broken-etcd")
         self.assert_refresh_stopped(outcome)
         self.assertIn(" e2d[", outcome.launched[0].log())
 
     def test_two_lost(self) -> None:
         """The survivor and two new instances recover."""
-        outcome = play(self.fleet, "two-lost")
+        outcome = self.play("two-lost")
         self.assert_loss_as_announced(outcome)
         self.assertEqual(set(outcome.after), {outcome.before[2], *outcome.launched})
 
     def test_three_lost(self) -> None:
         """New instances wait for the old ones to shut down, and restore."""
-        outcome = play(self.fleet, "three-lost")
+        outcome = self.play("three-lost")
         self.assert_loss_as_announced(outcome)
         self.assertEqual(set(outcome.after), set(outcome.launched))
 
     def test_scaled_to_zero(self) -> None:
         """Every write is back, although EC2 has forgotten the old instances."""
-        outcome = play(self.fleet, "zero")
+        outcome = self.play("zero")
         self.assertEqual(outcome.lost, [])
         self.assert_ended_in_order(outcome.before)
         self.assertEqual(set(outcome.after), set(outcome.launched))
@@ -235,13 +247,13 @@ class FleetTests(SynchronousTestCase):
 
     def test_spot_notice(self) -> None:
         """The leader's instance is replaced."""
-        outcome = play(self.fleet, "spot")
+        outcome = self.play("spot")
         self.assert_undisturbed(outcome)
         self.assertEqual(set(outcome.after), {*outcome.before[1:], *outcome.launched})
 
     def test_reboot(self) -> None:
         """The leader's instance comes back, and stays."""
-        outcome = play(self.fleet, "reboot")
+        outcome = self.play("reboot")
         self.assert_undisturbed(outcome)
         self.assertEqual(outcome.launched, [])
 

@@ -83,7 +83,7 @@ def play(fleet: Fleet, event: str) -> Outcome:
     fleet.writer.next_write()
     writes = fleet.writer.writes[first_write:]
     missing = (older | {write.key for write in writes}) - fleet.writer.keys()
-    return Outcome(
+    outcome = Outcome(
         began=began,
         before=before,
         launched=fleet.group.instances[first_instance:],
@@ -92,6 +92,9 @@ def play(fleet: Fleet, event: str) -> Outcome:
         writes=writes,
         lost=[write for write in fleet.writer.writes if write.key in missing],
     )
+    last, first = outcome.longest_outage()
+    fleet.log(f"longest outage: {first - last:.1f} s, from second {last - began:.1f}")
+    return outcome
 
 
 def _loss_seconds(instance: GroupInstance) -> float | None:
