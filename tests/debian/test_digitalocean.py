@@ -74,7 +74,7 @@ class DropletTests(CloudTestCase):
             host.write("/root/cert", client["cert"])
             host.write("/root/key", client["key"])
             host.wait(
-                "cd; etcdctl --cacert ca --cert cert --key key"
+                "cd; /usr/local/bin/etcdctl --cacert ca --cert cert --key key"
                 f" --endpoints https://{host.machine.host}:2379 get kept | grep yes"
             )
         self.assertEqual(self.account.refused, [])
@@ -115,7 +115,7 @@ class DropletTests(CloudTestCase):
         self.assert_kept()
 
     def test_replaced(self) -> None:
-        """A node is replaced on purpose, and then one, two and all droplets are lost."""
+        """A node is replaced, and then one, two and all droplets are lost."""
         self.tofu.run("apply", "-auto-approve", "-replace=digitalocean_volume.node[1]")
         self.assert_kept()
         self.lose(1)
