@@ -166,6 +166,8 @@ def _instances_awaited(situation: Situation, found: Sequence[Fence]) -> Wait | N
         patience = inf  # the node that gave it knows more, or is about to drop it
     elif view.has_work:
         return None
+    elif _listening(situation) and not (instances.gone or instances.forgotten):
+        return None  # most new nodes are about to hear a healthy cluster
     elif seconds_to_watch(situation, expected_fences(found)) is not None:
         patience = situation.policy.quorum_patience
     elif instances.own_id and instances.unreachable:
