@@ -145,7 +145,13 @@ def _scale_to_zero(fleet: Fleet, voters: Instances) -> None:
 
 
 def _interrupt(fleet: Fleet, voters: Instances) -> None:
+    """The group learns of it late, so the node has to act on the notice itself."""
     fleet.group.give_spot_notice(voters[0])
+    fleet.wait(
+        "the cluster waits for a successor",
+        lambda: any(v.status()["plan"]["code"] == "E2D-W20" for v in voters),
+    )
+    fleet.group.recommend_rebalance(voters[0])
     fleet.wait("the instance ends", lambda: not voters[0].has_power)
 
 

@@ -149,12 +149,15 @@ class Group:
             instance.is_wanted = False
 
     def give_spot_notice(self, instance: GroupInstance) -> None:
-        """Announce an interruption, and only then recommend a rebalance."""
+        """Announce an interruption."""
         end = now() + timedelta(seconds=_SPOT_NOTICE_SECONDS)
         notice = {"action": "terminate", "time": f"{end:%Y-%m-%dT%H:%M:%SZ}"}
         instance.metadata["spot/instance-action"] = json.dumps(notice)
         self._log(f"{instance.name} has a spot notice")
         self._start(self._interrupt, instance)
+
+    def recommend_rebalance(self, instance: GroupInstance) -> None:
+        """Tell the group that a spot instance is at risk."""
         if self._model.capacity_rebalance:
             self._start(self._replace, [instance], self._version, 0)
 
