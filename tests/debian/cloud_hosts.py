@@ -110,7 +110,7 @@ class CloudTestCase(DebianTestCase):
             "/etc/apt/sources.list": "",
             "/etc/cloud/cloud.cfg.d/99_test.cfg": (
                 "datasource_list: [NoCloud]\nnetwork: {config: disabled}\n"
-                "ssh_genkeytypes: [ed25519]\n"
+                "ssh_genkeytypes: [ed25519]\nlocale: false\n"
             ),
             "/etc/systemd/system.conf.d/test.conf": (
                 f"[Manager]\nDefaultEnvironment={' '.join(variables)}\n"
