@@ -27,7 +27,6 @@ from collections.abc import Mapping
 
 from attrs import field, frozen
 
-from e2d.cluster.wording import list_names
 from e2d.model import Address, ClusterID, MemberID, MemberRef, NodeID
 
 
@@ -76,22 +75,6 @@ class InstanceView:
     scopes: Mapping[str, str] = field(factory=dict, hash=False)
     forgotten: frozenset[str] = frozenset()
     unlisted: frozenset[str] = frozenset()
-
-    def why_not_gone(self) -> str:
-        """The reason why unlisted instances do not count as gone; empty if none are."""
-        if not self.unlisted:
-            return ""
-        here = self.scopes.get(self.own_id or "")
-        recorded = {self.scopes[name] for name in self.unlisted if name in self.scopes}
-        why = "it may be looking in another account, region or network"
-        if here and recorded - {here}:
-            why = f"it looks in {here}, not in {list_names(sorted(recorded - {here}))}"
-        elif here and not recorded:
-            why = "no account and region were recorded (e2d 1.1 does not record them)"
-        elif recorded:
-            why = "it does not find this node's own instance either"
-        names = list_names(sorted(self.unlisted))
-        return f"discovery does not know {names}, which proves nothing because {why}"
 
     def gone_instance(
         self,

@@ -20,6 +20,7 @@ from e2d.advice.recovery import gone_option, restore_command
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import PromisesAwaited, QuorumUnheard
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
+from e2d.cluster.instances import InstanceView
 from e2d.cluster.jobs import job_for, start_when_due
 from e2d.cluster.quota import why_too_large
 from e2d.cluster.recovery.choosing import (
@@ -183,12 +184,29 @@ def _instances_awaited(situation: Situation, found: Sequence[Fence]) -> Wait | N
     return Wait(code=Code.INSTANCES_AWAITED, reason=reason)
 
 
+def _why_not_gone(view: InstanceView) -> str:
+    """The reason why unlisted instances do not count as gone; empty if none are."""
+    if not view.unlisted:
+        return ""
+    here = view.scopes.get(view.own_id or "")
+    recorded = {view.scopes[name] for name in view.unlisted if name in view.scopes}
+    why = "it may be looking in another account, region or network"
+    if here and recorded - {here}:
+        why = f"it looks in {here}, not in {list_names(sorted(recorded - {here}))}"
+    elif here and not recorded:
+        why = "no account and region were recorded (e2d 1.1 does not record them)"
+    elif recorded:
+        why = "it does not find this node's own instance either"
+    names = list_names(sorted(view.unlisted))
+    return f"discovery does not know {names}, which proves nothing because {why}"
+
+
 def _not_fenced(situation: Situation, found: Sequence[Fence]) -> Halt:
     why = f"the old cluster may still be serving ({describe_fences(found)})"
     instances = situation.observation.instances
     if instances.gone and instances.unreachable:
         why += f", and its disks may be on {list_names(instances.unreachable)}"
-    if clause := instances.why_not_gone():
+    if clause := _why_not_gone(instances):
         why += f"; {clause}"
     recover = Command("e2d recover", *gone_option(unaccounted(found)))
     if situation.recovery.has_work:
