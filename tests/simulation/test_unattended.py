@@ -158,6 +158,8 @@ def shutting_down(run, cloud):
     old = form(run)
     new = run.add(4)
     shut_down(run, cloud, old)
+    # A last write that is stamped later than the new nodes' start lengthens the watch.
+    run.simulation.run(10.0)
     cloud.launch(new[3])
     cloud.cut_off.update(new)
     start_at_once(run, new[:3])
