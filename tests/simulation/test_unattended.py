@@ -117,9 +117,12 @@ def survivor_without_disk(run, cloud):
 
 
 def survivor_damaged(run, cloud):
-    """The test makes its data unusable."""
-    lose_two(run, cloud)
+    """The test makes its data unusable. Only an operator gives that data up."""
+    survivor = lose_two(run, cloud)
     start_at_once(run, run.add(2))
+    run.expect_no_restore(60.0)
+    expect_told(run, run.hosts, "page is damaged.*`e2d recover`.*`e2d snapshot restore")
+    run.restore(survivor)
     expect_backup(run)
 
 
@@ -281,7 +284,7 @@ class UnattendedTests(SynchronousTestCase):
 
     @thorough
     def test_survivor_damaged(self):
-        """An empty node restores the backup instead."""
+        """All nodes name the failure, and the command that restores the backup."""
 
         def fail(_restorer, _source):
             raise JobFailed("a page is damaged")

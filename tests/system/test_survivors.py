@@ -157,7 +157,7 @@ class DamagedTests(LogCase):
     """The only survivor's database is damaged, in ``recovery.mode: survivor``."""
 
     def test_backup_instead(self, etcd: EtcdLine) -> None:
-        """An empty node restores the backup, and the damaged data is set aside."""
+        """The advised command restores the backup, and sets the damaged data aside."""
         cluster = self.backed_up(
             etcd, snapshot={**self.directory(), **LOGGED}, recovery={"mode": "survivor"}
         )
@@ -169,6 +169,15 @@ class DamagedTests(LogCase):
         content = database.read_bytes()
         database.write_bytes(content[:8192].ljust(len(content), b"\xff"))
         start(node, *dead)
+        advised = re.compile(r"failed: .*e2d\s+snapshot\s+restore", re.DOTALL)
+        until(
+            "the survivor and a new node give advice",
+            lambda: all(advised.search(n.e2d("status").out) for n in (node, dead[0])),
+            2 * FORMING,
+            POLL,
+        )
+        self.assertEqual(len(set_aside(node)), 0)
+        command(node, "snapshot", "restore", "--yes")
         until("they serve", dead[0].ready, 2 * FORMING, POLL)
         self.assert_same_keys(cluster, node, *dead)
         self.assertEqual(len(set_aside(node)), 1)

@@ -51,6 +51,9 @@ def explain_lost_majority(step: Wait | Halt, situation: Situation) -> Wait | Hal
     else:
         return step
     remedy = _automatic(situation, ask_survivor) or _by_hand(situation)
+    if view.order is not None and view.order.problem:
+        reason = Advice(reason, "; the restore was cancelled: ", view.order.problem)
+        remedy = Advice("to try again, ", remedy)
     return evolve(step, reason=reason, remedy=remedy)
 
 

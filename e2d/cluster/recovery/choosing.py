@@ -84,20 +84,6 @@ def _ordered(view: RecoveryView, order: RecoveryOrder) -> Choice | Wait:
     return Choice(winner, SurvivorSource(order.cluster_id, last_entry))
 
 
-def backup_restorer(situation: Situation) -> Choice | None:
-    """
-    The empty node that takes an automatic order over if the survivor fails.
-
-    :return: None unless it would restore that backup had the survivor been lost, too.
-    """
-    view = situation.recovery
-    if view.order is None or view.order.by is not None or _needs_a_person(situation):
-        return None
-    _stored, backup = view.competing_backup
-    best = _newest_backup(view)
-    return best if backup is not None and isinstance(best, Choice) else None
-
-
 def _is_total_loss(situation: Situation) -> bool:
     """Whether there are backups, and no live node has data or is about to have any."""
     observation, view = situation.observation, situation.recovery

@@ -21,7 +21,6 @@ from e2d.cluster.diagnosis.cut_off import serves_elsewhere
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.peers import UNCLEAR
-from e2d.cluster.recovery.choosing import backup_restorer
 from e2d.cluster.recovery.documents import MAX_TEXT, as_text
 from e2d.cluster.recovery.fencing import (
     Account,
@@ -205,27 +204,6 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
     return _record(situation, newer, f"using {backup.title}: the survivors are behind")
 
 
-def take_over(situation: Situation) -> RecordRecovery | None:
-    """Restore the backup on this empty node, since the survivor has failed."""
-    view = situation.recovery
-    order = view.order
-    if order is None or not view.has_work or view.local.holds:
-        return None
-    heir = backup_restorer(situation)
-    _stored, backup = view.competing_backup
-    if heir is None or backup is None or _is_over(situation, order):
-        return None
-    failed = [node for node in view.holders(order.cluster_id) if node.state.problem]
-    if order == view.record.order and backup != order.snapshot:
-        why = "the backup has moved on"
-    elif order != view.record.order and failed and heir.restorer is view.local:
-        why = Advice(f"{failed[0].name} failed: ", failed[0].state.problem or "")
-    else:
-        return None
-    newer = evolve(order, serial=order.serial + 1, snapshot=backup)
-    return _record(situation, newer, Advice(f"using {backup.title}: ", why))
-
-
 def other_history(situation: Situation) -> str | None:
     """Why this node's data cannot be compared with the backup, and what to do."""
     view, found = situation.recovery, situation.recovery.competing
@@ -269,6 +247,21 @@ def or_keep(view: RecoveryView, reason: str, *offers: RestoreOffer) -> str:
     if len(problem) > room:  # half a command would be worse than none
         problem = cut(reason, room)
     return problem + advice
+
+
+def or_backup(view: RecoveryView, reason: str) -> str:
+    """Why the survivors' data was not restored, and the choice if there is a backup."""
+    stored, backup = view.competing_backup
+    if view.order is None or stored is None or backup is None:
+        return reason
+    flags = ("--now",) if view.order.now else gone_option(view.order.gone)
+    advice = Advice(
+        "; fix the cause and run ",
+        Command("e2d recover", *flags),
+        f", or give up any writes after revision {stored.backup_revision} and run ",
+        restore_command(*flags),
+    )
+    return cut(reason, MAX_TEXT - len(advice)) + advice
 
 
 def _order_by_itself(situation: Situation) -> RecordRecovery | None:

@@ -25,7 +25,6 @@ from e2d.cluster.jobs import job_for, start_when_due
 from e2d.cluster.quota import why_too_large
 from e2d.cluster.recovery.choosing import (
     Choice,
-    backup_restorer,
     choose,
     describe_source,
     log_advice,
@@ -45,7 +44,7 @@ from e2d.cluster.recovery.fencing import (
     unaccounted,
     unproved,
 )
-from e2d.cluster.recovery.orders import give_up, or_keep, prefer_backup
+from e2d.cluster.recovery.orders import give_up, or_backup, or_keep, prefer_backup
 from e2d.cluster.recovery.promises import (
     CAN_PROMISE,
     may_promise,
@@ -80,9 +79,6 @@ before the claim has by then seen the claim, or its cluster has written a heartb
 
 PROMISE_SECONDS = 45.0
 """For all promises to an order, while the others are stopped: a stop may take 24 s."""
-
-_TAKEOVER_SECONDS = 30.0
-"""For an empty node to restore the backup in place of a survivor that has failed."""
 
 
 def restore(situation: Situation) -> Step | None:
@@ -355,12 +351,10 @@ def _order_failed(
     failure = job.failure or RestoreFailure(problem)
     who = f"{view.local.name} failed"
     why: str = Advice(f"{who}: ", problem)
-    is_recent = situation.observation.now - job.since < _TAKEOVER_SECONDS
-    if is_recent and view.local.holds and (heir := backup_restorer(situation)):
-        reason = Advice(f"waiting for {heir.restorer.name} to use the backup: ", why)
-        return Wait(code=Code.RESTORING, reason=reason)
     if order.cluster_id and order.snapshot:
         why = or_keep(view, Advice(f"{who}: ", failure.reason), *failure.offers)
+    elif order.cluster_id:
+        why = or_backup(view, why)
     return give_up(situation, order, why, failure.cause)
 
 

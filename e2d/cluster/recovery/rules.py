@@ -24,7 +24,7 @@ from e2d.cluster.recovery.old_members import (
     stop_etcd,
     why_stopped,
 )
-from e2d.cluster.recovery.orders import take_over, update_order
+from e2d.cluster.recovery.orders import update_order
 from e2d.cluster.recovery.promises import CAN_PROMISE, learn_outcome, promise
 from e2d.cluster.recovery.quarantine import install
 from e2d.cluster.recovery.restoring import claim_late, restore
@@ -36,7 +36,6 @@ from e2d.model import Absent, ChildFailed, DataKind, JobKind, OrderKind, Serving
 _ACTIONS = (
     learn_outcome,
     update_order,
-    take_over,
     set_aside_replaced,
     promise,
     restore,
