@@ -194,14 +194,15 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
         return None
     if backup is None:
         return give_up(situation, order, unusable_backup(view, saved))
-    if saved <= revision and saved < stored.revision and order.by is not None:
-        why = (
-            "the survivors missed an election, and may lack writes that the backup has"
-        )
+    lag = "are behind" if saved > revision else "missed an election, and may be behind"
+    why = f"the survivors (revision {revision}) {lag} the backup (revision {saved})"
+    # A current change log lacks seconds at most, but a snapshot may be hours old.
+    may_choose = order.by is None and stored.is_logged
+    if saved <= revision and saved < stored.revision and not may_choose:
         why = or_keep(view, why, RestoreOffer("for the backup"))
         return give_up(situation, order, why)
     newer = evolve(order, serial=order.serial + 1, snapshot=backup)
-    return _record(situation, newer, f"using {backup.title}: the survivors are behind")
+    return _record(situation, newer, f"using {backup.title}: {why}")
 
 
 def other_history(situation: Situation) -> str | None:

@@ -1,0 +1,43 @@
+"""The decisions of ``recovery.mode: survivor`` that may need an operator."""
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.recovery.orders import new_order, prefer_backup
+from e2d.cluster.situation import Situation
+from e2d.model import OrderKind, RecoveryRecord
+from tests.cluster.builders import CLUSTER_ID
+from tests.cluster.restores import POLICY, SOURCE, stopped, store, survivor
+
+AUTOMATIC = evolve(POLICY, restores_from_survivors=True)
+
+
+def with_order(seen, by=None):
+    """Add an order to restore from the survivors, and stop etcd."""
+    order = new_order(Situation(seen, AUTOMATIC), OrderKind.SURVIVORS, by)
+    order = evolve(order, cluster_id=CLUSTER_ID, replaces=(CLUSTER_ID,))
+    return evolve(stopped(seen), recovery_record=RecoveryRecord(order=order))
+
+
+class MissedElectionTests(SynchronousTestCase):
+    """The backup is behind the heartbeat, and the survivor has an earlier term."""
+
+    def decide(self, *, is_logged, by=None):
+        """The next order, whose reason has to give both revisions."""
+        seen = survivor(store(1, 2, 3, raft_term=3, is_logged=is_logged))
+        step = prefer_backup(Situation(with_order(seen, by), AUTOMATIC), 50000)
+        self.assertRegex(step.what, r"revision 50000\) missed an election.*revision 7")
+        return step.record.order
+
+    def test_no_log(self):
+        """An old snapshot does not replace the survivor's data."""
+        self.assertEqual(self.decide(is_logged=False).kind, OrderKind.STOP)
+
+    def test_current_log(self):
+        """A backup that lacks only seconds is used."""
+        self.assertEqual(self.decide(is_logged=True).snapshot, SOURCE)
+
+    def test_by_hand(self):
+        """An operator gets the choice."""
+        self.assertEqual(self.decide(is_logged=True, by="uid 0").kind, OrderKind.STOP)
