@@ -11,14 +11,13 @@ way back: `e2d.cluster.recovery.quarantine` goes on from there.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from math import inf
 
 from attrs import evolve
 
 from e2d.advice import Advice, Command, on_nodes
 from e2d.advice.recovery import gone_option, restore_command
 from e2d.cluster.codes import Code
-from e2d.cluster.conditions import PromisesAwaited, QuorumUnheard
+from e2d.cluster.conditions import PromisesAwaited, QuorumUnheard, SeemsLost
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
 from e2d.cluster.instances import InstanceView
 from e2d.cluster.jobs import job_for, start_when_due
@@ -160,7 +159,8 @@ def _instances_awaited(situation: Situation, found: Sequence[Fence]) -> Wait | N
     instances = situation.observation.instances
     patience = 0.0
     if view.order is not None and view.has_work and view.order.by is None:
-        patience = inf  # the node that gave it knows more, or is about to drop it
+        # The node that gave it knows more, or is about to drop it.
+        patience = situation.policy.quorum_patience
     elif view.has_work:
         return None
     elif _listening(situation) and not (instances.gone or instances.forgotten):
@@ -169,7 +169,9 @@ def _instances_awaited(situation: Situation, found: Sequence[Fence]) -> Wait | N
         patience = situation.policy.quorum_patience
     elif instances.own_id and instances.unreachable:
         patience = situation.policy.listen_patience  # the listing may be out of date
-    if (situation.observation.lasted(QuorumUnheard()) or 0.0) >= patience:
+    lasted = situation.observation.lasted
+    # Without a store, only the second condition is timed.
+    if (lasted(QuorumUnheard()) or lasted(SeemsLost()) or 0.0) >= patience:
         return None
     reason = (
         "the restore waits for discovery to confirm that the old cluster is gone"

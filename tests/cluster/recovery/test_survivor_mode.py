@@ -4,11 +4,22 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.cluster.codes import Code
+from e2d.cluster.conditions import QuorumUnheard, SeemsLost
 from e2d.cluster.recovery.orders import new_order, prefer_backup
+from e2d.cluster.recovery.restoring import restore
 from e2d.cluster.situation import Situation
 from e2d.model import OrderKind, RecoveryRecord
-from tests.cluster.builders import CLUSTER_ID
-from tests.cluster.restores import POLICY, SOURCE, stopped, store, survivor
+from tests.cluster.builders import CLUSTER_ID, NOW
+from tests.cluster.restores import (
+    DATA,
+    POLICY,
+    SOURCE,
+    stopped,
+    store,
+    survivor,
+    with_job,
+)
 
 AUTOMATIC = evolve(POLICY, restores_from_survivors=True)
 
@@ -41,3 +52,19 @@ class MissedElectionTests(SynchronousTestCase):
     def test_by_hand(self):
         """An operator gets the choice."""
         self.assertEqual(self.decide(is_logged=True, by="uid 0").kind, OrderKind.STOP)
+
+
+class NoDiscoveryTests(SynchronousTestCase):
+    """The restorer cannot confirm that the voters of an automatic order are gone."""
+
+    def test_wait_ends(self):
+        """The wait becomes a halt, with a store or without one."""
+        for answer, lost in ((store(1, 2, 3), QuorumUnheard()), (None, SeemsLost())):
+            seen = with_order(survivor(answer))
+            request = restore(Situation(seen, AUTOMATIC)).request
+            seen = with_job(seen, request, result=DATA)
+            codes = [
+                restore(Situation(evolve(seen, since={lost: since}), AUTOMATIC)).code
+                for since in (NOW - 1, NOW - AUTOMATIC.quorum_patience)
+            ]
+            self.assertEqual(codes, [Code.INSTANCES_AWAITED, Code.RESTORE_FAILED])
