@@ -17,7 +17,7 @@ from e2d.cluster.recovery.fencing import (
     fences,
     unaccounted,
 )
-from e2d.cluster.recovery.orders import FOR_GOOD, can_open
+from e2d.cluster.recovery.orders import FOR_GOOD, can_open, may_order
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names
@@ -67,10 +67,9 @@ def _automatic(situation: Situation, ask_survivor: str) -> str | None:
     view = situation.recovery
     if forbidden := recovery_forbidden(situation):
         return Advice(f"{forbidden.reason}; ", forbidden.remedy or "wait for that")
-    expected = expected_fences(fences(situation))
     if not situation.policy.restores_from_survivors or view.order:
         return None
-    if any(v.account in (None, Account.LOST) for f in expected for v in f.voters):
+    if not may_order(_once_settled(situation), view.held[0]):
         return None
     restores = "e2d restores the cluster automatically"
     if not can_open(situation):
@@ -79,6 +78,13 @@ def _automatic(situation: Situation, ask_survivor: str) -> str | None:
         restores += " once those instances are gone or run e2d"
     later = _by_hand(situation) if view.local.holds else ask_survivor
     return Advice(f"{restores}; if this lasts, ", later)
+
+
+def _once_settled(situation: Situation) -> Situation:
+    """The situation once the old instances have ended, and the new ones are heard."""
+    now = situation.observation.instances
+    later = evolve(now, gone=now.gone | now.ending, unreachable=())
+    return Situation(evolve(situation.observation, instances=later), situation.policy)
 
 
 def _by_hand(situation: Situation) -> str:

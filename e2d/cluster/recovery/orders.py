@@ -284,11 +284,7 @@ def _order_by_itself(situation: Situation) -> RecordRecovery | None:
     if (
         (seconds < policy.replaced_after and not is_due)
         or not can_open(situation)
-        or serves_elsewhere(situation) is not None
-        or any(each.has_quorum for each in view.nodes)
-        or recovery_forbidden(situation) is not None
-        or {*view.held, *(each.cluster_id for each in found)} != {cluster_id}
-        or not _is_quorum_lost_for_good(situation, cluster_id)
+        or not may_order(situation, cluster_id)
     ):
         return None
     order = evolve(
@@ -302,6 +298,19 @@ def _order_by_itself(situation: Situation) -> RecordRecovery | None:
     )
     # Another turn would wait five seconds for the answers of this etcd.
     return evolve(_record(situation, order, what), stops_etcd=is_due)
+
+
+def may_order(situation: Situation, cluster_id: ClusterID | None) -> bool:
+    """Whether survivor mode restores this cluster, given time and `can_open`."""
+    view = situation.recovery
+    found = fences(situation)
+    return not (
+        serves_elsewhere(situation) is not None
+        or any(node.has_quorum for node in view.nodes)
+        or recovery_forbidden(situation) is not None
+        or {*view.held, *(fence.cluster_id for fence in found)} != {cluster_id}
+        or not _is_quorum_lost_for_good(situation, cluster_id)
+    )
 
 
 def can_open(situation: Situation) -> bool:

@@ -6,11 +6,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import QuorumUnheard, SeemsLost
+from e2d.cluster.diagnosis.lost_majority import explain_lost_majority
 from e2d.cluster.recovery.orders import new_order, prefer_backup
 from e2d.cluster.recovery.restoring import restore
 from e2d.cluster.situation import Situation
-from e2d.model import OrderKind, RecoveryRecord
-from tests.cluster.builders import CLUSTER_ID, NOW
+from e2d.cluster.steps import Wait
+from e2d.model import DataKind, OrderKind, RecoveryRecord
+from tests.cluster.builders import CLUSTER_ID, NOW, node, says, with_node
 from tests.cluster.restores import (
     DATA,
     POLICY,
@@ -18,6 +20,7 @@ from tests.cluster.restores import (
     stopped,
     store,
     survivor,
+    with_empty,
     with_job,
 )
 
@@ -68,3 +71,19 @@ class NoDiscoveryTests(SynchronousTestCase):
                 for since in (NOW - 1, NOW - AUTOMATIC.quorum_patience)
             ]
             self.assertEqual(codes, [Code.INSTANCES_AWAITED, Code.RESTORE_FAILED])
+
+
+class AdviceTests(SynchronousTestCase):
+    """Empty nodes have replaced two of three voters."""
+
+    def remedy(self, seen):
+        """What the survivor advises."""
+        step = Wait(code=Code.NO_QUORUM, reason="no quorum")
+        return explain_lost_majority(step, Situation(seen, AUTOMATIC)).remedy
+
+    def test_unclear_disk(self):
+        """No restore is promised while a node's disk prevents it."""
+        seen = with_empty(with_empty(survivor(store(1, 2, 3)), 2), 3)
+        self.assertIn("automatically", self.remedy(seen))
+        seen = with_node(seen, node(4), says(DataKind.MISSING, store=POLICY.store))
+        self.assertNotIn("automatically", self.remedy(seen))
