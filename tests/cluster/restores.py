@@ -6,6 +6,7 @@ from datetime import timedelta
 
 from attrs import evolve
 
+from e2d.cluster.conditions import SeemsLost
 from e2d.cluster.jobs import kind_of
 from e2d.cluster.recovery.commands import RecoveryCommand, preview
 from e2d.cluster.situation import Situation
@@ -120,12 +121,13 @@ def with_empty(observation, number, **record):
 
 
 def lost(answer, **record):
-    """Nodes 1 to 3, all empty and with the same record."""
+    """Nodes 1 to 3, all empty for a long time, and with the same record."""
     seen = evolve(
         PENDING,
         store=answer,
         fresh_id=PROPOSAL.proposal_id,
         recovery_record=RecoveryRecord(**record),
+        since={**PENDING.since, SeemsLost(): NOW - 1e6},
     )
     return with_empty(with_empty(seen, 2, **record), 3, **record)
 

@@ -215,6 +215,27 @@ def still_heartbeat(run, cloud):
     run.simulation.heal()
 
 
+def no_verdict(run, cloud):
+    """As before, while discovery fails or the old instances are in their hooks."""
+    old = form(run)
+    new = run.add(3)
+    run.store.cut_off.update(host.name for host in old)
+    run.split(old, new)
+    if run.simulation.seed % 2:
+        cloud.cut_off.update(new)
+    else:
+        for host in old:
+            cloud.shut_down(host)
+    start_at_once(run, new)
+    expect_no_halt(run, new, 45.0)
+    cloud.cut_off.clear()
+    call_gone(cloud, old)
+    run.expect_no_restore(28.0)
+    run.switch_off(new)
+    run.store.cut_off.clear()
+    run.simulation.heal()
+
+
 def one_witness(run, cloud):
     """Only one of the new nodes has seen it write after it seemed lost."""
     old = form(run)
@@ -258,6 +279,7 @@ SCENARIOS = {
         never_ending, policy=evolve(HOURLY_SURVIVOR, quorum_patience=60.0)
     ),
     "still_heartbeat": logged(still_heartbeat),
+    "no_verdict": logged(no_verdict),
     "one_witness": logged(one_witness),
     "one_countdown": logged(one_countdown),
 }
@@ -308,6 +330,11 @@ class MutantTests(SynchronousTestCase):
         """A4: the heartbeat's stillness counts while its cluster serves."""
         old = "min(each.still_for, lost_for)"
         self.assert_caught("still_heartbeat", "fencing", old, "each.still_for")
+
+    def test_watch_without_verdict(self):
+        """A4: the watch runs while discovery's verdict is only expected."""
+        old = "voter.seems_gone"
+        self.assert_caught("no_verdict", "fencing", old, "voter.is_ending")
 
     def test_no_witness(self):
         """The restorer ignores what another node has seen."""

@@ -27,12 +27,14 @@ Note [When the watch begins]
 
 A cluster that has lost its store serves with a heartbeat that stands still. So only the
 time since the cluster seems lost counts: no node reports a quorum, and empty nodes, who
-may be out of its reach, have a fence or expect one. An operator has judged the latter.
+may be out of its reach, have a fence. An operator has judged the latter. For this fence,
+one answer that an instance is gone or forgotten is enough. No answer is not, and nor is
+an instance that is being terminated: it may serve for as long as its hook lasts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum
 from functools import partial
 from math import inf
@@ -112,6 +114,7 @@ class OldVoter:
     :param moved: whether it is here at another peer URL than the list has.
     :param unstarted_at: its peer URLs if it never started, so that its name is its ID.
     :param is_ending: whether discovery is expected to account for it soon.
+    :param seems_gone: whether discovery says that its instance is gone or forgotten.
     """
 
     name: str
@@ -119,6 +122,7 @@ class OldVoter:
     moved: bool = False
     unstarted_at: tuple[str, ...] = ()
     is_ending: bool = False
+    seems_gone: bool = False
 
     @property
     def title(self) -> str:
@@ -323,10 +327,18 @@ def _old_voter(
         return OldVoter(seat.name, Account.SILENT)
     named = view.order is not None and seat.name in view.order.gone
     urls = seat.peer_urls if seat.name == f"{seat.member_id or 0:x}" else ()
-    soon = evolve(instances, gone=instances.gone | instances.ending)
-    ends = soon.gone_instance(cluster_id, seat.member_id, seat.node_id)
-    account = Account.NAMED if named else None
-    return OldVoter(seat.name, account, unstarted_at=urls, is_ending=ends is not None)
+
+    def is_gone_with(more: frozenset[str]) -> bool:
+        later = evolve(instances, gone=instances.gone | more)
+        return later.gone_instance(cluster_id, seat.member_id, seat.node_id) is not None
+
+    return OldVoter(
+        seat.name,
+        Account.NAMED if named else None,
+        unstarted_at=urls,
+        is_ending=is_gone_with(instances.ending),
+        seems_gone=is_gone_with(instances.forgotten),
+    )
 
 
 _IN_PLACE: dict[DataKind | None, Account] = {
@@ -345,10 +357,15 @@ def _is_same(node: RecoveryNode, seat: _Seat) -> bool:
 
 def expected_fences(found: Iterable[Fence]) -> list[Fence]:
     """The fences once the old instances have ended, and the new ones are heard."""
+    return _with_gone(found, lambda voter: voter.is_ending)
 
+
+def _with_gone(
+    found: Iterable[Fence], is_gone: Callable[[OldVoter], bool]
+) -> list[Fence]:
     def later(voters: Iterable[OldVoter]) -> tuple[OldVoter, ...]:
         return tuple(
-            evolve(voter, account=Account.GONE) if voter.is_ending else voter
+            evolve(voter, account=Account.GONE) if is_gone(voter) else voter
             for voter in voters
         )
 
@@ -407,7 +424,7 @@ def watch_conditions(situation: Situation) -> Sequence[Condition]:
     }
     if any(node.has_quorum and node.node_id not in suspects for node in view.nodes):
         return ()
-    expected = expected_fences(fences(situation))
+    expected = _with_gone(fences(situation), lambda voter: voter.seems_gone)
     is_open = not view.held and seconds_to_watch(situation, expected) is None
     return () if is_open else (SeemsLost(),)
 
@@ -415,9 +432,14 @@ def watch_conditions(situation: Situation) -> Sequence[Condition]:
 def _lost_for(situation: Situation) -> float:
     """The most that counts of a watch: see Note [When the watch begins]."""
     view = situation.recovery
-    by_hand = view.order is not None and view.order.by is not None and not view.held
-    since = situation.observation.since.get(QuorumUnheard() if by_hand else SeemsLost())
-    return inf if since is None else max(0.0, view.store.asked_at - since)
+    by_hand = view.order is not None and view.order.by is not None
+    lost = QuorumUnheard() if by_hand and not view.held else SeemsLost()
+    since = situation.observation.since.get(lost)
+    if since is not None:
+        return max(0.0, view.store.asked_at - since)
+    # An operator may replace a cluster that has quorum, and so never seems lost.
+    # The heartbeat of a rival must still stand for the whole watch.
+    return inf if by_hand else 0.0
 
 
 def _silence_left(situation: Situation, name: str) -> float | None:

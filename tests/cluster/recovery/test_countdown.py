@@ -40,3 +40,8 @@ class CountdownTests(SynchronousTestCase):
     def test_store_hangs(self):
         """Its last answer is old."""
         self.assertIn("countdown is suspended", self.reason(NOW - 31.0))
+
+    def test_not_begun(self):
+        """A still heartbeat counts for nothing until the cluster seems lost."""
+        seen = evolve(built(lost(store(1))), store=store(1, still_for=900.0), since={})
+        self.assertIn("in 3 m", what_recovery_awaits(Situation(seen, POLICY)).reason)
