@@ -39,7 +39,9 @@ groups:
           summary: "Two separate etcd clusters use the cluster name of {{ $labels.job }}."
           manual: disasters/two-clusters
       - alert: E2dRestoreDue
+        # Nobody can stop the countdown of 30 seconds in time. That of three minutes fires.
         expr: max by (job) (e2d_plan_code{code="E2D-W23"}) == 1
+        for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} is lost, and e2d is about to restore it."
