@@ -27,9 +27,9 @@ Note [When the watch begins]
 
 A cluster that has lost its store serves with a heartbeat that stands still. So only the
 time since the cluster seems lost counts: no node reports a quorum, and empty nodes, who
-may be out of its reach, have a fence. An operator has judged the latter. For this fence,
-one answer that an instance is gone or forgotten is enough. No answer is not, and nor is
-an instance that is being terminated: it may serve for as long as its hook lasts.
+may be out of its reach, have a fence. An operator has judged the latter.
+For this fence, one answer that an instance is gone or forgotten is enough. A failed
+lookup is not, nor is an instance that is being terminated: it may serve in its hook.
 """
 
 from __future__ import annotations
