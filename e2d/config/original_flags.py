@@ -45,6 +45,7 @@ _OTHER_VARIABLES = frozenset(
     for name in [
         "CONFIG_ARGS",
         "LAUNCH",
+        "DIGITALOCEAN_PROVIDER",
         "DIST",
         "ETCD",
         "ETCD_LINES",

@@ -18,6 +18,7 @@ from e2d.api.metrics import ReportCollector
 from e2d.api.resources import ReadHandlers
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.membership.members import MemberReport
+from e2d.convergence.waiting import NodeChecks
 from e2d.model import CertificateExpiry, Pause
 from e2d.model.summary import JobSummary, NodeSummary
 from e2d.model.warning_codes import WarningCode
@@ -158,10 +159,12 @@ class DocumentedNamesTests(SynchronousTestCase):
         """Every path is there with its method."""
         daemon = FakeDaemon()
         reads = set(ReadHandlers(daemon).by_path())
+        checks = NodeChecks(**dict.fromkeys(signature(NodeChecks).parameters))
+        arguments = {"checks": checks.by_condition()}
         acts = {
             f"POST {path}"
             for name, make in vars(control_commands).items()
             if name.endswith("_commands")
-            for path in make(*[None] * len(signature(make).parameters))
+            for path in make(*map(arguments.get, signature(make).parameters))
         }
         self.assertEqual([], sorted((reads | acts) - LITERALS))
