@@ -20,7 +20,7 @@ class NewInstanceTests(SynchronousTestCase):
         """Its next step, with this from discovery."""
         instances = InstanceView(own_id="i-1", unreachable=("i-4",), **known)
         seen = evolve(
-            lost(store(4, 5, 6)), instances=instances, listening_since=NOW - 1
+            lost(store(4, 5, 6)), instances=instances, listening_since=NOW - 1, since={}
         )
         return restore(Situation(seen, POLICY))
 
