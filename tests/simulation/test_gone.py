@@ -153,10 +153,13 @@ def majority(run: RecoveryRun, cloud: Cloud) -> None:
 
 
 def majority_moved(run: RecoveryRun, cloud: Cloud) -> None:
-    """Two of three serve on new instances, which the third does not hear."""
+    """Two of three serve on new instances, unheard by the third and by a spare."""
     first, *others = run.form()
+    spares = run.add(1)
+    run.switch_on(spares)
+    run.simulation.run(SOON / 2)
     terminate(run, cloud, others)
-    run.split([first], others)
+    run.split([first, *spares], others)
     move_disks(run, cloud, others)
     run.expect_no_restore(4 * SOON)
     run.simulation.heal()
@@ -308,7 +311,7 @@ SCENARIOS = {
     "restorer": in_cloud(restorer, STORED),
     "majority": in_cloud(majority, SURVIVOR),
     "majority_no_store": in_cloud(majority, NO_STORE),
-    "majority_moved": in_cloud(majority_moved, ALONE),
+    "majority_moved": in_cloud(majority_moved, NO_STORE),
     "spares_took_over": RecoveryScenario(
         partial(_tell, spares_took_over), evolve(ALONE, evict_after=SOON)
     ),

@@ -294,6 +294,10 @@ class UnattendedTests(SynchronousTestCase):
         """A4: a cluster that has served without its store is still noticed."""
         self.assertEqual(SCENARIOS["still_heartbeat"].run(0), 0)
 
+    def test_scaled_to_zero(self):
+        """Only the new instances restore the cluster."""
+        self.assertEqual(SCENARIOS["scaled_to_zero"].run(0), 1)
+
     @long
     def test_scenarios(self):
         """Each ends with one cluster."""
