@@ -42,7 +42,8 @@ class _TimeIsUp(BaseException):
 @click.command()
 @click.option(
     "--for",
-    "condition",
+    "conditions",
+    multiple=True,
     required=True,
     type=click.Choice(["serving", "joined", "safe-to-stop", "backed-up"]),
     help="The condition.",
@@ -51,7 +52,9 @@ class _TimeIsUp(BaseException):
     "--timeout", metavar="DURATION", help="The time limit, such as 5m.  [default: none]"
 )
 @daemon_options
-def wait(where: DaemonLocation, condition: str, timeout: str | None) -> None:
+def wait(
+    where: DaemonLocation, conditions: tuple[str, ...], timeout: str | None
+) -> None:
     """
     Wait until a condition holds on this node, even if e2d has not started yet.
 
@@ -66,6 +69,9 @@ def wait(where: DaemonLocation, condition: str, timeout: str | None) -> None:
 
     At the time limit, the command prints the reason and exits with 1.
     """
+    if len(conditions) > 1:
+        raise click.UsageError("give --for once; run one command for each condition")
+    [condition] = conditions
     reason = "e2d has not answered"
     try:
         with aborting_on_interrupt(), _time_limit(timeout):
@@ -73,6 +79,9 @@ def wait(where: DaemonLocation, condition: str, timeout: str | None) -> None:
                 reason = latest
     except _TimeIsUp:
         raise Failed(f"not {condition} after {timeout}: " + reason) from None
+    except click.Abort:
+        echo(f"not {condition} yet: " + reason, err=True)
+        raise
 
 
 def _reasons(where: DaemonLocation, condition: str) -> Iterator[str]:

@@ -11,7 +11,16 @@ from e2d.cluster.membership.members import title
 from e2d.cluster.situation import Situation
 from e2d.convergence.etcd_queries import Answers, EtcdQueries
 from e2d.interfaces import IDaemonView, ILoop
-from e2d.model import Absent, ChildFailed, Empty, EtcdMember, EtcdRole, Lost, NodeStatus
+from e2d.model import (
+    Absent,
+    ChildFailed,
+    Empty,
+    EtcdMember,
+    EtcdRole,
+    Lost,
+    MemberID,
+    NodeStatus,
+)
 from e2d.status.node_status import plan_in_force
 from e2d.status.report import Report
 
@@ -31,7 +40,7 @@ class NodeChecks:
     _view: IDaemonView
     _queries: EtcdQueries
     _join_problem: Callable[[Sequence[EtcdMember], int], Awaitable[str | None]]
-    _store_problem: Callable[[], str | None]
+    _store_problem: Callable[[], Awaitable[str | None]] | None
 
     def by_condition(self) -> dict[str, Callable[[], Awaitable[str | None]]]:
         """The checks, by their names on the command line."""
@@ -60,8 +69,9 @@ class NodeChecks:
             return _reason(report)
         return (
             _replacement_problem(situation, cluster)
-            or self._store_problem()
+            or _learner_problem(situation, cluster)
             or await self._join_problem(_voters(cluster), cluster.status.db_size_bytes)
+            or (await self._store_problem() if self._store_problem else None)
         )
 
     async def safe_to_stop(self) -> str | None:
@@ -113,9 +123,7 @@ def _is_spare(situation: Situation, cluster: Answers) -> bool:
     if len(_voters(cluster)) < size:
         return False
     if (own := situation.observation.status) is not None:
-        later = cluster.others.get(own.member_id)  # it was asked after the voter
-        is_current = later is not None and later.revision >= cluster.status.revision
-        return own.role is EtcdRole.LEARNER and is_current
+        return own.role is EtcdRole.LEARNER and _keeps_up(own.member_id, cluster)
     members = cluster.members or ()
     learners = 1 if policy.spares or cluster.keys.removal_requests else 0
     return (
@@ -123,6 +131,21 @@ def _is_spare(situation: Situation, cluster: Answers) -> bool:
         and len(members) >= size + learners
         and not any(policy.peer_url in member.peer_urls for member in members)
     )
+
+
+def _keeps_up(member_id: MemberID, cluster: Answers) -> bool:
+    later = cluster.others.get(member_id)  # it was asked after the voter
+    return bool(later and cluster.status and later.revision >= cluster.status.revision)
+
+
+def _learner_problem(situation: Situation, cluster: Answers) -> str | None:
+    """Why the present learners do not excuse an empty node from becoming one."""
+    if not situation.policy.spares or situation.observation.status is not None:
+        return None
+    for member in cluster.members or ():
+        if member.role is EtcdRole.LEARNER and not _keeps_up(member.member_id, cluster):
+            return f"learner {title(member)} does not answer, or has not caught up"
+    return None
 
 
 def _replacement_problem(situation: Situation, cluster: Answers) -> str | None:

@@ -6,10 +6,17 @@ from attrs import frozen
 
 from twisted.internet.interfaces import IReactorTime
 
-from e2d.interfaces import ClusterChangeRefused, SnapshotFailed
+from e2d.advice import quoted
+from e2d.interfaces import (
+    ClusterChangeRefused,
+    ISnapshotStore,
+    SnapshotFailed,
+    StoreError,
+)
 from e2d.model import NewestBackup, StoreState
 from e2d.snapshots.duties import SnapshotDuties
 from e2d.snapshots.store_check import StoreCheck
+from e2d.snapshots.stores.objects import try_upload
 from e2d.snapshots.taking import SnapshotTaker
 from e2d.status.document import BackupGoal, WaitAnswer
 
@@ -25,6 +32,7 @@ class BackupChecks:
     _duties: SnapshotDuties
     _taker: SnapshotTaker
     _store_check: StoreCheck
+    _store: ISnapshotStore
 
     async def backed_up(self, goal: BackupGoal | None, waited: float) -> WaitAnswer:
         """
@@ -35,7 +43,8 @@ class BackupChecks:
         :raises ClusterChangeRefused: the cluster has left the goal's generation.
         """
         if not self._duties.serves():
-            return WaitAnswer("etcd does not serve e2d on this node", goal)
+            reason = "etcd does not serve e2d on this node; see " + quoted("status")
+            return WaitAnswer(reason, goal)
         try:
             state = await self._taker.observe()
         except SnapshotFailed as error:
@@ -59,10 +68,16 @@ class BackupChecks:
             return WaitAnswer(reason, goal)
         return WaitAnswer(None, goal)
 
-    def store_problem(self) -> str | None:
-        """Why this node cannot read the newest backup; None if it can."""
+    async def store_problem(self) -> str | None:
+        """Why this node cannot read the newest backup, or begin an upload."""
         newest = self._newest(_RECENT_SECONDS)
-        return newest if isinstance(newest, str) else None
+        if isinstance(newest, str):
+            return newest
+        try:
+            await try_upload(self._store, "e2d-wait")
+        except StoreError as error:
+            return "cannot write to the snapshot store: " + str(error)
+        return None
 
     def _newest(self, max_age: float) -> NewestBackup | str:
         """The backup that a restore would take, or why that is not known."""

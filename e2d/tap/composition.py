@@ -203,7 +203,7 @@ class Composition(BaseComposition):
             view=view,
             queries=EtcdQueries(clock=reactor, client=etcd.client, peers=etcd.peers),
             join_problem=etcd.launcher.join_problem,
-            store_problem=backups.checks.store_problem if backups else lambda: None,
+            store_problem=backups.checks.store_problem if backups else None,
         )
         features.append(_WaitParts((), checks))
         # A service that two features list has its place with the first.

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import signal
 import tempfile
+import time
 
 from click.testing import CliRunner, Result
 
@@ -21,15 +23,27 @@ class WaitTests(SynchronousTestCase):
         self.directory = tempfile.mkdtemp()
         self.addCleanup(os.rmdir, self.directory)
 
-    def wait(self, timeout: str) -> Result:
+    def wait(self, timeout: str, *more: str) -> Result:
         """Run the command."""
         options = ["--socket", f"{self.directory}/e2d.sock", "--timeout", timeout]
+        options.extend(more)
         return CliRunner().invoke(program, ["wait", "--for", "serving", *options])
 
     def test_wrong_timeout(self) -> None:
         """A time limit that cannot be kept is wrong usage."""
         for timeout in ("0s", "-1s", "soon", "", "99999999h"):
             self.assertEqual(self.wait(timeout).exit_code, 2, timeout)
+
+    def test_two_conditions(self) -> None:
+        """A second condition does not silently replace the first."""
+        self.assertEqual(self.wait("10ms", "--for", "joined").exit_code, 2)
+
+    def test_interrupt(self) -> None:
+        """Ctrl-C prints the reason."""
+        self.patch(time, "sleep", lambda _: signal.raise_signal(signal.SIGINT))
+        result = self.wait("1m")
+        self.assertNotEqual(result.exit_code, 0)
+        self.assertIn("not running", result.output)
 
     def test_no_daemon(self) -> None:
         """The time limit gives exit code 1, also without a daemon."""

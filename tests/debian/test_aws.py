@@ -137,10 +137,11 @@ class FleetTests(SynchronousTestCase):
         self.assertEqual(others, [])
 
     def test_apply_gives_health(self) -> None:
-        """The status has no warning, and the metric of each alarm arrives as good."""
+        """The status has no warning, and the nodes report good metrics for alarms."""
         self.await_no_warning()
         cloudwatch = self.fleet.account.client("cloudwatch")
         alarms = cloudwatch.describe_alarms()["MetricAlarms"]
+        alarms = [alarm for alarm in alarms if alarm["Namespace"] == "e2d"]
         self.assertEqual(len(alarms), 2)
 
         def is_good(alarm: dict[str, Any]) -> bool:

@@ -15,6 +15,7 @@ target() { echo InService; }
 notice() { false; }
 group() { echo 3 3 Pending:Wait; }
 aws_works() { true; }
+proxy() { true; }
 timeout() { limit=$3; shift 3; "$@"; }
 curl() {
     case $* in
@@ -22,6 +23,7 @@ curl() {
     */instance-id*) echo i-1 ;;
     */target-lifecycle-state*) target ;;
     */spot/instance-action*) notice ;;
+    *:7982/healthz) proxy ;;
     esac
 }
 aws() {

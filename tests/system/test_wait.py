@@ -19,7 +19,7 @@ from tests.harness.lifecycle import run_lifecycle
 from tests.harness.lines import newest
 from tests.harness.releases import install
 from tests.harness.restores import RestoreTestCase, command, lose, newest_version, start
-from tests.harness.s3_proxy import hang
+from tests.harness.s3_proxy import hang, only_for, refuse
 from tests.harness.s3_server import CREDENTIALS
 from tests.harness.steady import SteadyWriter, WatchedStore
 from tests.harness.watching import until
@@ -258,6 +258,26 @@ class ClusterTests(WaitTestCase):
         terminate(cluster.leader())
         holds(new, "serving")
         cluster.check(new)
+
+    def test_unproved_nodes(self):
+        """A node does not count if it cannot upload, or behind a hung learner."""
+        cluster = self.backed_up(snapshot=self.bucket(), membership={"spares": 1})
+        cluster.variables.update(CREDENTIALS)
+        cluster.found()
+        learner = cluster.add("n4")
+        store = WatchedStore([learner])
+        self.addCleanup(store.close)
+        store.faults[learner] = only_for("?uploads", refuse(403, "AccessDenied"))
+        learner.start()
+        fails(learner, "joined", "cannot write")
+        store.faults.clear()
+        holds(learner, "joined")
+        empty = cluster.add("n5")
+        empty.start()
+        holds(empty, "joined")
+        os.kill(learner.etcd_pid(), signal.SIGSTOP)
+        fails(empty, "joined", "not caught up")
+        learner.crash()
 
     def hand_over(self, **keys):
         """End the leader and then the writer of the backups, under a writer."""

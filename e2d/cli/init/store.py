@@ -54,6 +54,7 @@ def settings_for(url: str, out_dir: Path) -> dict[str, object]:
 
 async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> None:
     """:raises Failed: the store cannot be listed or written, or is not empty."""
+    from e2d.snapshots.stores.objects import try_upload
     from e2d.tap.backups.stores import make_store
 
     advice = "Nothing was written"
@@ -71,13 +72,7 @@ async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> No
                     " --store. To add a machine or to restore, use the node/ directory"
                     " of the first `e2d init`: new keys cannot open its backups"
                 )
-            # Never completed: a new cluster needs an empty store, and e2d may lack the
-            # right to delete.
-            upload = await store.upload("e2d-init", 1)
-            try:
-                await upload.write(b"\n")
-            finally:
-                await upload.abort()
+            await try_upload(store, "e2d-init")
         except StoreError as error:
             raise Failed(f"{error}. {advice}") from None
 

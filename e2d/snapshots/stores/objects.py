@@ -129,3 +129,16 @@ async def read_in_pool(
         for reader in readers:
             reader.cancelled = True
         raise
+
+
+async def try_upload(store: ISnapshotStore, name: str) -> None:
+    """
+    Begin an upload and abort it, which leaves no object and needs no right to delete.
+
+    :raises StoreError: the store does not accept it.
+    """
+    upload = await store.upload(name, 1)
+    try:
+        await upload.write(b"\n")
+    finally:
+        await upload.abort()

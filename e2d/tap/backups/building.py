@@ -221,7 +221,7 @@ def backup_parts(
         loop,
         snapshots,
         log_wait,
-        BackupChecks(reactor, duties, taker, store_check),
+        BackupChecks(reactor, duties, taker, store_check, store),
         heartbeats,
         drills,
         changes,

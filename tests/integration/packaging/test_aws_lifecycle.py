@@ -56,6 +56,7 @@ NODES = {
     "alone": status(),
     "spare": status(ready=True),
     "invited": status("joining started", ready=True),
+    "starting": {**status("in use", ready=True), "etcd": {"state": "starting"}},
     "restoring": status(ready=False),
     "paused": status(ready=True, pause={"by": "root"}),
     "halted": status(ready=True, warnings=["E2D-H14: two clusters"]),
@@ -117,6 +118,35 @@ class LaunchTests(LifecycleTestCase):
         """A node without e2d is abandoned, even in a new group."""
         calls = self.calls(node="echo none", group="echo 3 0 Pending:Wait")
         self.assertIn("ABANDON e2d-launch", calls)
+
+    def test_others_hang(self):
+        """A replacement lets AWS go on to the next hung instance, but not at once."""
+        for node in ("restoring", "alone"):
+            self.setUp()
+            calls = self.calls(node=f"echo {node}", group="echo 3 2 Pending:Wait 0")
+            self.assertEqual(calls, ["CONTINUE e2d-launch"])
+            self.assertEqual(self.at["CONTINUE e2d-launch"], 800)
+
+    def test_vacancy_in_refresh(self):
+        """A vacancy that another launch fills does not let a refresh go on."""
+        self.assert_held(node="echo restoring", group="echo 3 2 Pending:Wait 1")
+
+    def test_broken_replacement(self):
+        """A vacancy is no excuse if the cluster serves, or e2d does not run."""
+        for node in ("spare", "none"):
+            self.setUp()
+            calls = self.calls(node=f"echo {node}", group="echo 3 2 Pending:Wait 0")
+            self.assertEqual(calls, ["stop", "ABANDON e2d-launch"])
+
+    def test_broken_proxy(self):
+        """A node that the balancer could not check is abandoned."""
+        calls = self.calls(node="echo spare", holds="true", proxy="false")
+        self.assertEqual(calls, ["stop", "ABANDON e2d-launch"])
+
+    def test_endless_start(self):
+        """An etcd gets an hour to start while the others serve."""
+        self.calls(node="echo starting", step=900, end=5000)
+        self.assertEqual(self.at.get("stop"), 3600)
 
     def test_first(self):
         """The first node of a group waits."""

@@ -152,7 +152,13 @@ class ModuleTests(ModuleCase):
         self.assert_hooks_come_first()
         self.assertEqual(
             [(one["TreatMissingData"], one["AlarmActions"]) for one in self.alarms()],
-            [("breaching", [TOPIC])] * 2,
+            [("breaching", [TOPIC])] * 3,
+        )
+        [hosts] = (one for one in self.alarms() if one["Namespace"] != "e2d")
+        self.assertEqual(hosts["Threshold"], 3)
+        self.assertCountEqual(
+            [one["Name"] for one in hosts["Dimensions"] if "orders/" in one["Value"]],
+            ["LoadBalancer", "TargetGroup"],
         )
         publish_image(day="2026-02-01")
         self.tofu.run("plan", "-detailed-exitcode")
@@ -295,6 +301,8 @@ class ExampleTests(ModuleCase):
         self.assert_fails(["BucketNotEmpty"], "destroy", "-auto-approve")
         groups = self.moto.client("autoscaling").describe_auto_scaling_groups()
         self.assertEqual(groups["AutoScalingGroups"], [])
+        versioning = self.s3.get_bucket_versioning(Bucket=BUCKET)
+        self.assertEqual(versioning["Status"], "Suspended")
 
     @long
     def test_destroy(self):
