@@ -14,6 +14,7 @@ START = 1_000_000
 DAY = 86400
 
 E2D = r"""
+exec >journal
 date() {
     if [ "$1" = -d ]; then command date "$@"; else read -r t <clock; echo "$t"; fi
 }
@@ -147,6 +148,15 @@ class LaunchTests(LifecycleTestCase):
         """An etcd gets an hour to start while the others serve."""
         self.calls(node="echo starting", step=900, end=5000)
         self.assertEqual(self.at.get("stop"), 3600)
+
+    def test_journal(self):
+        """A check that is repeated logs its reason, and no error."""
+        self.calls(
+            end=1,
+            holds="echo Error: no quorum >&2; false",
+        )
+        journal = (self.disk / "journal").read_text()
+        self.assertEqual(journal, "will check again: no quorum\n")
 
     def test_first(self):
         """The first node of a group waits."""
