@@ -213,7 +213,10 @@ def doubt_rows(status: Status) -> Iterator[str]:
         yield Advice(f"{backups.late}: run ", command, f" on {writer or 'the leader'}")
     has_figure = backups.loss_seconds is not None or backups.no_promise
     if status.ready and backups.newest and not has_figure:
-        yield "the age of the backups is not known: if this lasts, check the clocks"
+        yield (
+            "the age of the backups is not known: if this lasts and nothing else is"
+            " wrong, check the clocks"
+        )
     if backups.users_unknown:
         yield Advice(
             "e2d cannot find out whether users or roles have changed since the last"

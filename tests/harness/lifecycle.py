@@ -13,7 +13,7 @@ _MACHINE = r"""
 note() { echo "$(date +%s) $*" >>calls; }
 target() { echo InService; }
 notice() { false; }
-group() { echo 3 3 Pending:Wait; }
+group() { echo 3 3 Pending:Wait 0; }
 aws_works() { true; }
 proxy() { true; }
 timeout() { limit=$3; shift 3; "$@"; }

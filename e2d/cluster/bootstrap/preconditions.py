@@ -103,18 +103,18 @@ def _not_with_this_configuration(policy: Policy) -> Halt | None:
 
 
 def _paused(situation: Situation) -> Wait | None:
+    effect = "this node does not join, restore or create a cluster"
     if situation.pause is not None:
         return Wait(
             code=Code.PAUSED,
-            reason="e2d is paused, so no new cluster is created",
+            reason=f"e2d is paused, so {effect}",
             remedy=Advice("run ", Command("e2d resume")),
         )
     paused = [each.name for each in situation.peers if each.paused]
     if paused:
         return Wait(
             code=Code.PAUSED,
-            reason=f"e2d is paused on {list_names(paused)}, so no new cluster is"
-            " created",
+            reason=f"e2d is paused on {list_names(paused)}, so {effect}",
             remedy=Advice(
                 "run ", Command("e2d resume", where=on_nodes(paused)), " there"
             ),

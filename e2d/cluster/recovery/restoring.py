@@ -11,6 +11,8 @@ way back: `e2d.cluster.recovery.quarantine` goes on from there.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import timedelta
+from math import inf
 
 from attrs import evolve
 
@@ -43,7 +45,13 @@ from e2d.cluster.recovery.fencing import (
     unaccounted,
     unproved,
 )
-from e2d.cluster.recovery.orders import give_up, or_backup, or_keep, prefer_backup
+from e2d.cluster.recovery.orders import (
+    ORDER_LIFETIME,
+    give_up,
+    or_backup,
+    or_keep,
+    prefer_backup,
+)
 from e2d.cluster.recovery.promises import (
     CAN_PROMISE,
     may_promise,
@@ -78,6 +86,9 @@ before the claim has by then seen the claim, or its cluster has written a heartb
 
 PROMISE_SECONDS = 45.0
 """For all promises to an order, while the others are stopped: a stop may take 24 s."""
+
+_NEW_ORDER = timedelta(minutes=2)
+"""For this node's discovery to learn what made another node order a restore."""
 
 
 def restore(situation: Situation) -> Step | None:
@@ -116,7 +127,8 @@ def _wanted(situation: Situation, choice: Choice) -> RestoreProposal | Step:
         waits = countdown(situation, choice, found, seconds)
         waits = waits or _not_heard(situation, found)
     if choice.restorer is not view.local:
-        return waits or _another_restores(situation, choice)
+        other = _another_restores(situation, choice)
+        return other if isinstance(other, Halt) else waits or other
     if waits and not view.has_work and any(map(_still_writes, view.stored)):
         return waits  # each new backup would be fetched, for nothing
     data = _prepare(situation, choice)
@@ -160,7 +172,8 @@ def _instances_awaited(situation: Situation, found: Sequence[Fence]) -> Wait | N
     patience = 0.0
     if view.order is not None and view.has_work and view.order.by is None:
         # The node that gave it knows more, or is about to drop it.
-        patience = situation.policy.quorum_patience
+        age = ORDER_LIFETIME - (view.order.until_at - situation.observation.now_at)
+        patience = inf if age < _NEW_ORDER else situation.policy.quorum_patience
     elif view.has_work:
         return None
     elif _listening(situation) and not (instances.gone or instances.forgotten):
@@ -296,6 +309,7 @@ def _failed(name: str, problem: str, cause: FailureCause) -> Halt:
             Command("e2d snapshot list"),
             " and run ",
             restore_command("VERSION"),
+            " (if the preview names a --revision, add it to keep the later writes)",
         )
     )
     return Halt(

@@ -1,5 +1,7 @@
 """The decisions of ``recovery.mode: survivor`` that may need an operator."""
 
+from datetime import timedelta
+
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -66,11 +68,14 @@ class NoDiscoveryTests(SynchronousTestCase):
             seen = with_order(survivor(answer))
             request = restore(Situation(seen, AUTOMATIC)).request
             seen = with_job(seen, request, result=DATA)
-            codes = [
-                restore(Situation(evolve(seen, since={lost: since}), AUTOMATIC)).code
-                for since in (NOW - 1, NOW - AUTOMATIC.quorum_patience)
-            ]
-            self.assertEqual(codes, [Code.INSTANCES_AWAITED, Code.RESTORE_FAILED])
+            long_lost = evolve(seen, since={lost: NOW - AUTOMATIC.quorum_patience})
+            old_order = evolve(long_lost, now_at=seen.now_at + timedelta(minutes=3))
+            for case, code in (
+                (evolve(old_order, since={lost: NOW - 1}), Code.INSTANCES_AWAITED),
+                (long_lost, Code.INSTANCES_AWAITED),
+                (old_order, Code.RESTORE_FAILED),
+            ):
+                self.assertEqual(restore(Situation(case, AUTOMATIC)).code, code)
 
 
 class AdviceTests(SynchronousTestCase):

@@ -122,19 +122,17 @@ class LaunchTests(LifecycleTestCase):
 
     def test_others_hang(self):
         """A replacement lets AWS go on to the next hung instance, but not at once."""
-        for node in ("restoring", "alone"):
-            self.setUp()
-            calls = self.calls(node=f"echo {node}", group="echo 3 2 Pending:Wait 0")
-            self.assertEqual(calls, ["CONTINUE e2d-launch"])
-            self.assertEqual(self.at["CONTINUE e2d-launch"], 800)
+        calls = self.calls(node="echo restoring", group="echo 3 2 Pending:Wait 0")
+        self.assertEqual(calls, ["CONTINUE e2d-launch"])
+        self.assertEqual(self.at["CONTINUE e2d-launch"], 800)
 
     def test_vacancy_in_refresh(self):
         """A vacancy that another launch fills does not let a refresh go on."""
         self.assert_held(node="echo restoring", group="echo 3 2 Pending:Wait 1")
 
     def test_broken_replacement(self):
-        """A vacancy is no excuse if the cluster serves, or e2d does not run."""
-        for node in ("spare", "none"):
+        """A vacancy is no excuse if the cluster may serve, or e2d does not run."""
+        for node in ("spare", "alone", "none"):
             self.setUp()
             calls = self.calls(node=f"echo {node}", group="echo 3 2 Pending:Wait 0")
             self.assertEqual(calls, ["stop", "ABANDON e2d-launch"])
