@@ -12,6 +12,7 @@ from e2d.cluster.steps import RestartMember, Wait
 from e2d.model import (
     DataKind,
     RecoveryRecord,
+    RecoveryState,
     RestoreClaim,
     RestorePhase,
     StoreAnswer,
@@ -37,6 +38,7 @@ from tests.cluster.restores import (
     POLICY,
     PROPOSAL,
     REQUEST,
+    SOURCE,
     lost,
     prepared,
     store,
@@ -136,6 +138,16 @@ class FenceTests(SynchronousTestCase):
         self.assertEqual(
             code(lost(store(1, 2, 3, moved=True)), POLICY), Code.RESTORE_DUE
         )
+
+    def test_restorer_has_failed(self):
+        """Other nodes show the restorer's halt, and no countdown."""
+        seen = lost(store(1, 2, 3, moved=True))
+        failed = RecoveryState(
+            newest_backup=f"{SOURCE.name}2", has_backups=True, problem="damaged"
+        )
+        report = evolve(says(store=POLICY.store), recovery=failed)
+        seen = with_node(seen, node(2), report)
+        self.assertEqual(code(seen, POLICY), Code.RESTORE_FAILED)
 
     def test_heartbeat_has_stopped(self):
         """Once it is late, the data is built during the watch."""
