@@ -155,6 +155,12 @@ def writer_freezes(run, old):
     world, name = run.simulation.world, writer_of(old).name
     world.pause(name)
     run.simulation.after(55.0, partial(world.resume, name))
+    # A new node that saw an earlier write holds the restore back, so check the cause.
+    content = run.store.truth.content
+    path = heartbeat_path(run.store.backups()[-1].folder)
+    last = content[path]
+    if not run.within(SHORT[0], lambda: content[path] != last, 0.5):
+        run.checks.violated("unwanted", "the heartbeat stood still for a whole watch")
 
 
 def writer_cut_off(run, old):
