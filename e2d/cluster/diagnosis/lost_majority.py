@@ -43,7 +43,7 @@ def explain_lost_majority(step: Wait | Halt, situation: Situation) -> Wait | Hal
         ending = list_names(voter.name for voter in fence.voters if voter.is_ending)
         reason = (
             f"etcd has no quorum, and the instances of {ending} are ending or gone;"
-            f" their disks may still be on {unreachable}"
+            f" these instances have neither ended nor joined: {unreachable}"
         )
     elif step.code is Code.NOT_INVITED:
         reason = f"this node cannot join while no reachable member has quorum: {voters}"

@@ -17,7 +17,7 @@ from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.recovery.choosing import Choice, choose, describe_source
 from e2d.cluster.recovery.fencing import (
-    WROTE_LATE,
+    Delay,
     Fence,
     describe_fences,
     fences,
@@ -32,7 +32,7 @@ from e2d.cluster.wording import duration_text
 from e2d.model import RecoveryState
 
 STORE_PATIENCE = 30.0
-"""Seconds after which a person's order goes on without a store that hangs."""
+"""Seconds after which a restore that an operator ordered ignores a hanging store."""
 
 _LAST_SECONDS = 2.0
 """Of a watch, with quick turns: an unchanged store does not wake the loop."""
@@ -67,18 +67,18 @@ def _is_stalled(situation: Situation) -> bool:
 
 def _time_left(
     situation: Situation, choice: Choice, found: Sequence[Fence], own_seconds: float
-) -> tuple[float, str]:
+) -> tuple[float, Delay]:
     """The seconds, and what the old cluster did if they are more than usual."""
     view = situation.recovery
     _seconds, why = longest_watch(situation, found)
     is_automatic = view.order is None or view.order.by is None
     watches = [
-        (float(state.watch_seconds), WROTE_LATE if state.saw_writes else why)
+        (float(state.watch_seconds), Delay.WROTE_LATE if state.saw_writes else why)
         for node in view.others
         if (state := node.state).watch_seconds is not None
         and (node is choice.restorer or (node.state.saw_writes and is_automatic))
     ]
-    is_witness = why == WROTE_LATE and is_automatic
+    is_witness = why is Delay.WROTE_LATE and is_automatic
     if is_witness or choice.restorer.state.watch_seconds is None:
         watches.append((own_seconds, why))
     return max(watches)
@@ -88,14 +88,14 @@ def countdown(
     situation: Situation, choice: Choice, found: Sequence[Fence], own_seconds: float
 ) -> Wait | None:
     """The wait for a sign of the old cluster; None if it is over."""
-    seconds, why = _time_left(situation, choice, found, own_seconds)
+    seconds, delay = _time_left(situation, choice, found, own_seconds)
     if seconds <= 0:
         return None
     view, unreachable = situation.recovery, unproved(found)
     signs = [f"{' or '.join(unreachable)} comes back"] if unreachable else []
-    again = " again" if any(each.moved for each in view.stored) else ""
+    again = " again" if any(cluster.moved for cluster in view.stored) else ""
     signs.append(f"the old cluster writes to the snapshot store{again}")
-    why = why and f"the wait is longer because the old cluster {why}"
+    why = f"the wait is longer because the old cluster {delay}" if delay else ""
     if _is_stalled(situation) and not (view.order and view.order.now):
         why = "the countdown is suspended while the store is not responding"
     return Wait(

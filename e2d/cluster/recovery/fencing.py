@@ -35,7 +35,7 @@ lookup is not, nor is an instance that is being terminated: it may serve in its 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from enum import Enum
+from enum import Enum, StrEnum
 from functools import partial
 from math import inf
 
@@ -74,10 +74,17 @@ HEARTBEAT_SECONDS = 10.0
 LONG_INTERVAL = 60.0
 """The same for e2d 1.0, and the unit of the long watch: see Note [The short watch]."""
 
-WROTE_LATE = "wrote after it seemed lost"
-
 _ANSWER_SECONDS = 10.0
 _LAST_SEGMENT_SECONDS = 5.0
+
+
+class Delay(StrEnum):
+    """Why a watch is longer than usual; the value ends a sentence about the cluster."""
+
+    NONE = ""
+    NO_LOG = "had no current change log, or ran an older e2d"
+    NO_HEARTBEAT = "may still write its first heartbeat"
+    WROTE_LATE = "wrote after it seemed lost"
 
 
 class Account(Enum):
@@ -478,9 +485,9 @@ def seconds_to_watch(situation: Situation, found: Sequence[Fence]) -> float | No
     return max((0.0, *filter(None, silences), *watches))
 
 
-def longest_watch(situation: Situation, found: Sequence[Fence]) -> tuple[float, str]:
+def longest_watch(situation: Situation, found: Sequence[Fence]) -> tuple[float, Delay]:
     """The seconds that are left, and any cause of Note [The short watch]."""
-    return max(((0.0, ""), *_watches(situation, found)))
+    return max(((0.0, Delay.NONE), *_watches(situation, found)))
 
 
 def long_interval(policy: Policy, stored: StoredCluster | None = None) -> float:
@@ -500,7 +507,7 @@ def watched_interval(policy: Policy, stored: StoredCluster | None) -> float:
 
 def _watches(
     situation: Situation, found: Sequence[Fence]
-) -> Iterator[tuple[float, str]]:
+) -> Iterator[tuple[float, Delay]]:
     view, policy, seen = situation.recovery, situation.policy, situation.observation
     if policy.store is None:
         return
@@ -519,19 +526,18 @@ def _watches(
         outlives = _outlives_quorum(situation, each)
         may_outlive = may_outlive_quorum(situation, each)
         interval = (long_interval if may_outlive else watched_interval)(policy, each)
-        why = "had no current change log, or ran an older e2d"
-        why = WROTE_LATE if may_outlive else why
+        why = Delay.WROTE_LATE if may_outlive else Delay.NO_LOG
         is_known = each.cluster_id in ended or view.holders(each.cluster_id)
         suspect = each.cluster_id in doubted or not is_known
         if suspect and hurried and outlives:
             yield HURRIED_INTERVALS * interval - each.still_for - store_down, why
         elif not hurried and (each.cluster_id in doubted or (each.moved and suspect)):
             left = WATCHED_INTERVALS * interval - min(each.still_for, lost_for)
-            yield left, why if interval > HEARTBEAT_SECONDS else ""
+            yield left, why if interval > HEARTBEAT_SECONDS else Delay.NONE
     if not hurried and doubted - {each.cluster_id for each in view.stored}:
-        why = "may still write its first heartbeat"
         watched_for = min(view.store.watched_for, lost_for)
-        yield WATCHED_INTERVALS * long_interval(policy) - watched_for, why
+        left = WATCHED_INTERVALS * long_interval(policy) - watched_for
+        yield left, Delay.NO_HEARTBEAT
 
 
 def may_outlive_quorum(situation: Situation, stored: StoredCluster) -> bool:

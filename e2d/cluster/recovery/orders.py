@@ -339,7 +339,7 @@ def _is_quorum_lost_for_good(
     unclear = any(each.data in UNCLEAR for each in situation.recovery.nodes)
     if fence is None or unclear or unaccounted(fences(situation)):
         return False  # only a person or discovery says that a voter is gone
-    left = [each for each in fence.voters if each.account not in FOR_GOOD]
-    all_moved = fence.size > 1 and all(each.moved for each in left)
+    left = [voter for voter in fence.voters if voter.account not in FOR_GOOD]
+    all_moved = fence.size > 1 and all(voter.moved for voter in left)
     no_majority = 2 * len(left) <= fence.size
     return (no_majority or all_moved) and fence.holds({*FOR_GOOD, Account.PRESENT})

@@ -65,7 +65,6 @@ from e2d.cluster.steps import Halt, Step, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import (
     InitialMember,
-    Job,
     JobKind,
     RecoveryOrder,
     RestoreClaim,
@@ -165,23 +164,29 @@ def _not_heard(situation: Situation, found: Sequence[Fence]) -> Wait | None:
     return _listening(situation)
 
 
-def _instances_awaited(situation: Situation, found: Sequence[Fence]) -> Wait | None:
-    """Wait, for a limited time, while discovery is expected to close the fence."""
+def _discovery_patience(situation: Situation, found: Sequence[Fence]) -> float:
+    """The seconds within which discovery is expected to close the fence."""
     view = situation.recovery
     instances = situation.observation.instances
-    patience = 0.0
     if view.order is not None and view.has_work and view.order.by is None:
-        # The node that gave it knows more, or is about to drop it.
+        # The node that gave the order knows more, or is about to drop it.
         age = ORDER_LIFETIME - (view.order.until_at - situation.observation.now_at)
-        patience = inf if age < _NEW_ORDER else situation.policy.quorum_patience
-    elif view.has_work:
-        return None
-    elif _listening(situation) and not (instances.gone or instances.forgotten):
-        return None  # most new nodes are about to hear a healthy cluster
-    elif seconds_to_watch(situation, expected_fences(found)) is not None:
-        patience = situation.policy.quorum_patience
-    elif instances.own_id and instances.unreachable:
-        patience = situation.policy.listen_patience  # the listing may be out of date
+        return inf if age < _NEW_ORDER else situation.policy.quorum_patience
+    if view.has_work:
+        return 0.0
+    if _listening(situation) and not (instances.gone or instances.forgotten):
+        return 0.0  # most new nodes are about to hear a healthy cluster
+    if seconds_to_watch(situation, expected_fences(found)) is not None:
+        return situation.policy.quorum_patience
+    if instances.own_id and instances.unreachable:
+        return situation.policy.listen_patience  # the listing may be out of date
+    return 0.0
+
+
+def _instances_awaited(situation: Situation, found: Sequence[Fence]) -> Wait | None:
+    """Wait, for a limited time, while discovery is expected to close the fence."""
+    instances = situation.observation.instances
+    patience = _discovery_patience(situation, found)
     lasted = situation.observation.lasted
     # Without a store, only the second condition is timed.
     if (lasted(QuorumUnheard()) or lasted(SeemsLost()) or 0.0) >= patience:
@@ -347,8 +352,8 @@ def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
     if data is not None and (request.old_serves or served):
         problem = problem or data.too_large or _too_large_elsewhere(situation, data)
     if problem is not None and order is not None:
-        assert job is not None
-        return _order_failed(situation, order, job, problem)
+        failure = job.failure if job and job.failure else RestoreFailure(problem)
+        return _order_failed(situation, order, failure, problem)
     if problem is not None:
         halt = _failed(view.local.name, problem, view.local.state.cause)
         return start_when_due(observation, request) or halt
@@ -361,10 +366,9 @@ def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
 
 
 def _order_failed(
-    situation: Situation, order: RecoveryOrder, job: Job, problem: str
+    situation: Situation, order: RecoveryOrder, failure: RestoreFailure, problem: str
 ) -> Step:
     view = situation.recovery
-    failure = job.failure or RestoreFailure(problem)
     who = f"{view.local.name} failed"
     why: str = Advice(f"{who}: ", problem)
     if order.cluster_id and order.snapshot:

@@ -315,7 +315,10 @@ class Launcher:
             binary = await self._chooser.for_start(start, self._peers())
             self._require_allowed(binary.version)
             if binary.version.line not in lines:
-                return f"etcd is {binary.version} here, but no voter runs that line"
+                return (
+                    f"etcd is {binary.version} here, but no voter runs the same minor"
+                    " version"
+                )
             if self._command is not None:
                 return None  # it runs as a learner
             command = await self._checked_command(binary, evolve(start, peers=()), None)
