@@ -37,7 +37,7 @@ locals {
 resource "aws_cloudwatch_metric_alarm" "health" {
   for_each            = { for name, alarm in local.alarms : name => alarm if var.running }
   alarm_name          = "${local.name}-${each.key}"
-  alarm_description   = "${each.value.description} Log in with Session Manager, and run: sudo e2d status"
+  alarm_description   = "${each.value.description} Log in with Session Manager, and run sudo e2d status. Terminate instances that hang."
   namespace           = each.value.namespace
   metric_name         = each.value.metric
   dimensions          = each.value.dimensions
