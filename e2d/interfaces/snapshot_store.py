@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from datetime import datetime
 from typing import Protocol, TypeVar
 
 from attrs import frozen
@@ -149,3 +150,62 @@ class ISnapshotStore(Interface):
 
         :raises RemovalDenied: e2d lacks the right to.
         """
+
+
+class NoOldVersions(StoreError):
+    """The store does not keep old versions, or has no call that lists them."""
+
+
+class VersionsDenied(StoreError):
+    """The store's access rules do not let e2d list old versions."""
+
+
+@frozen(kw_only=True)
+class ObjectVersion:
+    """
+    One write or deletion of an object.
+
+    :param made_at: by the store's clock, perhaps in whole seconds.
+    :param size_bytes: None for a deletion.
+    """
+
+    name: str
+    version_id: str
+    made_at: datetime
+    size_bytes: int | None
+    is_latest: bool
+
+
+@frozen
+class Period:
+    """A time in a store's past. A moment has equal ends; without an end it lasts."""
+
+    start: datetime
+    end: datetime | None
+
+
+class IOldVersions(Interface):
+    """The past of a store, which its optional coroutine ``versions()`` returns."""
+
+    async def page(
+        prefix: str, after: tuple[str, str | None], limit: int
+    ) -> tuple[Sequence[ObjectVersion], tuple[str, str | None] | None]:
+        """
+        List versions in the order of their names, and of each name the newest first.
+
+        :param after: a name and one of its versions; None stands for all of them.
+        :return: the versions, and where the next page begins; None after the last.
+        :raises NoOldVersions: the server lacks the call.
+        :raises VersionsDenied: e2d lacks the right.
+        """
+
+    async def read(
+        name: str, consume: Callable[[BlockingReader], _T], version_id: str
+    ) -> _T:
+        """As `ISnapshotStore.read`."""
+
+    async def is_deleted(name: str) -> bool:
+        """Whether a plain read shows that an object was deleted. Not all stores do."""
+
+    async def are_kept() -> bool | None:
+        """Whether versioning is on, or once was; None if the store does not tell."""

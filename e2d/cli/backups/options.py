@@ -12,6 +12,7 @@ from attrs import frozen
 
 from e2d.cli.options import path_option
 from e2d.cli.times import parse_time
+from e2d.interfaces.snapshot_store import Period
 from e2d.status.text import format_count
 
 if TYPE_CHECKING:
@@ -111,6 +112,29 @@ def parse_moment(text: str, now_at: datetime, option: str = "--time") -> datetim
             f"{local_time(moment)} is in the future", param_hint=option
         )
     return moment
+
+
+def _parse_period(_context: object, _option: object, text: str | None) -> Period | None:
+    if text is None:
+        return None
+    now_at = datetime.now(UTC)  # noqa: TID251 - a command has no other clock
+    first, dots, last = text.partition("..")
+    start = parse_moment(first, now_at, "--store-as-of")
+    if last == "now":
+        return Period(start, None)
+    end = parse_moment(last, now_at, "--store-as-of") if dots else start
+    if end < start:
+        raise click.BadParameter("give the earlier time first")
+    return Period(start, end)
+
+
+store_as_of_option = click.option(
+    "--store-as-of",
+    metavar="TIME",
+    callback=_parse_period,
+    help="Read a versioned bucket as it was at this time. TIME..now or TIME..TIME reads"
+    " everything that it held during that period.",
+)
 
 
 def local_time(moment: datetime) -> str:

@@ -20,6 +20,7 @@ from e2d.interfaces import (
     StoredObject,
     StoreError,
 )
+from e2d.interfaces.snapshot_store import IOldVersions, NoOldVersions
 from e2d.snapshots.stores.objects import exists
 from e2d.support.files import RunInPool
 
@@ -96,10 +97,24 @@ class LazyStore:
         """See `ISnapshotStore.remove`."""
         await (await self._get_store()).remove(name)
 
+    async def versions(self) -> IOldVersions:
+        """See `versions_of`."""
+        return await versions_of(await self._get_store())
+
     def reconnect(self) -> None:
         """Have the store read its credentials again, if it is open and has any."""
         if self._store is not None and hasattr(self._store, "reconnect"):
             self._store.reconnect()
+
+
+async def versions_of(store: ISnapshotStore) -> IOldVersions:
+    """:raises NoOldVersions: this kind of store has none."""
+    if not hasattr(store, "versions"):
+        raise NoOldVersions(
+            f"{store.url}: e2d reads old versions only from S3; leave out --store-as-of"
+        )
+    versions: IOldVersions = await store.versions()
+    return versions
 
 
 _MIN_DELAY_SECONDS = 0.05
