@@ -103,6 +103,9 @@ def _clean(path: str) -> str:
     return f"{cleaned}/" if cleaned and is_folder else cleaned
 
 
+_MAX_IDLE_CONNECTIONS = 64
+"""More than the threads of a store. With fewer, requests would connect again."""
+
 _ADDRESSING_STYLES = {None: "auto", True: "path", False: "virtual"}
 """For ``snapshot.s3.pathStyle``. ``auto`` is ``virtual`` at Amazon, else ``path``."""
 
@@ -122,6 +125,7 @@ def connect(
     config = Config(
         connect_timeout=timeouts.connect,
         read_timeout=timeouts.answer,
+        max_pool_connections=_MAX_IDLE_CONNECTIONS,
         retries={"mode": "standard", "total_max_attempts": timeouts.attempts},
         s3={"addressing_style": _ADDRESSING_STYLES[options.s3.path_style]},
         # Other services lack the newest checksums, so e2d sends Content-MD5 instead.
