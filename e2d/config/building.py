@@ -266,10 +266,14 @@ class _Builder:
 
     def snapshots(self) -> Snapshots:
         made = self.section(Snapshots)
-        scheme = None if made.file is None else other_scheme(made.file)
-        if made.file and scheme is not None and not self.host.has_store(scheme):
-            place = self.settings.place("snapshot.file")
-            refuse_url(made.file, place, "snapshot.file", self.findings)
+        urls = {"snapshot.file": made.file, "snapshot.copy.file": made.copy.file}
+        for path, url in urls.items():
+            if (
+                url
+                and (scheme := other_scheme(url))
+                and not self.host.has_store(scheme)
+            ):
+                refuse_url(url, self.settings.place(path), path, self.findings)
         known = tuple(pair for pair in made.extra_args if pair[0] == ROLE_SESSION_NAME)
         return evolve(made, extra_args=known)
 

@@ -23,7 +23,12 @@ from e2d.config.sections.gossip import (
     GossipCompatibility,
     parse_ring_key,
 )
-from e2d.config.sections.snapshot import ROLE_SESSION_NAME, ServerEncryption
+from e2d.config.sections.snapshot import (
+    ROLE_SESSION_NAME,
+    Copy,
+    ServerEncryption,
+    Snapshots,
+)
 from e2d.config.settings import Settings
 from e2d.model import Address
 from e2d.model.warning_codes import WarningCode
@@ -253,13 +258,11 @@ def _check_snapshots(node: Configuration, report: _Report) -> None:
     snapshot = node.snapshot
     report.refuse_both("snapshot.signingKey", "snapshot.signingKeyFile")
     _check_store_arguments(report)
-    sse, has_kms = "snapshot.s3.sse", snapshot.s3.sse is ServerEncryption.KMS
-    if snapshot.s3.kms_key_id and not (has_kms or report.settings.broken(sse)):
-        report.error(
-            "snapshot.s3.kmsKeyId",
-            f"`snapshot.s3.kmsKeyId` needs `{sse}: aws:kms`",
-            "set that, or remove the key",
-        )
+    _check_store("snapshot", snapshot, report)
+    _check_store("snapshot.copy", snapshot.copy, report)
+    if snapshot.copy.file is not None and snapshot.copy.file == snapshot.file:
+        message = "`snapshot.copy.file` is the same as `snapshot.file`"
+        report.error("snapshot.copy.file", message, "name another store")
     if snapshot.encryption:
         _check_recipients(node, report)
     elif snapshot.passphrase_file and not report.settings.given("snapshot.encryption"):
@@ -268,15 +271,6 @@ def _check_snapshots(node: Configuration, report: _Report) -> None:
             "backups are NOT encrypted, although `snapshot.passphraseFile` is given",
             "set `snapshot.encryption` to true, or to false if you mean that",
         )
-    kept = snapshot.retention
-    if not (kept.last or kept.hourly or kept.daily or kept.weekly):
-        report.error(
-            "snapshot.retention",
-            "`snapshot.retention` would keep no snapshots",
-            "set at least `last: 1`",
-        )
-    if snapshot.file is not None and snapshot.file.startswith("file://"):
-        _check_path(report, snapshot.file)
     if snapshot.file is None and not report.settings.broken("snapshot.file"):
         _check_unused(report)
         if node.is_agent:
@@ -332,16 +326,33 @@ def _check_store_arguments(report: _Report) -> None:
 
 def _check_unused(report: _Report) -> None:
     """Keys that show by their values that snapshots were wanted."""
-    for key in ("snapshot.encryption", "snapshot.limitRate", "snapshot.extraArgs"):
+    for name in ("encryption", "limitRate", "extraArgs", "copy.file"):
+        key = f"snapshot.{name}"
         if report.settings.get(key):
             report.warn(key, f"`{key}` has no effect without `snapshot.file`")
 
 
-def _check_path(report: _Report, url: str) -> None:
-    if not url.startswith("file:///"):
+def _check_store(path: str, store: Snapshots | Copy, report: _Report) -> None:
+    sse = f"{path}.s3.sse"
+    has_kms = store.s3.sse is ServerEncryption.KMS
+    if store.s3.kms_key_id and not (has_kms or report.settings.broken(sse)):
+        report.error(
+            f"{path}.s3.kmsKeyId",
+            f"`{path}.s3.kmsKeyId` needs `{sse}: aws:kms`",
+            "set that, or remove the key",
+        )
+    kept = store.retention
+    if not (kept.last or kept.hourly or kept.daily or kept.weekly):
+        report.error(
+            f"{path}.retention",
+            f"`{path}.retention` would keep no snapshots",
+            "set at least `last: 1`",
+        )
+    url = store.file or ""
+    if url.startswith("file://") and not url.startswith("file:///"):
         report.warn(
-            "snapshot.file",
-            f"`snapshot.file`: {quoted(url)} is relative to the working directory",
+            f"{path}.file",
+            f"`{path}.file`: {quoted(url)} is relative to the working directory",
             f"for an absolute path write `file:///{url.removeprefix('file://')}`",
         )
 

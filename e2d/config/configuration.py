@@ -270,6 +270,10 @@ SECTIONS = {
     "snapshot.drill": "Drills, which are test restores of backups.",
     "snapshot.s3": "How a bucket is reached. Credentials are found as `aws` finds "
     "them: in `AWS_...`, in `~/.aws`, or from the host's role.",
+    "snapshot.copy": "A second store, to which the backups are copied.",
+    "snapshot.copy.retention": "Which snapshots the copy keeps.",
+    "snapshot.copy.s3": "How the copy's bucket is reached. If no key is given here, "
+    "`snapshot.s3` applies; otherwise none of it does.",
     "recovery": "What happens when the cluster is lost.",
     "api": "Where e2d's own API listens.",
 }

@@ -156,6 +156,24 @@ works it out. The arguments are those of `Key`.
 """
 
 
+def moved_to(parent: str) -> Callable[[type, list[Any]], list[Any]]:
+    """A ``field_transformer`` for a subclass that has the same keys in a new section."""
+
+    def moved(key: Key[object]) -> Key[object]:
+        return evolve(
+            key,
+            path=f"{parent}.{key.name}",
+            about=f"As `{key.path}`.",
+            default_words=key.default_words.replace(key.parent, parent),
+            old=Same.AS_BETA,
+        )
+
+    return lambda _section, attributes: [
+        attribute.evolve(metadata={_METADATA: moved(attribute.metadata[_METADATA])})
+        for attribute in attributes
+    ]
+
+
 def keys_of(section: type) -> dict[str, Key[object]]:
     """The keys that a class states, by attribute."""
     return {

@@ -89,6 +89,7 @@ OPEN = Needs((*_STORE, *_KEYS))
 DRILL = Needs((*_STORE, *_KEYS, *_TLS, "etcd", "snapshot.drill.timeout"))
 UNDO = Needs((*_OWN_ETCD, *_STORE, *_KEYS, "etcd.quotaBackendBytes"))
 PRUNE = Needs((*_STORE, "snapshot.retention", "snapshot.continuous"), strict=True)
+COPY = Needs((*_STORE, "snapshot.copy", "snapshot.continuous"), strict=True)
 REKEY = Needs(_SEALING, strict=True)
 SAVE = Needs(
     (*_SEALING, *_NAME, *_OWN_ETCD, "snapshot.compression", "snapshot.limitRate"),

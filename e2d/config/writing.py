@@ -12,6 +12,7 @@ from e2d.config.document import PlainScalars
 from e2d.config.keys import AGENT_KIND, ALPHA, BETA, KIND, Key, agent_takes, keys_of
 from e2d.config.kinds import Written
 from e2d.config.secret import MASK, Secret
+from e2d.config.sections.snapshot import Copy
 
 
 def show(configuration: Configuration) -> str:
@@ -128,6 +129,8 @@ def _unwritten(configuration: Configuration) -> Iterator[str]:
         yield "gossipAddr"  # given, it makes a node gossip
     if not configuration.portable:
         yield "portable"  # e2d 1.1 would refuse the key
+    if configuration.snapshot.copy == Copy():  # likewise
+        yield from (path for path in KEYS if path.startswith("snapshot.copy."))
     if configuration.is_agent:
         yield from (path for path in KEYS if not agent_takes(path))
     if not configuration.tls:

@@ -8,7 +8,7 @@ from enum import Enum
 from attrs import frozen
 
 from e2d.config.document import Node, Scalar
-from e2d.config.keys import ALPHA, key
+from e2d.config.keys import ALPHA, key, moved_to
 from e2d.config.kinds import (
     PATH,
     Boolean,
@@ -270,6 +270,13 @@ class S3Options:
         about="Whether URLs have the bucket's name in the path, not in the host's "
         "name.",
     )
+    profile: str | None = key(
+        "snapshot.s3.profile",
+        Text(words="a profile's name", pattern=r"[!-~]{1,256}"),
+        default=None,
+        about="The profile in `~/.aws` that has the credentials. Keys in the "
+        "environment are then ignored.",
+    )
     role: str | None = key(
         "snapshot.s3.role",
         Text(words="a role's ARN", pattern=r"arn:[^\s]+"),
@@ -291,6 +298,37 @@ class S3Options:
         default_words="the store's own key",
         about="The key for `snapshot.s3.sse: aws:kms`.",
     )
+
+
+@frozen(kw_only=True, field_transformer=moved_to("snapshot.copy.retention"))
+class CopyRetention(Retention):
+    """Which snapshots the copy keeps."""
+
+
+@frozen(kw_only=True, field_transformer=moved_to("snapshot.copy.s3"))
+class CopyS3Options(S3Options):
+    """How the copy's bucket is reached."""
+
+
+@frozen(kw_only=True)
+class Copy:
+    """A second store, to which the backups are copied."""
+
+    file: str | None = key(
+        "snapshot.copy.file",
+        StoreUrl(),
+        default=None,
+        default_words="no copy",
+        about="Where the copy is kept: a URL as for `snapshot.file`.",
+    )
+    interval: float = key(
+        "snapshot.copy.interval",
+        Duration(minimum=1.0),
+        default=300.0,
+        about="How often the daemon or agent copies what is new.",
+    )
+    retention: CopyRetention = CopyRetention()
+    s3: CopyS3Options = CopyS3Options()
 
 
 @frozen(kw_only=True)
@@ -345,6 +383,7 @@ class Snapshots:
     continuous: Continuous
     drill: Drills
     s3: S3Options
+    copy: Copy = Copy()
     key_files: tuple[str, ...] = key(
         "snapshot.keyFiles",
         ListOf(item=PATH, what="paths", single=True),

@@ -76,8 +76,10 @@ def open_session(
     :return: the session, and the region; None for Amazon's global endpoint.
     :raises BotoCoreError: there are no credentials, or a file is damaged.
     """
-    core = botocore.session.Session()
-    session = boto3.session.Session(botocore_session=core, **_spaces_keys(url))
+    # With a profile that is named here, botocore ignores keys in the environment.
+    core = botocore.session.Session(profile=options.s3.profile)
+    keys = {} if options.s3.profile else _spaces_keys(url)
+    session = boto3.session.Session(botocore_session=core, **keys)
     core.register_component("data_loader", models)
     trust_host_cas(core)
     chain = core.get_component("credential_provider")

@@ -7,8 +7,10 @@ from contextlib import suppress
 from functools import cache
 from importlib import import_module
 
+from attrs import evolve
+
 from e2d.config.configuration import Configuration
-from e2d.config.sections.snapshot import other_scheme
+from e2d.config.sections.snapshot import CopyS3Options, other_scheme
 from e2d.interfaces import ISnapshotStore
 from e2d.snapshots.plugins import open_plugin
 from e2d.snapshots.stores.directory import DirectoryStore
@@ -44,6 +46,22 @@ def make_store(
         return open_s3_store(url, configuration.snapshot, run_in_pool)
 
     return LazyStore(url, run_in_pool, open_store)
+
+
+def at_url(configuration: Configuration, url: str) -> Configuration:
+    """The configuration with which `make_store` opens any URL, such as the copy's."""
+    snapshot = configuration.snapshot
+    if url != snapshot.file and snapshot.copy.s3 != CopyS3Options():
+        snapshot = evolve(snapshot, s3=snapshot.copy.s3)
+    return evolve(configuration, snapshot=evolve(snapshot, file=url))
+
+
+def make_copy_store(
+    configuration: Configuration, run_in_pool: RunInPool
+) -> LazyStore | None:
+    """Make the store of ``snapshot.copy.file``; None if that is not set."""
+    url = configuration.snapshot.copy.file
+    return None if url is None else make_store(at_url(configuration, url), run_in_pool)
 
 
 def is_s3(url: str) -> bool:
