@@ -157,7 +157,7 @@ works it out. The arguments are those of `Key`.
 
 
 def moved_to(parent: str) -> Callable[[type, list[Any]], list[Any]]:
-    """A ``field_transformer`` for a subclass that has the same keys in a new section."""
+    """A ``field_transformer`` for a subclass with the same keys in a new section."""
 
     def moved(key: Key[object]) -> Key[object]:
         return evolve(

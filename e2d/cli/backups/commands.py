@@ -26,6 +26,7 @@ from e2d.cli.backups.access import (
     with_backup,
     with_store,
 )
+from e2d.cli.backups.copying import copy
 from e2d.cli.backups.options import (
     KeyOptions,
     Wanted,
@@ -53,7 +54,7 @@ from e2d.cli.terminal import (
     require_terminal,
 )
 from e2d.config import needs
-from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
+from e2d.interfaces import EtcdError, ISnapshotStore, ObjectMissing, StoreError
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.encryption_keys import load_keys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
@@ -79,6 +80,11 @@ _FORKED = (
     " their snapshots stay: choose one as `e2d explain E2D-H26` describes"
 )
 
+_NOT_NOTED = (
+    "warning: cannot write pruned.json to the store, so a cluster with a longer"
+    " retention will report these snapshots as vanished (E2D-W58)"
+)
+
 _NOT_DRILLED = "; your etcd's certificates, passwords and quota were not tested"
 
 _config = config_option(
@@ -101,15 +107,24 @@ def snapshot() -> None:
     """
 
 
+snapshot.add_command(copy)
+
+
 @snapshot.command()
 @_config
+@click.option(
+    "--accept-loss",
+    is_flag=True,
+    help="End the warning E2D-W58: the backups that vanished are gone for good.",
+)
 @json_option
-def save(config: str | None, *, as_json: bool) -> None:
+def save(config: str | None, *, accept_loss: bool, as_json: bool) -> None:
     """Take a snapshot of this node's etcd now, even if nothing changed."""
     configuration = configuration_or_packaged(config, needs.SAVE)
 
     async def take(pool: SnapshotThreads, store: ISnapshotStore) -> TakenSnapshot:
         from e2d.cli.backups.agent import recognize
+        from e2d.snapshots.taking import as_failure
         from e2d.tap.backups.building import make_taker
         from e2d.tap.etcd import make_client
 
@@ -121,7 +136,11 @@ def save(config: str | None, *, as_json: bool) -> None:
                 taker = evolve(taker, is_exclusive=False)  # the store was just listed
             state = await taker.read_state()
             with progress_bar("saving", state.status.db_size_bytes) as progress:
-                return await taker.take(state, progress)
+                taken = await taker.take(state, progress)
+            if accept_loss and taker.inventory is not None:
+                with as_failure(EtcdError):
+                    await taker.inventory.accept_loss(taken.name)
+            return taken
         finally:
             await client.close()
 
@@ -356,6 +375,7 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
 
     async def clear(pool: SnapshotThreads, store: ISnapshotStore) -> Pruning:
         from e2d.cli.backups.agent import recognize_if_up
+        from e2d.snapshots.pruning import note_pruned
         from e2d.tap.backups.building import make_pruner
         from e2d.tap.etcd import make_client
 
@@ -378,7 +398,10 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
                 what = f"{what} of {clusters} clusters"
             require_terminal(f"{what} would be removed for good")
             confirm_with_reactor(f"Remove {what} for good?")
+        is_noted = await note_pruned(store, due)  # a full store has room afterwards
         pruning = await pruner.remove(due)
+        if not is_noted and not await note_pruned(store, pruning.removed):
+            click.echo(_NOT_NOTED, err=True)
         pruning.errors += [error for each in found for error in each.errors]
         pruning.errors += [StoreError(_FORKED.format(each)) for each in forked]
         pruning.is_finished = all(each.is_finished for each in found)

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from e2d.config.configuration import Configuration
 from e2d.config.sections.snapshot import CopyS3Options, other_scheme
-from e2d.interfaces import ISnapshotStore
+from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.plugins import open_plugin
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.stores.wrappers import LazyStore
@@ -62,6 +62,30 @@ def make_copy_store(
     """Make the store of ``snapshot.copy.file``; None if that is not set."""
     url = configuration.snapshot.copy.file
     return None if url is None else make_store(at_url(configuration, url), run_in_pool)
+
+
+def require_apart(configuration: Configuration, source: str, target: str) -> None:
+    """:raises StoreError: two URLs name one store, or one inside the other. Blocks."""
+    outer, inner = sorted(_place(configuration, url) for url in (source, target))
+    if inner.startswith(outer):
+        raise StoreError(
+            f"{source} and {target} are the same store, or one is inside the other:"
+            " copy to another location"
+        )
+
+
+def _place(configuration: Configuration, url: str) -> str:
+    """One spelling for the URLs of a store, with a slash at its end."""
+    if url.startswith("file://"):
+        return os.path.join(os.path.realpath(_paths_of(url)[0]), "")
+    if is_s3(url):
+        with suppress(ImportError):  # the store's first use reports it
+            from e2d.snapshots.stores.s3_client import S3Location
+
+            options = at_url(configuration, url).snapshot.s3
+            place = S3Location.from_url(url, options)
+            return f"{place.endpoint}".rstrip("/") + f"/{place.bucket}/{place.prefix}"
+    return url.rstrip("/") + "/"
 
 
 def is_s3(url: str) -> bool:

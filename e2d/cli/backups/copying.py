@@ -1,0 +1,163 @@
+"""``e2d snapshot copy``: copies backups from one store to another."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+import click
+from attrs import evolve
+
+from e2d.archive.errors import ArchiveError
+from e2d.archive.histories import Histories
+from e2d.cli.backups.access import configuration_or_packaged, store_threads
+from e2d.cli.backups.options import local_time, store_as_of_option
+from e2d.cli.backups.output import progress_bar
+from e2d.cli.config import json_option
+from e2d.cli.options import config_option
+from e2d.cli.terminal import Failed, WrongUsage, echo, print_result, run_with_reactor
+from e2d.config import needs
+from e2d.config.sections.snapshot import other_scheme, url_problem
+from e2d.snapshots.contents import answer, contents_of
+from e2d.snapshots.plugins import has_plugin
+from e2d.snapshots.stores.listing import catalogue_in
+from e2d.status.text import format_count, printable
+
+if TYPE_CHECKING:
+    from e2d.archive.history import Point
+    from e2d.config.configuration import Configuration
+    from e2d.interfaces import IDaemonReactor
+    from e2d.interfaces.snapshot_store import Period
+    from e2d.snapshots.copy.run import CopyRun
+    from e2d.tap.threads import SnapshotThreads
+
+_AT_ONCE = 16
+
+
+def _store_url(_context: object, _option: object, url: str | None) -> str | None:
+    if url is None or ((scheme := other_scheme(url)) and has_plugin(scheme)):
+        return url
+    problem, hint = url_problem(url)
+    if problem:
+        raise click.BadParameter(f"it {problem}; {hint}".removesuffix("; "))
+    return url
+
+
+_url_option = partial(click.option, metavar="URL", callback=_store_url)
+
+
+@click.command()
+@_url_option("--from", "source", help="The store to read. Default: snapshot.file.")
+@_url_option("--to", "target", help="The store to write. Default: snapshot.copy.file.")
+@store_as_of_option
+@config_option(help="The configuration file that says how the stores are reached.")
+@json_option
+def copy(
+    source: str | None,
+    target: str | None,
+    store_as_of: Period | None,
+    config: str | None,
+    *,
+    as_json: bool,
+) -> None:
+    """
+    Copy the backups that another store lacks.
+
+    No key is needed, and the source is only read. The target can be restored at any
+    moment. A copy from snapshot.file to snapshot.copy.file applies
+    snapshot.copy.retention; any other copy deletes nothing. With --from or
+    --store-as-of, the target is read as well, and its damaged objects are replaced.
+    """
+    configuration = configuration_or_packaged(config, needs.COPY)
+    from_url = source or configuration.snapshot.file
+    to_url = target or configuration.snapshot.copy.file
+    if from_url is None:
+        raise WrongUsage("snapshot.file is not set: give -c FILE or --from URL")
+    if to_url is None:
+        raise WrongUsage("snapshot.copy.file is not set: give --to URL")
+    is_way_back = source is not None or store_as_of is not None
+
+    async def work(reactor: IDaemonReactor) -> tuple[CopyRun, Point | None]:
+        with store_threads(reactor) as pool:
+            run = await _make_run(configuration, pool, from_url, to_url, store_as_of)
+            if is_way_back:
+                run = evolve(run, is_way_back=True, prune=None)
+            await run.run()
+            return run, await _newest(run)
+
+    run, point = run_with_reactor(work)
+    _show(run, point, as_json=as_json)
+
+
+async def _make_run(
+    configuration: Configuration,
+    pool: SnapshotThreads,
+    from_url: str,
+    to_url: str,
+    as_of: Period | None,
+) -> CopyRun:
+    from e2d.snapshots.copy.run import CopyRun
+    from e2d.snapshots.copy.transfers import Transfers
+    from e2d.snapshots.stores.as_of import store_as_of_time
+    from e2d.tap.backups.stores import at_url, make_store, require_apart
+
+    undoes = as_of is not None and from_url == to_url
+    if not undoes:
+        await pool.run(partial(require_apart, configuration, from_url, to_url))
+    pool.threads.adjustPoolsize(maxthreads=3 * _AT_ONCE)
+    source = make_store(at_url(configuration, from_url), pool.run)
+    target = make_store(at_url(configuration, to_url), pool.run)
+    read = await store_as_of_time(source, as_of)
+    prune = None
+    if to_url == configuration.snapshot.copy.file:
+        from e2d.tap.backups.copying import make_retention
+
+        prune = make_retention(configuration, target, pool.run)
+    transfers = Transfers(
+        source=read,
+        target=target,
+        at_once=_AT_ONCE,
+        reactor=pool.reactor,
+        is_overwritten=getattr(read, "is_replaced", None) if undoes else None,
+    )
+    progress = partial(progress_bar, "copying")
+    return CopyRun(transfers=transfers, prune=prune, progress=progress)
+
+
+async def _newest(run: CopyRun) -> Point | None:
+    """The state that a restore from the target would give."""
+    store = run.transfers.target
+    if any(folder.target.harmful() for folder in run.folders):
+        return None
+    try:
+        return await answer(
+            Histories(contents_of(store, await catalogue_in(store))).newest
+        )
+    except ArchiveError as error:
+        run.warnings.append(f"{store.url} cannot be restored as it is: " + str(error))
+        return None
+
+
+def _show(run: CopyRun, point: Point | None, *, as_json: bool) -> None:
+    copied = sum(folder.copied for folder in run.folders)
+    at = None if point is None else point.reached_at
+    text = f"copied {format_count(copied, 'object')} to {run.transfers.target.url}"
+    if point is not None:
+        text += f", which can be restored up to revision {point.revision}"
+        text += f", as of {local_time(at)}" if at else ""
+    document = {
+        "objects": copied,
+        "bytes": run.transfers.read_bytes,
+        "generation": point and point.base.folder.generation,
+        "revision": point and point.revision,
+        "time": at and at.isoformat(),
+        "warnings": run.warnings,
+        "problems": run.problems,
+    }
+    for warning in run.warnings:
+        echo("warning: " + printable(warning), err=True)
+    print_result(document, text, as_json=as_json)
+    if run.problems:
+        first, *others = map(printable, run.problems)
+        more = f" (and {len(others)} more, which --json lists)" if others else ""
+        raise Failed(first + more)

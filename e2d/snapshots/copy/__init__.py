@@ -1,0 +1,1 @@
+"""Copies backups from one store to another, without a key."""

@@ -1,0 +1,283 @@
+"""Copies a whole store once: see Note [The order of a copy] in ``folder.py``."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import nullcontext, suppress
+from datetime import datetime
+
+from attrs import define, field
+
+from e2d.archive.catalogue import catalogue_of
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import (
+    ClusterHeartbeat,
+    decode_heartbeat,
+    heartbeat_path,
+    parse_document,
+)
+from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
+from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
+from e2d.snapshots.copy.folder import FolderCopy, Holdings, ProgressBar
+from e2d.snapshots.copy.transfers import Transfers, read_manifest
+from e2d.snapshots.stores.listing import heartbeat_in, outline_of
+from e2d.snapshots.stores.objects import read_document
+from e2d.support.services import for_each
+
+_OLD_KEYS = (
+    "the backups in {source} have other keys than their copies, as after `e2d snapshot"
+    " rekey`; a copy is never rewritten, so keep the old keys for as long as either"
+    " store has snapshots from before the change"
+)
+_CUT = (
+    "the change log in {source} was never merged, so only its part after the newest"
+    " snapshot was copied"
+)
+_EMPTY = (
+    "{source} has no backups, so {target} was left as it is; if there were backups, see"
+    " `e2d explain E2D-W62`"
+)
+_OTHER_CLUSTER = (
+    "{source} and {target} have the backups of different clusters, so nothing was"
+    " copied; copy to an empty location, and see `e2d explain E2D-W62`"
+)
+_AHEAD = (
+    "{target} has newer backups than {source}, so nothing was copied; if a cluster uses"
+    " it as its snapshot.file, copy to another location; see `e2d explain E2D-W62`"
+)
+
+
+@define(eq=False, repr=False)
+class _Side:
+    """
+    The outline and the heartbeats of a store.
+
+    :ivar documents: the heartbeats as they are stored, even if they are damaged.
+    """
+
+    store: ISnapshotStore
+    sizes: dict[str, int] = field(factory=dict)
+    folders: list[ClusterFolder] = field(factory=list)
+    documents: dict[ClusterFolder, bytes] = field(factory=dict)
+    beats: dict[ClusterFolder, ClusterHeartbeat] = field(factory=dict)
+
+    async def look(self) -> None:
+        self.sizes = (await outline_of(self.store)).sizes
+        places = {"/".join(name.split("/")[:2]) for name in self.sizes}
+        self.folders = sorted(filter(None, map(ClusterFolder.parse, places)))
+
+    async def read_heartbeat(self, folder: ClusterFolder) -> None:
+        with suppress(ObjectMissing, ArchiveError):
+            content = await read_document(self.store, heartbeat_path(folder))
+            self.documents[folder] = content
+            self.beats[folder] = decode_heartbeat(content, folder, ())
+
+    def named(self, folder: ClusterFolder) -> SnapshotName | None:
+        beat = self.beats.get(folder)
+        return SnapshotName.parse(beat.snapshot) if beat and beat.snapshot else None
+
+
+@define(eq=False, repr=False, kw_only=True)
+class CopyRun:
+    """
+    One run.
+
+    :param is_way_back: whether the source is a copy or an earlier state. Then all of
+        the target is checked, and a cluster may be writing to it.
+    :param prune: applies the target's retention, counted from a snapshot.
+    :ivar problems: what could not be copied, although the stores answered.
+    :ivar advanced: the heartbeats that were written.
+    """
+
+    transfers: Transfers
+    _is_way_back: bool = False
+    _prune: Callable[[SnapshotName], Awaitable[str | None]] | None = None
+    _progress: ProgressBar = lambda _total: nullcontext(lambda _done: None)
+    problems: list[str] = field(factory=list, init=False)
+    warnings: list[str] = field(factory=list, init=False)
+    folders: list[FolderCopy] = field(factory=list, init=False)
+    advanced: dict[ClusterFolder, ClusterHeartbeat] = field(factory=dict, init=False)
+    _source: _Side = field(init=False)
+    _target: _Side = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._source = _Side(self.transfers.source)
+        self._target = _Side(self.transfers.target)
+
+    async def run(self) -> None:
+        """:raises StoreError: a store failed, or the two do not belong together."""
+        sides = [self._source, self._target]
+        await for_each(sides, _Side.look, len(sides))
+        for side in sides:  # in this order, a store is never behind itself
+            await for_each(side.folders, side.read_heartbeat, self.transfers.at_once)
+        self._require_related()
+        try:
+            await self._copy()
+        except StoreError:
+            await self._apply_retention()  # the target may be full
+            raise
+        finally:
+            await self.transfers.close()
+        await self._apply_retention()
+
+    def _require_related(self) -> None:
+        source, target = self._source, self._target
+        if not source.folders:
+            raise StoreError(self._text(_EMPTY))
+        offered = {folder.lineage for folder in source.folders}
+        held = {folder.lineage for folder in target.folders}
+        if offered - held and held - offered:
+            raise StoreError(self._text(_OTHER_CLUSTER))
+        for folder, beat in target.beats.items():
+            own = source.beats.get(folder, beat)
+            is_ahead = folder not in source.folders or own.revision < beat.revision
+            matters = folder.lineage in offered and not self._is_way_back
+            if is_ahead and matters and not _is_replaced(folder, source.folders):
+                raise StoreError(self._text(_AHEAD))
+
+    async def _copy(self) -> None:
+        for name in sorted(self._source.sizes, reverse=True):
+            if self._is_due_claim(name):
+                await self._copy_claim(name)
+        for folder in self._source.folders:
+            is_done = _is_replaced(folder, self._target.beats) and not self._is_way_back
+            if not is_done or self._is_behind(folder):
+                await self._copy_folder(folder)
+        for copy in self.folders:
+            await self._finish(copy)
+        await self._compare_keys()
+
+    def _is_behind(self, folder: ClusterFolder) -> bool:
+        return _is_later(self._source.beats.get(folder), self._target.beats.get(folder))
+
+    def _is_due_claim(self, name: str) -> bool:
+        if claim := RESTORE_CLAIM.fullmatch(name):
+            # Its withdrawal may be lost, and it would stop the cluster that went on.
+            generation = claim["lineage"], int(claim["generation"])
+            for folder, beat in self._target.beats.items():
+                went_on = _is_later(beat, self._source.beats.get(folder, beat))
+                is_last = not _is_replaced(folder, self._source.folders)
+                if (
+                    went_on
+                    and is_last
+                    and (folder.lineage, folder.generation) < generation
+                ):
+                    return False
+        elif not FOUNDING_CLAIM.fullmatch(name):
+            return False
+        # A withdrawal changes the size.
+        return self._is_way_back or self._source.sizes[name] != self._target.sizes.get(
+            name
+        )
+
+    async def _copy_claim(self, name: str) -> None:
+        content = await read_document(self._source.store, name)
+        if not (claim := _claim_in(content)):
+            self.warnings.append(f"{self._source.store.url}: {name} is damaged")
+        elif not await self._target.store.create(name, content):
+            held = _claim_in(await read_document(self._target.store, name))
+            withdraws = claim.get("withdrawn") and not held.get("withdrawn")
+            if not held or (withdraws and claim["id"] == held["id"]):
+                await self._target.store.write(name, content)
+
+    async def _copy_folder(self, folder: ClusterFolder) -> None:
+        copy = FolderCopy(
+            folder=folder,
+            beat=self._source.beats.get(folder),
+            source=Holdings(self._source.store),
+            target=Holdings(self._target.store),
+            transfers=self.transfers,
+            progress=self._progress,
+        )
+        self.folders.append(copy)
+        since = None if self._is_way_back else self._target.named(folder)
+        if since is not None:  # snapshots may have overlapped
+            since = min(since, self._source.named(folder) or since)
+        await copy.run(since, verify=self._is_way_back)
+
+    async def _finish(self, copy: FolderCopy) -> None:
+        """Report what is wrong with a cluster's backups, and copy its heartbeat."""
+        folder = copy.folder
+        url = self._source.store.url
+        path = heartbeat_path(folder)
+        for name in copy.source.harmful():
+            why = copy.source.damaged[name]
+            self.problems.append(f"{url}: {name} was not copied: {why}")
+        for name in copy.target.harmful():
+            self.problems.append(
+                f"{self._target.store.url}: {name} is damaged, and the source has no"
+                " replacement: delete it, or copy to an empty location"
+            )
+        if copy.source.is_cut:
+            self.warnings.append(self._text(_CUT))
+        # The log of an earlier generation expires, whatever its heartbeat says.
+        if (lack := copy.lack()) and not _is_replaced(folder, self._source.folders):
+            self.problems.append(f"{url} lacks {lack}, so the copy ends before that")
+        elif copy.beat is None and folder in self._source.documents:
+            self.problems.append(f"{url}: {path} is damaged, and was not copied")
+        elif copy.beat is not None and self._is_behind(folder):
+            replace = folder in self._target.documents
+            held = await heartbeat_in(self._target.store, folder) if replace else None
+            if _is_later(copy.beat, held):
+                content = self._source.documents[folder]
+                await self.transfers.write(path, content, replace=replace)
+                self.advanced[folder] = copy.beat
+
+    async def _compare_keys(self) -> None:
+        """Look for signs of a rekey in the first and last snapshot that both have."""
+        sizes = self._source.sizes.items()
+        both = catalogue_of(pair for pair in sizes if pair[0] in self._target.sizes)
+        for found in {*both.snapshots[:1], *both.snapshots[-1:]}:
+            with suppress(ArchiveError, ObjectMissing):
+                offered = await _keys_of(self._source.store, found.name)
+                if offered != await _keys_of(self._target.store, found.name):
+                    self.warnings.append(self._text(_OLD_KEYS))
+                    return
+
+    async def _apply_retention(self) -> None:
+        """
+        Prune if exactly one cluster has moved on in the source.
+
+        That also proves that the target is not the source under another name.
+        """
+        moved = list(filter(self._is_behind, self._source.folders))
+        if self._prune is None or self.problems or len(moved) != 1:
+            return
+        (folder,) = moved
+        side = self._source if folder in self.advanced else self._target
+        newest = side.named(folder)
+        if newest and not _is_replaced(folder, self._source.folders):
+            problem = await self._prune(newest)
+            self.problems += [f"the copy was not pruned: {problem}"] if problem else []
+
+    def _text(self, template: str) -> str:
+        return template.format(
+            source=self._source.store.url, target=self._target.store.url
+        )
+
+
+def _is_replaced(folder: ClusterFolder, others: Iterable[ClusterFolder]) -> bool:
+    return any(
+        other.lineage == folder.lineage and other.generation > folder.generation
+        for other in others
+    )
+
+
+def _is_later(beat: ClusterHeartbeat | None, other: ClusterHeartbeat | None) -> bool:
+    def order(known: ClusterHeartbeat) -> tuple[int, int, datetime, bool]:
+        return known.revision, known.raft_index, known.written_at, known.is_shared
+
+    return beat is not None and (other is None or order(beat) > order(other))
+
+
+def _claim_in(content: bytes) -> dict[str, object]:
+    """The fields of a claim; none if it is damaged."""
+    with suppress(ArchiveError):
+        if "id" in (document := parse_document(content)):
+            return document
+    return {}
+
+
+async def _keys_of(store: ISnapshotStore, name: SnapshotName) -> object:
+    _content, manifest = await read_manifest(store, name)
+    return manifest.keys, manifest.document.get("signed_by")

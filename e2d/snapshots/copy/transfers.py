@@ -1,0 +1,158 @@
+"""Moves objects between two stores, and checks all that needs no key on the way."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
+
+from attrs import define, field
+
+from twisted.internet.defer import Deferred, DeferredSemaphore
+from twisted.internet.interfaces import IReactorFromThreads
+from twisted.internet.threads import blockingCallFromThread
+
+from e2d.archive.change_log import LogName
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import Manifest, decode_manifest
+from e2d.archive.names import SnapshotName
+from e2d.archive.packing import check_stored
+from e2d.interfaces import BlockingReader, ISnapshotStore, StoreError
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.log_reading import LogReader
+from e2d.snapshots.stores.objects import exists, keys_in, pieces_of, read_document
+
+HELD_BYTES = 8 * 1024 * 1024
+"""An object up to this size is held in memory. A larger one is streamed."""
+
+_STREAM_WEIGHT = 4
+"""A stream needs about as much memory as so many objects that are held."""
+
+Check = Callable[[Iterator[bytes]], Iterator[bytes]]
+"""Passes the pieces of an object on. It raises `ArchiveError` by their end."""
+
+
+async def read_manifest(
+    store: ISnapshotStore, name: SnapshotName
+) -> tuple[bytes, Manifest]:
+    """A snapshot's manifest, as stored and decoded. Raises `ArchiveError`."""
+    content = await read_document(store, name.manifest)
+    manifest = decode_manifest(content, ())
+    if manifest.name != str(name):
+        raise ArchiveError("its manifest belongs to another snapshot")
+    if manifest.replacement is not None:
+        manifest = manifest.settled(await keys_in(store, name.snapshot))
+    return content, manifest
+
+
+def snapshot_check(manifest: Manifest) -> Check:
+    """The check of a snapshot against its manifest."""
+    size, sha256 = manifest.stored_bytes, manifest.stored_sha256
+    return partial(check_stored, size=size, sha256=sha256)
+
+
+def log_check(store: ISnapshotStore, name: LogName, after: int = 0) -> Check:
+    """The check of a log's object, which passes on the segments beyond a revision."""
+
+    def check(pieces: Iterator[bytes]) -> Iterator[bytes]:
+        for segment in LogReader(store, SnapshotKeys()).segments(name, pieces):
+            if segment.header.end.revision > after:
+                yield segment.head
+                yield from segment.payload.pieces
+
+    return check
+
+
+@define(eq=False, repr=False, kw_only=True)
+class Transfers:
+    """
+    The transfers of one run. The methods raise `StoreError` and `ArchiveError`.
+
+    :param at_once: how many objects are read at a time, and how many are written.
+    :param is_overwritten: whether an object in the target is a later version of the
+        source's, which is to be undone.
+    :ivar progress: called with ``read_bytes``.
+    """
+
+    source: ISnapshotStore
+    target: ISnapshotStore
+    at_once: int
+    _reactor: IReactorFromThreads
+    is_overwritten: Callable[[str], Awaitable[bool]] | None = None
+    progress: Callable[[int], None] = lambda _done: None
+    read_bytes: int = field(default=0, init=False)
+    _reads: DeferredSemaphore = field(init=False)
+    _streams: DeferredSemaphore = field(init=False)
+    _aborts: list[Deferred[None]] = field(factory=list, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._reads = DeferredSemaphore(self.at_once)
+        self._streams = DeferredSemaphore(max(1, self.at_once // _STREAM_WEIGHT))
+
+    async def verify(self, name: str, check: Check) -> None:
+        """Check an object of the target."""
+        if self.is_overwritten and await self.is_overwritten(name):
+            raise ArchiveError("it was overwritten")
+        await self.target.read(name, lambda reader: deque(check(pieces_of(reader)), 0))
+
+    async def read(self, name: str, check: Check) -> bytes:
+        """Read an object of the source that is small enough to be held."""
+
+        def consume(reader: BlockingReader) -> bytes:
+            content = bytearray()
+            for piece in check(pieces_of(reader)):
+                content += piece
+                if len(content) > HELD_BYTES:
+                    raise ArchiveError("it is larger than the listing said")
+            return bytes(content)
+
+        async with self._reads:
+            content = await self.source.read(name, consume)
+        self._count(content)
+        return content
+
+    async def write(self, name: str, content: bytes, *, replace: bool) -> None:
+        """Write a small object. A listing alone does not prove that it is new."""
+        await (self.target.write if replace else self.target.create)(name, content)
+
+    async def copy(self, name: str, size: int, check: Check, *, replace: bool) -> None:
+        """Copy an object of any size. It appears only if it has passed the check."""
+        if size <= HELD_BYTES:
+            await self.write(name, await self.read(name, check), replace=replace)
+        elif replace or not await exists(self.target, name):
+            async with self._streams:
+                await self._stream(name, size, check)
+
+    async def _stream(self, name: str, size: int, check: Check) -> None:
+        upload = await self.target.upload(name, size)
+        if self._streams.limit > 1 and hasattr(upload, "widen"):
+            upload.widen()
+        is_aborted = False
+
+        async def write(piece: bytes) -> None:
+            if is_aborted:
+                raise StoreError("the copy was cancelled")
+            await upload.write(piece)
+            self._count(piece)
+
+        def consume(reader: BlockingReader) -> None:
+            for piece in check(pieces_of(reader)):
+                blockingCallFromThread(self._reactor, write, piece)
+
+        try:
+            await self.source.read(name, consume)
+            await upload.complete()
+        except BaseException:
+            # Not awaited here, where the failure of another transfer would cancel it.
+            is_aborted = True
+            self._aborts.append(Deferred.fromCoroutine(upload.abort()))
+            raise
+
+    async def close(self) -> None:
+        """Wait until the unfinished uploads are removed."""
+        while self._aborts:
+            await self._aborts.pop()
+
+    def _count(self, content: bytes) -> None:
+        self.read_bytes += len(content)
+        self.progress(self.read_bytes)
