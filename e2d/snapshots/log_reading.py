@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
 from functools import partial
+from io import BytesIO
 from math import inf
 from typing import BinaryIO
 
@@ -30,7 +31,9 @@ from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreE
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.protection import Warn, Weakness, examine
 from e2d.snapshots.stores.listing import PAGE
-from e2d.snapshots.stores.objects import pieces_of
+from e2d.snapshots.stores.objects import pieces_of, read_in_pool, read_up_to
+from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL, WIDE, CallsAhead
+from e2d.support.files import RunInPool
 
 MAX_LISTED = 200_000
 """Two days of objects that were never merged, which take about 60 MB."""
@@ -120,14 +123,46 @@ class LogReader:
 
     :param allow_unsigned: as of `e2d.snapshots.fetching.SnapshotFetcher`.
     :param warn: is told of the weaknesses of the segments that were opened.
+    :param run_in_pool: for work on the objects that were read `ahead`. Without it,
+        none are.
     """
 
     _store: ISnapshotStore
     _keys: SnapshotKeys
     _allow_unsigned: bool = False
     _warn: Warn = lambda _subject, _weakness: None
+    _run_in_pool: RunInPool | None = None
+    _ahead: CallsAhead[LogName, bytes | None] | None = field(default=None, init=False)
     _weaknesses: set[Weakness] = field(factory=set, init=False)
     _last_key: tuple[str, bytes] = field(default=("", b""), init=False, repr=False)
+
+    @contextmanager
+    def ahead(self, objects: Iterable[LogObject], width: int = WIDE) -> Iterator[None]:
+        """Download objects early for a block, which will `read` them in this order."""
+        sizes = {
+            stored.name: stored.stored_bytes
+            for stored in objects
+            if 2 * stored.stored_bytes <= width * BYTES_PER_CALL  # others are streamed
+        }
+
+        async def download(name: LogName) -> bytes | None:
+            """None if a rekey has made the object longer since the listing."""
+            read = partial(read_up_to, limit=sizes[name] + 1)
+            content = await self._store.read(str(name), read)
+            return content if len(content) <= sizes[name] else None
+
+        with closing(CallsAhead(download, sizes.items(), width)) as self._ahead:
+            yield
+
+    async def _consume(
+        self, name: LogName, consume: Callable[[BlockingReader], None]
+    ) -> None:
+        if self._run_in_pool and self._ahead and self._ahead.is_next(name):
+            content = await self._ahead.result(name)
+            if content is not None:
+                opened = partial(BytesIO, content)
+                return await read_in_pool(self._run_in_pool, opened, consume)
+        return await self._store.read(str(name), consume)
 
     async def read(
         self, name: LogName, take: Callable[[Segment], object], wanted: Wanted = bool
@@ -151,7 +186,7 @@ class LogReader:
                     raise
 
         try:
-            await self._store.read(str(name), consume)
+            await self._consume(name, consume)
         finally:
             for weakness in Weakness:
                 if weakness in self._weaknesses:
@@ -232,16 +267,18 @@ class LogReader:
         listed = await list_log(
             self._store, folder, replay.revision, reaching(replay.target)
         )
-        for each in chain_from(listed, replay.revision):
-            try:
-                await self._apply(replay, each.name)
-            except KeyMissing:
-                raise
-            except ArchiveError as error:
-                if replay.revision < replay.target:
-                    raise LogBroken(folder, replay.revision, str(error)) from None
-            if replay.revision == replay.target:
-                return
+        chain = chain_from(listed, replay.revision)
+        with self.ahead(part for part in chain if part.name.first <= replay.target):
+            for part in chain:
+                try:
+                    await self._apply(replay, part.name)
+                except KeyMissing:
+                    raise
+                except ArchiveError as error:
+                    if replay.revision < replay.target:
+                        raise LogBroken(folder, replay.revision, str(error)) from None
+                if replay.revision == replay.target:
+                    return
 
     async def _apply(self, replay: Replay, name: LogName) -> None:
         def apply(segment: Segment) -> None:

@@ -15,7 +15,7 @@ from typing import IO
 
 from attrs import evolve, frozen
 
-from e2d.archive.change_log import LogName
+from e2d.archive.change_log import LogName, LogObject
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import (
     MAX_MANIFEST_BYTES,
@@ -40,6 +40,7 @@ from e2d.snapshots.heartbeats import STALL_SECONDS
 from e2d.snapshots.log_reading import LogReader, list_log
 from e2d.snapshots.stores.listing import all_catalogues, outline_of
 from e2d.snapshots.stores.objects import completing, keys_in, pieces_of, read_document
+from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL
 from e2d.support.files import NoRoom, require_room_beside
 
 _Progress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
@@ -72,12 +73,14 @@ class Rekeyer:
         """
         changed, problems = [], []
         due: list[SnapshotName | LogName] = []
+        log: list[LogObject] = []
         async for catalogue in all_catalogues(self._store):
             due += [each.name for each in catalogue.snapshots]
             due += [each.name for each in catalogue.log]
+            log += catalogue.log
             self._require_room(max((e.stored_bytes for e in catalogue.log), default=0))
         listed, reader = set(due), self._fetcher.log
-        with progress("changing keys", len(due), "objects") as show:
+        with progress("changing keys", len(due), "objects") as show, reader.ahead(log):
             for done, name in enumerate(due, 1):
                 try:
                     with suppress(ObjectMissing):  # merged or expired since
@@ -254,6 +257,9 @@ class Rekeyer:
         """Store a file whose position is at its end."""
         size = file.tell()
         file.seek(0)
+        if size <= BYTES_PER_CALL:  # one request in place of five
+            await self._store.write(name, file.read())
+            return
         async with completing(await self._store.upload(name, size)) as upload:
             for piece in pieces_of(file):
                 await upload.write(piece)

@@ -14,10 +14,11 @@ from e2d.interfaces import IDaemonReactor
 
 _T = TypeVar("_T")
 
-MAX_THREADS = 12
+MAX_THREADS = 40
 """
 Three for the parts of an upload, and one each for a drill, heartbeats, claims and the
-check of the store. The others are for calls that were cancelled and still hang.
+check of the store. Reading ahead takes 16 for a drill, and 4 each for merging and two
+checks of the log. The others are for calls that were cancelled and still hang.
 """
 
 

@@ -227,7 +227,10 @@ class HistoryReader:
         reader = backups.fetcher.log
         size = 0
         total = sum(each.stored_bytes for each in wanted)
-        with backups.progress("reading the change log", total, "") as show:
+        with (
+            backups.progress("reading the change log", total, "") as show,
+            reader.ahead(wanted),
+        ):
             for each in wanted:
                 if self._cluster is None or folder != self._cluster.folder:
                     self._extend_to(each.name.last)

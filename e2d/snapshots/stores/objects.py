@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager
+from io import BytesIO
+from threading import Event
 from typing import TypeVar
 
-from attrs import define, field
+from attrs import define
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import MAX_MANIFEST_BYTES, decode_manifest
@@ -32,6 +34,13 @@ def pieces_of(reader: BlockingReader) -> Iterator[bytes]:
     return iter(lambda: reader.read(_PIECE_BYTES), b"")
 
 
+class PieceReader:
+    """A `BlockingReader` of pieces, none of which is empty."""
+
+    def __init__(self, pieces: Iterable[bytes]) -> None:
+        self.read = ByteReader(iter(pieces)).read_some
+
+
 async def exists(store: ISnapshotStore, name: str) -> bool:
     """Whether an object can be read, whatever a listing says."""
     try:
@@ -49,7 +58,7 @@ async def read_document(store: ISnapshotStore, name: str) -> bytes:
     :raises StoreError: it could not be read.
     """
     return await store.read(
-        name, lambda reader: _read_up_to(reader, MAX_MANIFEST_BYTES + 1)
+        name, lambda reader: read_up_to(reader, MAX_MANIFEST_BYTES + 1)
     )
 
 
@@ -75,11 +84,12 @@ async def revision_of(
         return name.revision
 
 
-def _read_up_to(reader: BlockingReader, limit: int) -> bytes:
-    content = b""
-    while len(content) < limit and (piece := reader.read(limit - len(content))):
-        content += piece
-    return content
+def read_up_to(reader: BlockingReader, limit: int) -> bytes:
+    """Read so many bytes; fewer only at the end. Blocks."""
+    content = BytesIO()
+    while (left := limit - content.tell()) and (piece := reader.read(left)):
+        content.write(piece)
+    return content.getvalue()
 
 
 @asynccontextmanager
@@ -98,11 +108,11 @@ class _CancellableReader:
     """A reader that another thread can cancel."""
 
     _reader: BlockingReader
-    cancelled: bool = field(default=False, init=False)
+    _cancelled: Event
 
     def read(self, size: int) -> bytes:
         """:raises StoreError: it was cancelled."""
-        if self.cancelled:
+        if self._cancelled.is_set():
             raise StoreError("reading from the snapshot store was cancelled")
         return self._reader.read(size)
 
@@ -117,18 +127,13 @@ async def read_in_pool(
 
     If the caller is cancelled, the next read in the thread fails and so ends it.
     """
-    readers: list[_CancellableReader] = []
-
-    def work() -> _T:
-        readers.append(_CancellableReader(open_reader()))
-        return consume(readers[0])
-
+    ended = Event()
     try:
-        return await run_in_pool(work)
-    except BaseException:
-        for reader in readers:
-            reader.cancelled = True
-        raise
+        return await run_in_pool(
+            lambda: consume(_CancellableReader(open_reader(), ended))
+        )
+    finally:
+        ended.set()
 
 
 async def try_upload(store: ISnapshotStore, name: str) -> None:

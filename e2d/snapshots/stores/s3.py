@@ -7,7 +7,7 @@ Errors of ``boto3`` become a `StoreError`, with a line that says what to do.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, contextmanager, suppress
 from enum import Enum, auto
 from functools import partial
@@ -46,7 +46,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.snapshots.stores.listing import all_objects
-from e2d.snapshots.stores.objects import read_in_pool
+from e2d.snapshots.stores.objects import PieceReader, read_in_pool
 from e2d.snapshots.stores.s3_client import (
     Client,
     MultipartUpload,
@@ -59,7 +59,9 @@ from e2d.snapshots.stores.s3_client import (
     part_bytes,
 )
 from e2d.snapshots.stores.s3_notices import BucketNotices
+from e2d.snapshots.stores.s3_reading import download
 from e2d.snapshots.stores.s3_session import shared_loader
+from e2d.snapshots.stores.s3_versions import BucketVersions
 from e2d.support.files import RunInPool
 
 _MISSING = {"NoSuchKey", "404", "NotFound"}
@@ -72,7 +74,10 @@ _MISSING_RIGHTS = {
         "grant s3:DeleteObject to e2d's user or role, or remove old snapshots with a"
         " lifecycle rule"
     ),
-    "GetObject": "grant s3:GetObject to e2d's user or role",
+    "GetObject": (
+        "grant s3:GetObject to e2d's user or role, and s3:GetObjectVersion to read old"
+        " versions"
+    ),
     "HeadObject": "grant s3:GetObject to e2d's user or role",
     "ListObjectsV2": "grant s3:ListBucket on the bucket to e2d's user or role",
 }
@@ -205,9 +210,6 @@ How often a conditional write is repeated after 409, which means that another re
 for the object was under way (``IfNoneMatch`` in boto3's reference of ``put_object``).
 """
 
-_MAX_RESUMES = 5
-"""How often a broken download of an object is resumed."""
-
 
 def open_s3_store(
     url: str,
@@ -248,6 +250,7 @@ class S3Store:
     _notices: BucketNotices
     _client: Client | None = field(default=None, init=False)
     _connecting: Lock = field(factory=Lock, init=False)
+    _ranging: Lock = field(factory=Lock, init=False)
     _has_tried_condition: bool = field(default=False, init=False)
 
     async def objects(self) -> tuple[StoredObject, ...]:
@@ -273,18 +276,30 @@ class S3Store:
             return None
         return StoredObject(ORIGINAL, answer["ContentLength"])
 
-    async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
-        """See `ISnapshotStore.read`."""
+    async def read(
+        self,
+        name: str,
+        consume: Callable[[BlockingReader], _T],
+        version: str | None = None,
+    ) -> _T:
+        """See `ISnapshotStore.read`. It can also read an old version, by its ID."""
+        key = self._request_key(name) | ({"VersionId": version} if version else {})
+
+        def content() -> Generator[bytes, None, None]:
+            with self._using_client(f"read {name}") as client:
+                yield from download(partial(client.get_object, **key), self._ranging)
+
+        pieces = content()
 
         def opened() -> BlockingReader:
-            with self._using_client(f"read {name}") as client:
-                get = partial(client.get_object, **self._request_key(name))
-                answer = get()
-            # If the object is replaced meanwhile, S3 refuses to send the rest.
-            rest = partial(get, IfMatch=answer["ETag"])
-            return _ObjectReader(self.url, name, answer["Body"], rest)
+            next(pieces)
+            return PieceReader(pieces)
 
-        return await read_in_pool(self._run_in_pool, opened, consume)
+        def consume_and_close(reader: BlockingReader) -> _T:
+            with closing(pieces):
+                return consume(reader)
+
+        return await read_in_pool(self._run_in_pool, opened, consume_and_close)
 
     async def write(self, name: str, content: bytes) -> None:
         """See `ISnapshotStore.write`."""
@@ -339,6 +354,10 @@ class S3Store:
                 lambda client: client.delete_object(**self._request_key(name)),
             )
             self._notices.note_removal(answer)
+
+    async def versions(self) -> BucketVersions:
+        """See `e2d.snapshots.stores.wrappers.versions_of`."""
+        return BucketVersions(self.url, self._location, self.ask, self.read)
 
     async def ask(self, action: str, question: Callable[[Client], _T]) -> _T:
         """
@@ -421,36 +440,3 @@ def _put_if_absent(request: dict[str, Any], client: Client) -> _Put:
                 case _:
                     raise
         return _Put.WRITTEN
-
-
-@define
-class _ObjectReader:
-    """
-    Reads an object, and resumes if the connection breaks.
-
-    :param get_range: requests the object from a given byte on.
-    """
-
-    _url: str
-    _name: str
-    _body: Any
-    _get_range: Callable[..., Any]
-    _read_bytes: int = 0
-    _resumes: int = 0
-
-    def read(self, size: int) -> bytes:
-        """See `BlockingReader.read`."""
-        with as_store_error(self._url, f"read {self._name}"):
-            data = self._piece(size)
-        self._read_bytes += len(data)
-        return data
-
-    def _piece(self, size: int) -> bytes:
-        while True:
-            try:
-                return bytes(self._body.read(size))
-            except BotoCoreError:
-                if self._resumes == _MAX_RESUMES:
-                    raise
-            self._resumes += 1
-            self._body = self._get_range(Range=f"bytes={self._read_bytes}-")["Body"]

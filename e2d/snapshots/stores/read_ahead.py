@@ -1,0 +1,71 @@
+"""Asks a store ahead of time, since each request to a distant one is mostly waiting."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Coroutine, Iterable
+from typing import Any, Generic, TypeVar
+
+from twisted.internet.defer import Deferred
+
+_K = TypeVar("_K")
+_T = TypeVar("_T")
+
+WIDE, NARROW = 16, 4
+"""Calls at once for a restore or a command, and for a daemon's routine work."""
+
+BYTES_PER_CALL = 1024 * 1024
+
+
+class CallsAhead(Generic[_K, _T]):
+    """
+    Makes calls before their results are asked for. It must be closed.
+
+    It makes one call at a time until the first succeeds. So a store that hangs takes
+    only one thread from each new attempt.
+
+    :param plan: the argument of each call and the bytes of its result, in order.
+    :param width: how many results may be under way or waiting. Several together have at
+        most so many times `BYTES_PER_CALL`.
+    """
+
+    def __init__(
+        self,
+        call: Callable[[_K], Coroutine[Any, Any, _T]],
+        plan: Iterable[tuple[_K, int]],
+        width: int = WIDE,
+    ) -> None:
+        self._call = call
+        self._plan = deque(plan)
+        self._max_width = width
+        self._width = 1
+        self._begun = deque[tuple[_K, int, Deferred[_T]]]()
+
+    def is_next(self, key: _K) -> bool:
+        """Whether it is the turn of the call with this argument."""
+        upcoming = self._begun or self._plan
+        return bool(upcoming) and upcoming[0][0] == key
+
+    async def result(self, key: _K) -> _T:
+        """Return or raise what a call does. One that is out of turn is made now."""
+        if not self.is_next(key):
+            return await self._call(key)
+        while self._plan and self._has_room():
+            later, size = self._plan.popleft()
+            self._begun.append((later, size, Deferred.fromCoroutine(self._call(later))))
+        _key, _size, answer = self._begun.popleft()
+        result = await answer
+        self._width = self._max_width
+        return result
+
+    def _has_room(self) -> bool:
+        held = self._plan[0][1] + sum(size for _key, size, _answer in self._begun)
+        fits = len(self._begun) < self._width and held <= self._width * BYTES_PER_CALL
+        return fits or not self._begun
+
+    def close(self) -> None:
+        """Cancel the calls whose results were not asked for, and drop their errors."""
+        self._plan.clear()
+        while self._begun:
+            _key, _size, answer = self._begun.pop()
+            answer.addErrback(lambda _failure: None).cancel()
