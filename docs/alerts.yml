@@ -196,6 +196,14 @@ groups:
         annotations:
           summary: "The change log of {{ $labels.job }} is {{ $value | humanizeDuration }} behind."
           manual: runbook/E2D-W38
+      - alert: E2dCopyLagging
+        # The warning allows for snapshot.copy.interval, and for a copy that has no lag yet.
+        expr: max by (job) (e2d_warning_code{code="E2D-W62"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copy of the backups of {{ $labels.job }} fails or is late."
+          manual: runbook/E2D-W62
       - alert: E2dBackupUnusable
         expr: >-
           max by (job) (e2d_warning_code{code="E2D-W38"}) == 1

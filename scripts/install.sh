@@ -431,6 +431,9 @@ add_service_files() {
         add_file needrestart.conf /etc/needrestart/conf.d/e2d.conf || return
     fi
     # These are copies, because systemd reads them before it mounts /opt.
+    for unit in e2d-copy.service e2d-copy.timer; do
+        [ ! -f "$current/share/e2d/$unit" ] || replace_file $unit "$UNITS/$unit" || return
+    done
     replace_file "$kind.service" "$UNITS/$kind.service" \
         && replace_file e2d.sysusers /usr/lib/sysusers.d/e2d.conf \
         && add_file "$kind.yaml" $CONFIGURATION

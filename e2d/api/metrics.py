@@ -209,6 +209,11 @@ def _snapshots(report: Report) -> Iterator[Metric | None]:
                 own.changes.lag_seconds,
             )
         yield _gauge(
+            "e2d_backup_copy_lag_seconds",
+            "How far the copy of the backups is behind the store.",
+            None if own.copy is None else own.copy.lag_seconds,
+        )
+        yield _gauge(
             "e2d_backup_loss_seconds",
             "At most how many seconds of writes a total loss would cost.",
             own.loss_seconds,

@@ -224,6 +224,22 @@ class ChangeLogReport:
 
 
 @frozen(kw_only=True)
+class CopyReport:
+    """
+    The state of ``snapshot.copy``.
+
+    :param lag_seconds: how far it is behind the store; None if no whole copy is known.
+    :param problem: why it fails or is late.
+    :param notes: what else the last run on this node has found.
+    """
+
+    store: str
+    lag_seconds: float | None = None
+    problem: str | None = None
+    notes: tuple[str, ...] = ()
+
+
+@frozen(kw_only=True)
 class SnapshotReport(LossCost):
     """
     What this node does about the cluster's snapshots.
@@ -260,6 +276,7 @@ class SnapshotReport(LossCost):
     drill: DrillReport | None = None
     failure: str | None = None
     late: str | None = None
+    copy: CopyReport | None = None
 
 
 @frozen(kw_only=True)

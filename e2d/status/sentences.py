@@ -14,7 +14,13 @@ from e2d.model.warning_codes import WarningCode
 from e2d.status.document import Cluster, Snapshots, Status
 from e2d.status.health import lacks_voters, voters_down
 from e2d.status.json_form import to_json
-from e2d.status.report import AgentReport, JobReport, RestartReport, SpaceReport
+from e2d.status.report import (
+    AgentReport,
+    CopyReport,
+    JobReport,
+    RestartReport,
+    SpaceReport,
+)
 from e2d.status.text import format_size, format_time
 
 NO_END = "9999-12-31T23:59:59Z"
@@ -275,3 +281,10 @@ def job_row(job: JobReport) -> str:
     if job.total_bytes is not None:
         text += f" of {format_size(job.total_bytes)}"
     return text
+
+
+def copy_text(copy: CopyReport) -> str:
+    """Where the copy of the backups is, and how far behind."""
+    if copy.lag_seconds is None:
+        return f"{copy.store} is not known to be complete"
+    return f"{copy.store} is {duration_text(copy.lag_seconds)} behind"

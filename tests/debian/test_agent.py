@@ -16,6 +16,10 @@ PKI = "/etc/kubernetes/pki/etcd"
 INSTALL, *START = commands("The backup agent")
 THEIRS = "systemctl show -p InvocationID -p UnitFileState -p ActiveState etcd"
 INVOCATION = "systemctl show -P InvocationID e2d-agent"
+COPY = """
+apiVersion: e2d.crit.sh/v1beta1
+snapshot: {file: "file:///srv/b/", copy: {file: "file:///srv/copy/"}}
+"""
 UNIT = f"""\
 [Service]
 Type=notify
@@ -112,6 +116,10 @@ class AgentTests(DebianTestCase):
         host.wait("e2d status | grep 'verified by a drill'")
         host.sh("e2d snapshot save; systemctl reload e2d-agent")
         await_change(host)
+        host.write("/etc/e2d/copy.yaml", COPY)
+        host.sh("install -d -o e2d /srv/copy")
+        host.sh(blocks("copies", "sh")[0])
+        host.sh("ls /srv/copy/*/*/head.json; systemctl is-active e2d-copy.timer")
         self.assertEqual(host.sh("find /srv/b /var/lib/e2d ! -user e2d"), "")
 
         host.sh("systemctl stop e2d-agent")

@@ -24,7 +24,7 @@ from e2d.api.page.elements import (
 from e2d.api.page.timeline import LATE_SECONDS, Hole, current_spans, draw, holes_of
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Drill, Snapshots, Status
-from e2d.status.sentences import doubt_rows, loss_phrases
+from e2d.status.sentences import copy_text, doubt_rows, loss_phrases
 from e2d.status.text import format_size, format_time
 from e2d.status.timeline import RestorableSpan, Timeline
 from e2d.status.verdict import Tone
@@ -56,6 +56,7 @@ def backups_section(status: Status, timeline: Timeline | None, *, warned: bool) 
             ("Can be restored", _restorable(timeline, spans, now)),
             ("Change log", None if is_cut_off else _change_log(snapshots)),
             ("Newest snapshot", _newest(status, timeline)),
+            ("Copy", snapshots.copy and copy_text(snapshots.copy)),
             ("Drill", _drill(drill, now) if status.ready or _has_run(drill) else None),
         ),
         element("ul", remarks, class_="rows note") if remarks else None,

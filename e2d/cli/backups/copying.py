@@ -33,6 +33,11 @@ if TYPE_CHECKING:
 
 _AT_ONCE = 16
 
+_NOTHING_NEW = (
+    "note: the source has nothing new, not even a heartbeat; if a cluster writes to it,"
+    " check its backups, and that the URLs lead to different stores"
+)
+
 
 def _store_url(_context: object, _option: object, url: str | None) -> str | None:
     if url is None or ((scheme := other_scheme(url)) and has_plugin(scheme)):
@@ -110,9 +115,9 @@ async def _make_run(
     read = await store_as_of_time(source, as_of)
     prune = None
     if to_url == configuration.snapshot.copy.file:
-        from e2d.tap.backups.copying import make_retention
+        from e2d.tap.backups.retention import make_copy_retention
 
-        prune = make_retention(configuration, target, pool.run)
+        prune = make_copy_retention(configuration, target, pool.run)
     transfers = Transfers(
         source=read,
         target=target,
@@ -154,6 +159,8 @@ def _show(run: CopyRun, point: Point | None, *, as_json: bool) -> None:
         "warnings": run.warnings,
         "problems": run.problems,
     }
+    if not (copied or run.advanced or run.problems):
+        echo(_NOTHING_NEW, err=True)
     for warning in run.warnings:
         echo("warning: " + printable(warning), err=True)
     print_result(document, text, as_json=as_json)

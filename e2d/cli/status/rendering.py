@@ -27,6 +27,7 @@ from e2d.status.sentences import (
     STANDING_WORDS,
     TRANSIENT_STATES,
     agent_facts,
+    copy_text,
     doubt_rows,
     job_row,
     loss_phrases,
@@ -164,6 +165,7 @@ def _snapshots(status: Status) -> list[str]:
         *failing,
         words,
         *_changes(snapshots.changes, snapshots.loss_seconds),
+        *_copy(snapshots),
         *_drill(snapshots.drill),
         *_total_loss(status, snapshots),
     ]
@@ -194,6 +196,11 @@ def _changes(changes: ChangeLogReport | None, loss: float | None) -> list[str]:
         ]
     lag = duration_text(changes.lag_seconds)
     return [f"change log: stored up to revision {changes.revision}, {lag} behind"]
+
+
+def _copy(snapshots: Snapshots) -> list[str]:
+    copy = snapshots.copy
+    return [] if copy is None else [f"copy: {copy_text(copy)}", *copy.notes]
 
 
 def _drill(drill: Drill | None) -> list[str]:

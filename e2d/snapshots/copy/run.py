@@ -17,7 +17,7 @@ from e2d.archive.manifest import (
     parse_document,
 )
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
-from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
+from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
 from e2d.snapshots.copy.folder import FolderCopy, Holdings, ProgressBar
 from e2d.snapshots.copy.transfers import Transfers, read_manifest
 from e2d.snapshots.stores.listing import heartbeat_in, outline_of
@@ -91,7 +91,7 @@ class CopyRun:
 
     transfers: Transfers
     _is_way_back: bool = False
-    _prune: Callable[[SnapshotName], Awaitable[str | None]] | None = None
+    _prune: Callable[[SnapshotName], Awaitable[None]] | None = None
     _progress: ProgressBar = lambda _total: nullcontext(lambda _done: None)
     problems: list[str] = field(factory=list, init=False)
     warnings: list[str] = field(factory=list, init=False)
@@ -247,8 +247,12 @@ class CopyRun:
         side = self._source if folder in self.advanced else self._target
         newest = side.named(folder)
         if newest and not _is_replaced(folder, self._source.folders):
-            problem = await self._prune(newest)
-            self.problems += [f"the copy was not pruned: {problem}"] if problem else []
+            try:
+                await self._prune(newest)
+            except StoreError as error:
+                may_be_meant = isinstance(error, RemovalDenied)
+                found = self.warnings if may_be_meant else self.problems
+                found.append("the copy was not pruned: " + str(error))
 
     def _text(self, template: str) -> str:
         return template.format(

@@ -228,6 +228,11 @@ class MultipartUpload:
     _etags: list[str] = field(factory=list, init=False)
     _sent_bytes: int = field(default=0, init=False)
     _is_cut: bool = field(default=False, init=False)
+    _width: int = field(default=1, init=False)
+
+    def widen(self) -> None:
+        """Send twice as many parts at once, for a caller that can spare the memory."""
+        self._width = 2
 
     async def write(self, piece: bytes) -> None:
         """See `IUpload.write`."""
@@ -239,8 +244,9 @@ class MultipartUpload:
             if self._buffer.tell() == self._part_bytes:
                 self._send()
                 # Fill the next part while others are sent.
-                at_once = _MAX_BUFFERED_BYTES // self._part_bytes - 1
-                await self._wait_for_parts(max(0, min(at_once, _MAX_PENDING_PARTS)))
+                at_once = self._width * _MAX_BUFFERED_BYTES // self._part_bytes - 1
+                most = self._width * _MAX_PENDING_PARTS
+                await self._wait_for_parts(max(0, min(at_once, most)))
 
     async def complete(self) -> None:
         """Complete the upload, and check the size of the object."""

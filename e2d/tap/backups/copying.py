@@ -1,48 +1,68 @@
-"""Makes the parts that copy backups to a second store."""
+"""Makes the service that copies the backups to a second store."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from functools import partial
 
-from attrs import evolve
-
-from e2d.archive.names import SnapshotName
+from e2d.archive.names import ClusterFolder
+from e2d.cluster.backups.snapshots import own_snapshot
 from e2d.config.configuration import Configuration
-from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.snapshots.changes.upkeep import LogUpkeep
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.stores.listing import listed_as
-from e2d.support.files import RunInPool
-from e2d.tap.backups.building import make_pruner
+from e2d.interfaces import ILoop
+from e2d.snapshots.copy.run import CopyRun
+from e2d.snapshots.copy.service import CopyService
+from e2d.snapshots.copy.transfers import Transfers
+from e2d.snapshots.duties import SnapshotDuties
+from e2d.tap.backups.retention import make_copy_retention
+from e2d.tap.backups.stores import (
+    load_library,
+    make_copy_store,
+    make_store,
+    require_apart,
+)
 from e2d.tap.clock import wall_clock
+from e2d.tap.threads import StoreThreads
+
+_AT_ONCE = 4
+"""Fewer transfers than the command has, since etcd needs the memory and the network."""
 
 
-def make_retention(
-    configuration: Configuration, store: ISnapshotStore, run_in_pool: RunInPool
-) -> Callable[[SnapshotName], Awaitable[str | None]]:
-    """Make the function that prunes the copy, and returns what went wrong."""
-    snapshot = configuration.snapshot
-    snapshot = evolve(snapshot, retention=snapshot.copy.retention)
-    pruner = make_pruner(evolve(configuration, snapshot=snapshot), store)
-    upkeep = LogUpkeep(
-        store=store,
-        keys=SnapshotKeys,
-        run_in_pool=run_in_pool,
+def make_copy_service(
+    configuration: Configuration,
+    pool: StoreThreads,
+    loop: ILoop,
+    duties: SnapshotDuties,
+) -> CopyService:
+    """:param pool: for the copy alone, so that a hanging one holds up no backup."""
+    source = make_store(configuration, pool.run)
+    target = make_copy_store(configuration, pool.run)
+    assert target is not None
+    load_library(target.url)
+    prune = make_copy_retention(configuration, target, pool.run)
+
+    async def make_run() -> CopyRun:
+        await pool.run(partial(require_apart, configuration, source.url, target.url))
+        transfers = Transfers(
+            source=source, target=target, at_once=_AT_ONCE, reactor=pool.reactor
+        )
+        return CopyRun(transfers=transfers, prune=prune if duties.may_prune() else None)
+
+    def folder() -> ClusterFolder | None:
+        last = loop.last_situation()
+        return (
+            duties.served_folder() if last and own_snapshot(last.observation) else None
+        )
+
+    def reconnect() -> None:
+        source.reconnect()
+        target.reconnect()
+
+    return CopyService(
+        clock=pool.reactor,
         wall_clock=wall_clock,
-        may_prune=lambda: True,
-        keep=snapshot.continuous.keep,
+        target=target,
+        make_run=make_run,
+        folder=folder,
+        is_responsible=duties.takes_snapshots,
+        reconnect=reconnect,
+        interval=configuration.snapshot.copy.interval,
     )
-
-    async def prune(newest: SnapshotName) -> str | None:
-        try:
-            if await listed_as(store, newest.folder, str(newest)) is None:
-                return None
-            pruning = await pruner.prune(newest)
-            if pruning.is_forbidden:  # the copy is to keep everything
-                return None
-            await upkeep.tidy(newest.folder, newest.revision)
-        except StoreError as error:
-            return str(error)
-        return pruning.problem
-
-    return prune

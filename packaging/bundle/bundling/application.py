@@ -38,6 +38,8 @@ _FILES = {
     "share/e2d/dashboard.json": "docs/dashboard.json",
     "share/e2d/e2d-agent.service": "packaging/agent/e2d-agent.service",
     "share/e2d/e2d-agent.yaml": "packaging/agent/e2d.yaml",
+    "share/e2d/e2d-copy.service": "packaging/e2d-copy.service",
+    "share/e2d/e2d-copy.timer": "packaging/e2d-copy.timer",
     "share/e2d/e2d.service": "packaging/e2d.service",
     "share/e2d/e2d.sysusers": "packaging/e2d.sysusers",
     "share/e2d/e2d.yaml": "packaging/e2d.yaml",

@@ -1,0 +1,121 @@
+"""
+Keeps the copy of ``snapshot.copy`` up to date, and measures its lag.
+
+The lag is the age of the cluster's heartbeat in the copy, which is written last. Each
+node reads it there. A record in etcd would be a write that needs a backup itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from datetime import datetime
+from math import inf
+
+from attrs import define, field
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.logger import Logger
+
+from e2d.archive.names import ClusterFolder
+from e2d.cluster.wording import duration_text
+from e2d.interfaces import ISnapshotStore, StoreError
+from e2d.snapshots.copy.run import CopyRun
+from e2d.snapshots.stores.listing import heartbeat_in
+from e2d.status.report import CopyReport
+from e2d.support.services import RepeatingService
+
+_POLL_SECONDS = 1.0
+
+_LOOK_SECONDS = 60.0
+"""How often the nodes that do not copy read the heartbeat."""
+
+_RUN_SECONDS = 600.0
+"""A run may take so long before the copy counts as late."""
+
+
+@define(eq=False, repr=False, kw_only=True)
+class CopyService(RepeatingService):
+    """
+    Copies at each interval on the node that is responsible.
+
+    :param folder: returns the cluster's folder; None until it has a snapshot.
+    :param reconnect: has both stores read their credentials again.
+    """
+
+    _wall_clock: Callable[[], datetime]
+    _target: ISnapshotStore
+    _make_run: Callable[[], Awaitable[CopyRun]]
+    _folder: Callable[[], ClusterFolder | None]
+    _is_responsible: Callable[[], bool]
+    _reconnect: Callable[[], None]
+    _interval: float
+    _log: Logger = field(factory=Logger)
+    _followed: ClusterFolder | None = field(default=None, init=False)
+    _followed_since: float = field(default=inf, init=False)
+    _copied_at: datetime | None = field(default=None, init=False)
+    _problem: str | None = field(default=None, init=False)
+    _notes: tuple[str, ...] = field(default=(), init=False)
+    _due: float = field(default=-inf, init=False)
+
+    def stopService(self) -> Deferred[None]:
+        """Cancel a run without waiting for it, since a store may hang."""
+        super().stopService()  # type: ignore[unused-awaitable]
+        return succeed(None)
+
+    def reload(self) -> None:
+        """Try again now, with the present credentials."""
+        self._reconnect()
+        self._due = -inf
+
+    def report(self) -> CopyReport:
+        """The state of the copy."""
+        lag = None
+        if self._copied_at is not None:
+            lag = max(0.0, (self._wall_clock() - self._copied_at).total_seconds())
+        return CopyReport(
+            store=self._target.url,
+            lag_seconds=lag,
+            problem=self._problem or self._lateness(lag),
+            notes=self._notes,
+        )
+
+    def _lateness(self, lag: float | None) -> str | None:
+        waited = self._clock.seconds() - self._followed_since
+        behind = waited if lag is None else lag
+        if waited <= _RUN_SECONDS or behind <= 2 * self._interval + _RUN_SECONDS:
+            return None
+        return f"no copy has been completed for {duration_text(behind)}"
+
+    async def _turn(self) -> float:
+        folder = self._folder()
+        now = self._clock.seconds()
+        if folder is not None and folder != self._followed:
+            self._followed = folder
+            self._followed_since = self._due = now
+            self._copied_at = None
+        if folder is not None and now >= self._due:
+            before = {self._problem, *self._notes}
+            try:
+                await self._update(folder)
+            except StoreError as error:
+                self._problem = str(error)
+            for text in filter(None, {self._problem, *self._notes} - before):
+                self._log.warn("snapshot.copy: {text}", text=text)
+        return _POLL_SECONDS
+
+    async def _update(self, folder: ClusterFolder) -> None:
+        copies = self._is_responsible()
+        pause = self._interval if copies else min(self._interval, _LOOK_SECONDS)
+        self._due = self._clock.seconds() + pause
+        # The node that copies counts only its own heartbeats. Otherwise the source
+        # under another name would look like a perfect copy.
+        run = await self._make_run()
+        if not copies or self._copied_at is None:
+            beat = await heartbeat_in(self._target, folder)
+            self._copied_at = None if beat is None else beat.written_at
+        if copies:
+            await run.run()
+        if folder in run.advanced:
+            self._copied_at = run.advanced[folder].written_at
+        self._problem = next(iter(run.problems), None)
+        self._notes = tuple(run.warnings)

@@ -1,0 +1,66 @@
+"""Makes the parts that remove old backups from the store and from its copy."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from math import ceil
+
+from attrs import asdict, evolve
+
+from e2d.archive.names import SnapshotName
+from e2d.archive.retention import RetentionPolicy
+from e2d.config.configuration import Configuration
+from e2d.config.quantities import DAY
+from e2d.interfaces import ISnapshotStore, RemovalDenied, StoreError
+from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.pruning import Pruner
+from e2d.snapshots.stores.listing import backups_after
+from e2d.support.files import RunInPool
+from e2d.tap.clock import wall_clock
+
+
+def make_pruner(configuration: Configuration, store: ISnapshotStore) -> Pruner:
+    """Make the part that removes old snapshots."""
+    policy = RetentionPolicy(**asdict(configuration.snapshot.retention))
+    continuous = configuration.snapshot.continuous
+    if not continuous.enabled:
+        return Pruner(store, policy)
+    # The log is cut only at a snapshot that has outlived the time that is kept.
+    daily = max(policy.daily, ceil(continuous.keep / DAY) + 2)
+    return Pruner(store, evolve(policy, daily=daily), partial(log_bases, store))
+
+
+def make_copy_retention(
+    configuration: Configuration, store: ISnapshotStore, run_in_pool: RunInPool
+) -> Callable[[SnapshotName], Awaitable[None]]:
+    """Make the function that prunes the copy, or raises `StoreError`."""
+    snapshot = configuration.snapshot
+    snapshot = evolve(snapshot, retention=snapshot.copy.retention)
+    pruner = make_pruner(evolve(configuration, snapshot=snapshot), store)
+    upkeep = LogUpkeep(
+        store=store,
+        keys=SnapshotKeys,
+        run_in_pool=run_in_pool,
+        wall_clock=wall_clock,
+        may_prune=lambda: True,
+        keep=snapshot.continuous.keep,
+    )
+
+    async def prune(newest: SnapshotName) -> None:
+        folder = newest.folder
+        page, following = await backups_after(store, folder, "")
+        if following is not None:
+            # A store that denies this has grown for long, and is not listed further.
+            await store.remove(f"{folder}/no-such-object")
+        elif not any(found.name == newest for found in page.snapshots):
+            return
+        pruning = await pruner.prune(newest)
+        if pruning.errors:
+            raise (RemovalDenied if pruning.is_forbidden else StoreError)(
+                pruning.problem
+            )
+        await upkeep.tidy(folder, newest.revision)
+
+    return prune
