@@ -55,7 +55,7 @@ long_e2db := $(call modules_in,integration/e2db)
 long_maintenance := $(call system,maintenance_% no_space defrag rolling_restart upgrades \
 	ca_rotation %certificates tls_migration)
 long_snapshots := $(call system,change_log% log_% loss_window orderly_stop replay old_release \
-	snapshots drill kubernetes) $(call modules_in,integration/snapshots)
+	snapshots drill kubernetes azure) $(call modules_in,integration/snapshots)
 long_restores := $(call system,restore_% total_loss survivors old_machines old_nodes \
 	lying_store escrow_key disaster_pages interrupts gone)
 long_agent := $(call system,agent%)
@@ -64,7 +64,7 @@ long_package := tests.debian $(call modules_in,integration/packaging)
 long_clusters := $(filter-out $(foreach part,$(parts),$(long_$(part))),$(real))
 
 .PHONY: help run test test-integration test-long fuzz check bench docs deb venv clean
-.PHONY: test-seeds test-release coverage dist partial-bundle
+.PHONY: test-seeds test-release coverage dist partial-bundle azurite
 .PHONY: demo setup programs long-programs deb-test deb-test-short $(parts:%=test-long-%)
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
@@ -146,6 +146,10 @@ programs:
 		|| test -z "$$CI"
 	@test -e build/prometheus || scripts/fetch-debs trixie build/prometheus prometheus \
 		|| test -z "$$CI"
+
+test-integration long-programs: azurite
+azurite:
+	@scripts/fetch-azurite || test -z "$$CI"
 
 # The tests would build these bundles themselves, but within their time limits.
 test-integration: partial-bundle

@@ -19,6 +19,7 @@ def host_facts(host_ip: str | None) -> HostFacts:
     return HostFacts(
         host_ip=host_ip,
         has_store=_has_store,
+        store_problem=_store_problem,
         discovery_types=_discovery_types,
         directory_of=directory_of,
     )
@@ -35,6 +36,12 @@ def _has_store(scheme: str) -> bool:
     from e2d.snapshots.plugins import has_plugin
 
     return has_plugin(scheme)
+
+
+def _store_problem(url: str) -> str | None:
+    from e2d.snapshots.plugins import store_problem
+
+    return store_problem(url)
 
 
 def _discovery_types() -> Iterable[str]:

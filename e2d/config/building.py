@@ -50,6 +50,7 @@ class HostFacts:
     :param has_store: whether a plugin brings a store of snapshots for a URL's scheme.
     :param addresses: lists all addresses of the host.
     :param directory_of: gives the absolute directory of a file; None for a pipe.
+    :param store_problem: says why the plugin for a URL cannot open it, if it cannot.
     """
 
     host_ip: str | None
@@ -57,6 +58,7 @@ class HostFacts:
     has_store: Callable[[str], bool] = lambda _scheme: False
     addresses: Callable[[], Iterable[str]] = tuple
     directory_of: Callable[[str], str | None] = lambda _path: None
+    store_problem: Callable[[str], str | None] = lambda _url: None
 
 
 def build(settings: Settings, host: HostFacts, findings: Findings) -> Configuration:
@@ -268,12 +270,13 @@ class _Builder:
         made = self.section(Snapshots)
         urls = {"snapshot.file": made.file, "snapshot.copy.file": made.copy.file}
         for path, url in urls.items():
-            if (
-                url
-                and (scheme := other_scheme(url))
-                and not self.host.has_store(scheme)
-            ):
-                refuse_url(url, self.settings.place(path), path, self.findings)
+            if not url or not (scheme := other_scheme(url)):
+                continue
+            place = self.settings.place(path)
+            if not self.host.has_store(scheme):
+                refuse_url(url, place, path, self.findings)
+            elif problem := self.host.store_problem(url):
+                self.findings.error(place, path, f"`{path}`: {problem}", "")
         known = tuple(pair for pair in made.extra_args if pair[0] == ROLE_SESSION_NAME)
         return evolve(made, extra_args=known)
 

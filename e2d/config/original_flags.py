@@ -43,6 +43,7 @@ _DISCOVERY = {
 _OTHER_VARIABLES = frozenset(
     f"{_PREFIX}{name}"
     for name in [
+        "AZURE_CREDENTIALS_FILE",
         "CONFIG_ARGS",
         "LAUNCH",
         "DIGITALOCEAN_PROVIDER",

@@ -12,26 +12,59 @@ that runs blocking calls in threads. It returns an `ISnapshotStore`::
 The store may leave out ``create``. e2d then reads the object, and writes it if it is
 missing. It may also leave out ``objects_after``. e2d then calls ``objects`` in its
 place, which gets slow in a store that never removes anything.
+
+e2d has such a factory for ``az`` itself. That of another package takes precedence.
 """
 
 from __future__ import annotations
 
-from typing import NoReturn
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, NoReturn
 
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.support.files import RunInPool
+
+if TYPE_CHECKING:
+    from importlib.metadata import EntryPoint
 
 __all__ = ["has_plugin", "open_plugin"]
 
 GROUP = "e2d.snapshot_stores"
 
+_AZURE = "e2d.snapshots.stores.azure:AzureStore"
+
+
+def _factory_for(scheme: str) -> EntryPoint | None:
+    # Imported late, because it is slow and few configurations need it.
+    from importlib.metadata import EntryPoint, entry_points  # noqa: PLC0415
+
+    own = EntryPoint(scheme, _AZURE, GROUP) if scheme == "az" else None
+    return next(iter(entry_points(group=GROUP, name=scheme)), own)
+
 
 def has_plugin(scheme: str) -> bool:
     """Whether an installed package provides a store for this URL scheme."""
-    # Imported late, because it is slow and few configurations need it.
-    from importlib.metadata import entry_points  # noqa: PLC0415
+    return _factory_for(scheme) is not None
 
-    return bool(entry_points(group=GROUP, name=scheme))
+
+def store_problem(url: str) -> str | None:
+    """Why e2d's own plugin cannot open a URL, without the URL: it may hold a secret."""
+    from e2d.snapshots.stores.azure_settings import URL  # noqa: PLC0415
+
+    found = _factory_for(url.partition("://")[0])
+    if found is None or found.value != _AZURE:
+        return None
+    if not URL.fullmatch(url):
+        return (
+            "the URL is not valid; write az://ACCOUNT.blob.core.windows.net/CONTAINER/"
+            "path/, with the account and container in lower case, and no SAS token"
+        )
+    if find_spec("obstore") is None:
+        return (
+            "az:// needs the Python package obstore; install it with pip, or install"
+            " e2d's bundle, which includes it"
+        )
+    return None
 
 
 def open_plugin(url: str, run_in_pool: RunInPool) -> ISnapshotStore:
@@ -43,13 +76,12 @@ def open_plugin(url: str, run_in_pool: RunInPool) -> ISnapshotStore:
 
     :param url: a URL with a scheme that `has_plugin` knows.
     """
-    from importlib.metadata import entry_points  # noqa: PLC0415
-
     # Every daemon loads this module, but only backups need cryptography.
     from e2d.snapshots.stores.wrappers import LazyStore  # noqa: PLC0415
 
     scheme = url.partition("://")[0]
-    (found, *_) = entry_points(group=GROUP, name=scheme)
+    found = _factory_for(scheme)
+    assert found is not None
     try:
         store = found.load()(url, run_in_pool)
         if ISnapshotStore.providedBy(store):

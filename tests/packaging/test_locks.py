@@ -26,9 +26,12 @@ class LockTests(SynchronousTestCase):
 
     def test_requirements(self) -> None:
         """The wheels were chosen for the requirements in setup.cfg, and meet them."""
-        wanted = lines(setup_cfg(), "options", "install_requires")
+        wanted = [
+            *lines(setup_cfg(), "options", "install_requires"),
+            *lines(setup_cfg(), "options.extras_require", "azure"),
+        ]
         recorded = re.findall(r"(?m)^# for (.*)", (LOCKS / "wheels.txt").read_text())
-        self.assertEqual(recorded, list(wanted), ADVICE)
+        self.assertEqual(recorded, wanted, ADVICE)
         for line in wanted:
             version = locked("wheels.txt")[name_of(line)]
             self.assertIn(version, Requirement(line).specifier, ADVICE)

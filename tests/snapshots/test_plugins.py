@@ -10,6 +10,8 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import directlyProvides
 
+from e2d.config import ConfigurationError, load
+from e2d.host import host_facts
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.plugins import has_plugin, open_plugin
 from e2d.snapshots.stores.wrappers import LazyStore
@@ -20,14 +22,14 @@ from tests.snapshots.stores.test_directory import at_once
 class PluginTests(SynchronousTestCase):
     """`has_plugin`, `open_plugin`."""
 
-    def install(self, factory: str) -> None:
-        """Install a package with this entry point for ``mem://``."""
+    def install(self, factory: str, scheme: str = "mem") -> None:
+        """Install a package with this entry point for a scheme."""
         root = Path(self.mktemp()).absolute()
         info = root / "mem-1.dist-info"
         info.mkdir(parents=True)
         (info / "METADATA").write_text("Metadata-Version: 2.1\nName: mem\nVersion: 1\n")
         (info / "entry_points.txt").write_text(
-            f"[e2d.snapshot_stores]\nmem = {factory}\n"
+            f"[e2d.snapshot_stores]\n{scheme} = {factory}\n"
         )
         self.patch(sys, "path", [str(root), *sys.path])
 
@@ -72,6 +74,46 @@ class PluginTests(SynchronousTestCase):
             error = self.failureResultOf(listing, StoreError).value
             self.assertIn(factory, str(error))
             self.assertNotIn("\n", str(error))
+
+    def load(self, snapshot: dict[str, object]) -> None:
+        """Load a configuration, as ``config check`` and the daemon do."""
+        load(repr({"snapshot": snapshot}), source="test", host=host_facts("127.0.0.1"))
+
+    def test_other_azure(self) -> None:
+        """Another package's plugin for ``az`` keeps its URLs, and needs no obstore."""
+        self.hide_obstore()
+        self.install(f"{__name__}:store_at", "az")
+        self.load({"file": "az://X?y"})
+        self.assertIsInstance(open_plugin("az://X?y", at_once), MemorySnapshotStore)
+
+    def hide_obstore(self) -> None:
+        """Python then neither finds nor imports it."""
+        if "obstore" in sys.modules:
+            self.addCleanup(sys.modules.update, obstore=sys.modules["obstore"])
+        self.addCleanup(sys.modules.pop, "obstore")
+        sys.modules["obstore"] = None
+
+    def test_no_obstore(self) -> None:
+        """One line says what to install, for the store and for its copy."""
+        self.hide_obstore()
+        azure = {"file": "az://backups/"}
+        for snapshot in (azure, {"file": "s3://backups/", "copy": azure}):
+            error = self.assertRaises(ConfigurationError, self.load, snapshot)
+            self.assertRegex(str(error), r"\A.*obstore.*bundle.*\Z")
+
+    def test_bad_azure_urls(self) -> None:
+        """They are refused, and a SAS token in them is not repeated."""
+        for url in (
+            "az://backups/a?sig=SECRET",
+            "az://backups/a b?sig=SECRET",
+            "https://first.blob.core.windows.net/backups?sig=SECRET",
+            "az://first.blob.core.windows.net/",
+            "az://Backups/",
+            "az://backups/a//b",
+            "az://backups/../b",
+        ):
+            error = self.assertRaises(ConfigurationError, self.load, {"file": url})
+            self.assertNotIn("SECRET", str(error))
 
 
 def store_at(url: str, _run_in_pool: object) -> MemorySnapshotStore:

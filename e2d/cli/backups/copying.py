@@ -19,7 +19,7 @@ from e2d.cli.terminal import Failed, WrongUsage, echo, print_result, run_with_re
 from e2d.config import needs
 from e2d.config.sections.snapshot import other_scheme, url_problem
 from e2d.snapshots.contents import answer, contents_of
-from e2d.snapshots.plugins import has_plugin
+from e2d.snapshots.plugins import has_plugin, store_problem
 from e2d.snapshots.stores.listing import catalogue_in
 from e2d.status.text import format_count, printable
 
@@ -41,6 +41,8 @@ _NOTHING_NEW = (
 
 def _store_url(_context: object, _option: object, url: str | None) -> str | None:
     if url is None or ((scheme := other_scheme(url)) and has_plugin(scheme)):
+        if url and (problem := store_problem(url)):
+            raise click.BadParameter(problem)
         return url
     problem, hint = url_problem(url)
     if problem:
@@ -148,6 +150,9 @@ def _show(run: CopyRun, point: Point | None, *, as_json: bool) -> None:
     at = None if point is None else point.reached_at
     text = f"copied {format_count(copied, 'object')} to {run.transfers.target.url}"
     if point is not None:
+        run.warnings += (
+            [point.warning.removeprefix("WARNING: ")] if point.warning else []
+        )
         text += f", which can be restored up to revision {point.revision}"
         text += f", as of {local_time(at)}" if at else ""
     document = {

@@ -39,7 +39,8 @@ from e2d.status.text import printable
     "--store",
     "url",
     metavar="URL",
-    help="An empty place for the backups: s3://bucket/path/, or a directory.",
+    help="An empty place for the backups: s3://bucket/path/, az://container/path/, or"
+    " a directory.",
 )
 @click.option(
     "--agent", is_flag=True, help="Only back up the etcd that runs on this machine."

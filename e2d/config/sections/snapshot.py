@@ -52,7 +52,7 @@ def url_problem(url: str) -> tuple[str, str]:
         )
     if f"{scheme}{separator}" not in _SCHEMES:
         return "has an unsupported scheme", (
-            "write `file:///path`, `s3://bucket/path` or "
+            "write `file:///path`, `s3://bucket/path`, `az://container/path` or "
             "`https://<region>.digitaloceanspaces.com/<bucket>/path`"
         )
     if len(url) > _MAXIMUM_URL or not url.isprintable() or " " in url:
@@ -70,7 +70,8 @@ def _remote_problem(scheme: str, rest: str) -> tuple[str, str]:
     if scheme == "s3":
         return _bucket_problem(host)
     if "digitaloceanspaces" not in host:
-        return "is not a DigitalOcean Space", "use `s3://bucket/path` for S3"
+        hint = "use `s3://bucket/path` for S3, or `az://container/path` for Azure"
+        return "is not a DigitalOcean Space", hint
     return _bucket_problem(path.partition("/")[0])
 
 
@@ -93,7 +94,7 @@ def other_scheme(url: str) -> str | None:
 def refuse_url(url: str, place: Place | None, key: str, findings: Findings) -> None:
     """Report what is wrong with a URL, without credentials in it."""
     problem, hint = url_problem(url)
-    shown = quoted(re.sub("//[^/]*@", "//***@", url))
+    shown = quoted(re.sub("//[^/]*@", "//***@", re.sub(r"(?s)\?.+", "?***", url)))
     findings.error(place, key, f"`{key}`: {shown} {problem}", hint)
 
 
@@ -101,7 +102,7 @@ def refuse_url(url: str, place: Place | None, key: str, findings: Findings) -> N
 class StoreUrl(Kind[str]):
     """A URL of a store."""
 
-    words = "a URL that starts with `file://`, `s3://` or `https://`"
+    words = "a URL that starts with `file://`, `s3://`, `az://` or `https://`"
 
     def parse(self, node: Node, key: str, findings: Findings) -> str | None:
         """A URL with credentials is refused; the message does not repeat them."""
@@ -342,7 +343,8 @@ class Snapshots:
         default_words="no snapshots",
         zero_is_default=True,
         since=ALPHA,
-        about="Where snapshots are kept: `file://<path>`, `s3://<bucket>[/path]` or "
+        about="Where snapshots are kept: `file://<path>`, `s3://<bucket>[/path]`, "
+        "`az://<account>.blob.core.windows.net/<container>[/path]` or "
         "`https://<region>.digitaloceanspaces.com/<bucket>[/path]`.",
     )
     interval: float | None = key(

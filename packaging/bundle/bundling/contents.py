@@ -27,6 +27,7 @@ _INTRODUCTION = """
 The licence texts are in licenses/ORIGIN/NAME@VERSION. The source of each component is
 available from its origin, under this name and version. The Go modules are in etcd.
 Some wheels have libraries linked in, such as OpenSSL in cryptography: see their texts.
+The Rust crates in obstore are listed with their licences in its .dist-info/sboms.
 
 Changes: unused files and debugging data are removed, default paths are replaced, and
 Twisted's plugin cache does not depend on the times of files.

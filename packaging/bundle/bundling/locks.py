@@ -139,6 +139,7 @@ def refresh_locks() -> None:
     setup = ConfigParser()
     setup.read(ROOT / "setup.cfg")
     requirements = setup["options"]["install_requires"].strip().splitlines()
+    requirements += setup["options.extras_require"]["azure"].split()
     locks = {f"conda-{arch}": _solve_conda(arch) for arch in MACHINES}
     with TemporaryDirectory(dir=CACHE) as work:
         install_conda(host(), locks[f"conda-{host()}"], Path(work, "env"))
