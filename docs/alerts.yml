@@ -213,6 +213,20 @@ groups:
         annotations:
           summary: "{{ $labels.job }} would not be restored after a total loss."
           manual: runbook/E2D-W38
+      - alert: E2dBackupsVanished
+        expr: max by (job) (e2d_warning_code{code="E2D-W58"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups of {{ $labels.job }} have vanished from the store."
+          manual: runbook/E2D-W58
+      - alert: E2dStoreNotTidied
+        expr: max by (job) (e2d_warning_code{code=~"E2D-W39|E2D-W61"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Old backups of {{ $labels.job }} are not removed, or its change log has gaps."
+          manual: runbook/E2D-W39
       - alert: E2dBackupsAtRisk
         # Only backup agents have this metric.
         expr: max by (job) (e2d_backups_current) == 0

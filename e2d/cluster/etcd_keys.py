@@ -42,6 +42,7 @@ SIZE = b"/.e2d/size"
 CHANGE = b"/.e2d/change"
 JOINING = b"/.e2d/joining"
 SNAPSHOT = b"/.e2d/snapshot"
+INVENTORY = b"/.e2d/inventory"
 CLOCK = b"/.e2d/clock"
 DRILL = b"/.e2d/drill"
 RESTORED = b"/.e2d/restored"
@@ -207,6 +208,7 @@ class ClusterKeys:
     :param leaving: the members that were stopped cleanly and are to come back.
     :param departed: the nodes that are not to be invited again.
     :param snapshot: the newest backup; None if there is none, or it cannot be decoded.
+    :param inventory: the value of `INVENTORY`: see `e2d.cluster.backups.inventory`.
     :param drill: None if this generation has had none.
     :param restart: the lock for restarts, and the last order for a rolling one.
     :param undecodable: `SIZE` if its value cannot be decoded; `PREFIX` if there were
@@ -226,6 +228,7 @@ class ClusterKeys:
     removal_requests: Mapping[MemberID, RemovalRequest] = field(factory=dict)
     departed: frozenset[NodeID] = frozenset()
     snapshot: LastSnapshot | None = None
+    inventory: bytes | None = None
     drill: DrillRecord | None = None
     restart: RestartRecord = RestartRecord()
     undecodable: frozenset[bytes] = frozenset()
@@ -383,6 +386,7 @@ def read_keys(pairs: Iterable[tuple[bytes, bytes]]) -> ClusterKeys:
             if key.startswith(_DEPARTED)
         ),
         snapshot=_snapshot(found.get(SNAPSHOT)),
+        inventory=found.get(INVENTORY),
         drill=_drill(found.get(DRILL), generation),
         restart=read_restart(found.get(RESTART), generation),
         undecodable=frozenset({SIZE} if SIZE in found and size is None else ()),

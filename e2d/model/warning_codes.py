@@ -29,7 +29,10 @@ class WarningCode(Enum):
     READABLE_SECRET = "E2D-W55"  # noqa: S105 - a code
     OPEN_PEER_PORT = "E2D-W56"
     NODE_FAILURE = "E2D-W57"
+    VANISHED = "E2D-W58"
     PUBLIC_KEYS = "E2D-W59"
+    APPEND_ONLY = "E2D-W61"
+    COPY = "E2D-W62"
 
 
 STANDING = {
@@ -40,5 +43,6 @@ STANDING = {
     WarningCode.READABLE_SECRET.value,
     WarningCode.OPEN_PEER_PORT.value,
     WarningCode.PUBLIC_KEYS.value,
+    WarningCode.APPEND_ONLY.value,
 }
 """Warnings about settings and versions, which may stand for months."""

@@ -10,8 +10,10 @@ from attrs import define, evolve, field, frozen
 from e2d.archive.database import AuthState
 from e2d.archive.manifest import KeyHash
 from e2d.archive.names import ClusterFolder
+from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.etcd_keys import (
     DRILL,
+    INVENTORY,
     LINEAGE,
     PREFIX,
     RANGE_END,
@@ -33,7 +35,7 @@ async def read_own_keys(client: IEtcdClient) -> Page:
     page = await client.page(PREFIX, RANGE_END, _MAX_KEYS, None)
     items = list(page.items)
     if page.next_key is not None:  # other keys must not hide these
-        for key in (DRILL, LINEAGE, SIZE, SNAPSHOT):
+        for key in (DRILL, INVENTORY, LINEAGE, SIZE, SNAPSHOT):
             items += (await client.page(key, b"", 1, page.revision)).items
     return evolve(page, items=tuple(items))
 
@@ -86,6 +88,11 @@ class ClusterState:
         if last is None or not last.name.startswith(f"{self.folder}/"):
             return None
         return last
+
+    @property
+    def inventory(self) -> Inventory | None:
+        """The backups that the store should have, if that is recorded."""
+        return Inventory.decode(self.keys.inventory, self.folder)
 
     @property
     def members_digest(self) -> str:

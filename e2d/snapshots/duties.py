@@ -11,6 +11,7 @@ from e2d.cluster.backups.change_log import (
     snapshot_interval,
 )
 from e2d.cluster.backups.drills import DrillView, drill_view
+from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.backups.snapshots import (
     heartbeat_content,
     may_prune,
@@ -36,6 +37,7 @@ class SnapshotDuties:
     _loop: ILoop
     _ring: IGossipRing | None = None
     _folder: ClusterFolder | None = field(default=None, init=False)
+    _loss: tuple[object, str | None] = field(default=(None, None), init=False)
 
     def takes_snapshots(self) -> bool:
         """Whether this node takes the cluster's snapshots."""
@@ -116,6 +118,22 @@ class SnapshotDuties:
         last = self._loop.last_situation()
         store = None if last is None else last.observation.store
         return store is not None and store.state is StoreState.UNCLEAR
+
+    def loss(self, unrecorded: bytes | None = None) -> str | None:
+        """The warning of vanished backups, as of the last turn with a quorum."""
+        if unrecorded and not self.takes_snapshots():
+            unrecorded = None  # only the writer keeps it up to date
+        last = self._loop.last_situation()
+        if (
+            last
+            and (keys := last.observation.keys)
+            and (folder := self.served_folder())
+        ):
+            source = (unrecorded or keys.inventory, folder)
+            if source != self._loss[0]:
+                inventory = Inventory.decode(*source)
+                self._loss = (source, inventory.loss if inventory else None)
+        return self._loss[1]
 
     def may_prune(self) -> bool:
         """Whether old snapshots may be removed."""

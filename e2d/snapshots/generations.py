@@ -67,6 +67,7 @@ class GenerationCheck:
     :param address: as of `LiveState`.
     :ivar checked: the folder that is known to be this cluster's.
     :ivar heartbeat: the last one that was read there.
+    :ivar store_went_back: set when the heartbeat was gone, or older than before.
     """
 
     _client: IEtcdClient
@@ -77,6 +78,7 @@ class GenerationCheck:
     _log: Logger = field(factory=Logger)
     checked: ClusterFolder | None = field(default=None, init=False)
     heartbeat: ClusterHeartbeat | None = field(default=None, init=False)
+    store_went_back: bool = field(default=False, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
     _compared: int = field(default=0, init=False)
     _until: int = field(default=0, init=False)
@@ -105,7 +107,10 @@ class GenerationCheck:
         async with self._lock:
             if folder != self.checked:
                 return False
-            beat = await self._readable_heartbeat(folder) or self.heartbeat
+            beat = await self._readable_heartbeat(folder)
+            if self.heartbeat and (not beat or beat.revision < self.heartbeat.revision):
+                self.store_went_back = True
+            beat = beat or self.heartbeat
             if (await self._live_state()).is_behind(beat):
                 await self._mark_shared(folder)
             elif not await self._differs(folder):

@@ -12,14 +12,16 @@ behind the last failure, so objects that cannot be removed do not hold up others
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+import json
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 
 from attrs import define, evolve, field
 
+from e2d import fields as check
 from e2d.archive.catalogue import StoredSnapshot
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import Manifest, decode_manifest
+from e2d.archive.manifest import MAX_MANIFEST_BYTES, Manifest, decode_manifest
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
@@ -32,6 +34,10 @@ _MAX_FAILURES = 3
 _MAX_COMMAND_FAILURES = 9
 """A command gives up after more failures than these."""
 
+_PRUNED = "{}/pruned.json"
+_MAX_NOTED = 5000
+"""So many versions fit into that document."""
+
 
 @define(eq=False, repr=False)
 class Pruning:
@@ -40,11 +46,13 @@ class Pruning:
 
     :ivar errors: each concerns one object, and did not keep others from being removed.
     :ivar is_finished: whether it got to the end of the cluster's backups.
+    :ivar unnoted: why `Pruner.remove_with_note` could not leave its note.
     """
 
     removed: list[SnapshotName] = field(factory=list)
     errors: list[StoreError] = field(factory=list)
     is_finished: bool = False
+    unnoted: str | None = None
 
     @property
     def is_forbidden(self) -> bool:
@@ -115,7 +123,7 @@ class Pruner:
     """
 
     _store: ISnapshotStore
-    _policy: RetentionPolicy
+    policy: RetentionPolicy
     _bases: Callable[[ClusterFolder], Awaitable[set[SnapshotName]]] | None = None
     _sweep: _Sweep = field(factory=_Sweep, init=False)
 
@@ -132,6 +140,10 @@ class Pruner:
         if pruning.is_finished:
             self._sweep = _Sweep()
         return pruning
+
+    async def needed_by_log(self, folder: ClusterFolder) -> set[SnapshotName]:
+        """The snapshots that stay for the sake of the change log."""
+        return await self._bases(folder) if self._bases else set()
 
     async def expired(self, newest: SnapshotName, most: int) -> Pruning:
         """Tell what `prune` would remove, until so many are found or a call fails."""
@@ -167,6 +179,25 @@ class Pruner:
                 in_a_row = 0
         return pruning
 
+    async def remove_with_note(self, names: Sequence[SnapshotName]) -> Pruning:
+        """Like `remove`, and tell running clusters that this is done on purpose."""
+        problem = await self._note(names)
+        pruning = await self.remove(names)
+        if problem and (problem := await self._note(pruning.removed)):  # it was full
+            pruning.unnoted = problem
+        return pruning
+
+    async def _note(self, names: Sequence[SnapshotName]) -> str | None:
+        try:
+            for folder in sorted({name.folder for name in names}):
+                versions = await pruned_by_command(self._store, folder)
+                versions += [name.version for name in names if name.folder == folder]
+                note = json.dumps({"versions": versions[-_MAX_NOTED:]})
+                await self._store.write(_PRUNED.format(folder), note.encode())
+        except StoreError as error:
+            return str(error)
+        return None
+
     async def _next_page(
         self,
         sweep: _Sweep,
@@ -176,7 +207,7 @@ class Pruner:
         folder, pruning = newest.folder, Pruning()
         try:
             page, following = await backups_after(self._store, folder, sweep.after)
-            bases = await self._bases(folder) if self._bases else set()
+            bases = await self.needed_by_log(folder)
         except StoreError as error:
             return Pruning(errors=[error])
         known = {newest: StoredSnapshot(name=newest, stored_bytes=0)}
@@ -184,7 +215,7 @@ class Pruner:
         known |= {each.name: each for each in listed if each.name <= newest}
         halves = (*page.unfinished, *page.missing)
         page = evolve(page, snapshots=tuple(known.values()), unfinished=halves)
-        old = {each.name for each in expired_snapshots(page, folder, self._policy)}
+        old = {each.name for each in expired_snapshots(page, folder, self.policy)}
         old -= bases
         due = sorted([*old, *abandoned_uploads(page, folder)], reverse=True)
         spared = _Spared(self._store, newest)
@@ -213,6 +244,20 @@ class Pruner:
         for each in (name.manifest, name.snapshot):
             with suppress(ObjectMissing):
                 await self._store.remove(each)
+
+
+async def is_whole(store: ISnapshotStore, name: SnapshotName) -> bool:
+    """Whether both objects of a backup can be read, whatever a listing says."""
+    return await exists(store, name.manifest) and await exists(store, name.snapshot)
+
+
+async def pruned_by_command(store: ISnapshotStore, folder: ClusterFolder) -> list[str]:
+    """The versions that `Pruner.remove_with_note` has named, the latest last."""
+    with suppress(ObjectMissing, check.InvalidDocument):
+        content = await read_document(store, _PRUNED.format(folder))
+        note = check.Fields(check.parse_json(content, MAX_MANIFEST_BYTES))
+        return list(note.required("versions", check.list_of(check.line(8))))
+    return []
 
 
 async def remove_unfinished(store: ISnapshotStore, name: SnapshotName) -> None:
@@ -256,8 +301,7 @@ class _Spared:
         """
         if not is_complete:
             # The listing may have been incomplete.
-            has_manifest = await exists(self._store, name.manifest)
-            return has_manifest and await exists(self._store, name.snapshot)
+            return await is_whole(self._store, name)
         if str(name) == self._named or await self._is_for_drills(name):
             self.names.add(name)
         return name in self.names

@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from datetime import datetime
+from math import inf
 from typing import Any, TypeVar
 
 from attrs import define, field
@@ -18,10 +19,16 @@ from zope.interface import implementer
 
 from e2d.archive.names import SnapshotName
 from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.interfaces import ISnapshotControl, SnapshotFailed
+from e2d.interfaces import EtcdError, ISnapshotControl, SnapshotFailed
 from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.pruning import Pruner, PruningTrouble
-from e2d.snapshots.taking import NotFound, NotReady, SnapshotTaker, TakenSnapshot
+from e2d.snapshots.taking import (
+    NotFound,
+    NotReady,
+    SnapshotTaker,
+    TakenSnapshot,
+    as_failure,
+)
 from e2d.status.report import SnapshotReport
 from e2d.support.repeats import RepeatFilter
 from e2d.support.services import PeriodicService, Repeater
@@ -36,6 +43,9 @@ WATCH_SECONDS = 2.0
 
 _EARLY_COUNT, _EARLY_SECONDS = 10, 600.0
 """At most so many snapshots follow those in so long a time: users may never rest."""
+
+REVIEW_SECONDS = 600.0
+"""How often to look for vanished backups, unless ten intervals are shorter."""
 
 MAX_AGE_SECONDS = 24 * 3600.0
 """Even an unchanged cluster is saved after this time, since stores may lose data."""
@@ -72,6 +82,7 @@ class SnapshotService(PeriodicService):
     :param interval: seconds between two snapshots.
     :param logged_interval: returns a longer one, if the change log has all that has
         happened since a snapshot; else 0.
+    :param has_loss: whether the cluster warns that backups have vanished.
     """
 
     retry_seconds = RETRY_SECONDS
@@ -84,9 +95,13 @@ class SnapshotService(PeriodicService):
     _url: str
     _interval: float
     _logged_interval: Callable[[LastSnapshot], float] = lambda _last: 0.0
+    _has_loss: Callable[[], bool] = lambda: False
     _log: Logger = field(factory=Logger)
     _watcher: Repeater = field(init=False)
     _early: deque[float] = field(factory=lambda: deque(maxlen=_EARLY_COUNT), init=False)
+    _reviewed_at: float = field(default=-inf, init=False)
+    _store_differs: bool = field(default=False, init=False)
+    _denied_until: float = field(default=0.0, init=False)
     _rests_until: float = field(default=0.0, init=False)
     _next_retry: float = field(default=0.0, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
@@ -151,6 +166,11 @@ class SnapshotService(PeriodicService):
         if self._problem is not None and now >= self._next_retry:
             self._next_retry = now + max(RETRY_SECONDS, 2 * self._rest_seconds)
             self._repeater.wake()
+
+    @property
+    def removal_denied(self) -> str | None:
+        """The error of a store that has denied all removals of snapshots."""
+        return None if self._trouble.warning else self._trouble.problem
 
     @property
     def stalled_seconds(self) -> float:
@@ -269,13 +289,40 @@ class SnapshotService(PeriodicService):
         unlogged = self._taker.unlogged
         if not self._is_responsible():
             unlogged.forget()
+            self._reviewed_at = -inf
             if self._problem is not None:
                 self._repeater.wake()  # to drop the failure, which is outdated now
             return WATCH_SECONDS
         await unlogged.look()
-        if self._is_due_early() and not self._taking:
+        # After a failure the review waits for the next attempt.
+        reviews = self._problem is None and self._is_review_due()
+        if (reviews or self._is_due_early()) and not self._taking:
             self._repeater.wake()
         return WATCH_SECONDS
+
+    def _is_review_due(self) -> bool:
+        if (inventory := self._taker.inventory) is None:
+            return False
+        pause = min(REVIEW_SECONDS, 10 * self._interval)
+        if self._has_loss() or inventory.hole:
+            pause /= 10
+        is_time = self._clock.seconds() >= self._reviewed_at + pause
+        return is_time or self._taker.generations.store_went_back
+
+    async def _review(self, state: ClusterState) -> None:
+        """Look for vanished backups. A store that was swapped needs a snapshot now."""
+        taker = self._taker
+        assert taker.inventory is not None
+        is_suspect = taker.generations.store_went_back or self._reviewed_at == -inf
+        taker.generations.store_went_back = False
+        self._reviewed_at = self._clock.seconds()
+        if (last := state.last_snapshot) is None:
+            return
+        with as_failure(EtcdError, may_wait=True):
+            if await taker.stalls.time(taker.inventory.update(state)):
+                self._store_differs = True
+        if is_suspect and not state.unfound and not await self._is_stored(last, state):
+            self._store_differs = True
 
     def _is_due_early(self) -> bool:
         now = self._clock.seconds()
@@ -287,6 +334,7 @@ class SnapshotService(PeriodicService):
         if not self._is_responsible():
             self._problem = self._unready_since = None
             self._trouble, self._unpruned = PruningTrouble(), None
+            self._store_differs = False
             return POLL_SECONDS
         self._rest_seconds = 0.0
         try:
@@ -325,6 +373,9 @@ class SnapshotService(PeriodicService):
         :return: seconds until the next check.
         """
         state = await self._taker.read_state()
+        if self._is_review_due():
+            await self._review(state)
+            state = await self._taker.observe()
         wait = await self._seconds_until_due(state)
         if self._is_due_early():
             self._early.append(self._clock.seconds())
@@ -345,7 +396,7 @@ class SnapshotService(PeriodicService):
     async def _seconds_until_due(self, state: ClusterState) -> float:
         """How long it is until a snapshot may be due; 0 if one is due now."""
         last = state.last_snapshot
-        if last is None:
+        if last is None or (self._store_differs and not state.unfound):
             return 0.0
         age = (self._wall_clock() - last.taken_at).total_seconds()
         if not 0 <= age < MAX_AGE_SECONDS:
@@ -374,6 +425,8 @@ class SnapshotService(PeriodicService):
         return is_stored
 
     async def _take(self, state: ClusterState) -> TakenSnapshot:
+        if state.last_snapshot is None:
+            await self._on_taken()  # without a heartbeat, it looks like half a copy
         stalls = self._taker.stalls
         began, stalled = self._clock.seconds(), stalls.stalled_seconds
         self._taking = True
@@ -392,6 +445,8 @@ class SnapshotService(PeriodicService):
         if self._taker.unlogged.needs_snapshot:
             await self._taker.unlogged.look()
         self._unpruned = taken.name if taken.is_newest else None
+        self._store_differs = False
+        self._denied_until = 0.0
         self._succeeded(taken, lasted)
         return taken
 
@@ -419,7 +474,8 @@ class SnapshotService(PeriodicService):
 
     async def _prune(self) -> None:
         """Remove some old snapshots, if there may be any since the last new one."""
-        if self._unpruned is None or not self._may_prune():
+        now = self._clock.seconds()
+        if self._unpruned is None or not self._may_prune() or now < self._denied_until:
             return
         pruning = await self._pruner.prune(self._unpruned)
         trouble = self._trouble
@@ -428,7 +484,9 @@ class SnapshotService(PeriodicService):
                 "Could not remove old snapshots: {problem}", problem=pruning.problem
             )
         trouble.note(pruning)
-        if trouble.warning is None and (pruning.is_forbidden or pruning.is_finished):
+        if trouble.warning is None and pruning.is_forbidden:
+            self._denied_until = now + REVIEW_SECONDS
+        elif trouble.problem is None and pruning.is_finished:
             self._unpruned = None
 
     def _succeeded(self, taken: TakenSnapshot, lasted: float) -> None:

@@ -35,6 +35,7 @@ from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.packing import SnapshotPacker, gzip, zstd
 from e2d.archive.sealing import KEY_BYTES, Sealer, WrappedKey
 from e2d.cluster.etcd_keys import (
+    INVENTORY,
     SNAPSHOT,
     LastSnapshot,
     encode_snapshot,
@@ -65,6 +66,7 @@ from e2d.snapshots.cluster_state import (
 from e2d.snapshots.copying import StreamCopy
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.generations import GenerationCheck
+from e2d.snapshots.inventory import InventoryCheck
 from e2d.snapshots.key_hash import final_hash, hash_keys
 from e2d.snapshots.pruning import remove_unfinished
 from e2d.snapshots.stores.listing import catalogue_in, listed_as
@@ -146,14 +148,17 @@ class _Unrecorded:
     A snapshot that etcd has no record of yet: see Note [Recorded when found].
 
     :param recorded_at: the revision of the record that it is to replace.
+    :param inventory: the value of `INVENTORY` that goes with it.
     :ivar unfound: as in `ClusterState`.
     """
 
     taken: TakenSnapshot
     recorded_at: int
+    inventory: bytes | None
     unfound: str | None = (
         "still checking that the snapshot store lists the last snapshot"
     )
+    is_refused: bool = False
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -170,6 +175,7 @@ class SnapshotTaker:
     :param stored_line: reads `ClusterState.stored_line`; called in a thread.
     :param when_full: returns the folder of a full etcd that has lost its lineage key.
     :param is_exclusive: whether to refuse a store that has only other lineages.
+    :param inventory: None to keep no inventory of the store.
     :ivar only_seals: whether this node can't open the last snapshot that it sealed.
     :ivar stalls: knows whether the store hangs.
     :ivar hashing: locked while the member hashes its keys, which may take minutes.
@@ -189,6 +195,7 @@ class SnapshotTaker:
     _when_full: Callable[[], ClusterFolder | None] = lambda: None
     _is_exclusive: bool = False
     _stored_line: Callable[[], MinorVersion | None] = lambda: None
+    inventory: InventoryCheck | None = None
     only_seals: bool = field(default=False, init=False)
     stalls: StallWatch = field(init=False)
     hashing: DeferredLock = field(factory=DeferredLock, init=False)
@@ -216,6 +223,12 @@ class SnapshotTaker:
             run_in_pool=self._run_in_pool,
             observe=self.observe,
         )
+
+    @property
+    def unrecorded_inventory(self) -> bytes | None:
+        """The value of `INVENTORY` that a full etcd has refused."""
+        own = self._unrecorded
+        return own.inventory if own and own.is_refused else None
 
     async def read_state(self) -> ClusterState:
         """
@@ -260,7 +273,9 @@ class SnapshotTaker:
         recorded_at = recorded[0].mod_revision if recorded else 0
         unfound = None
         if (own := self._unrecorded) is not None and recorded_at <= own.recorded_at:
-            keys, unfound = evolve(keys, snapshot=own.taken.record), own.unfound
+            inventory = own.inventory or keys.inventory
+            keys = evolve(keys, snapshot=own.taken.record, inventory=inventory)
+            unfound = own.unfound
         folder = folder_of(keys, status)
         if folder is None and any(Alarm.NO_SPACE in each for each in status.errors):
             folder = self._when_full()
@@ -366,13 +381,16 @@ class SnapshotTaker:
         """
         if self._is_exclusive:
             await self._check_lineages(state)
+        found = self.inventory and await self.stalls.time(self.inventory.review(state))
         with as_failure(EtcdError, StoreError, ArchiveError):
             taken = await self._take(state, progress)
-        own = self._unrecorded = _Unrecorded(taken, state.recorded_at)
+        inventory = found.with_snapshots([taken.name]).encode() if found else None
+        own = self._unrecorded = _Unrecorded(taken, state.recorded_at, inventory)
         try:
             await self._record(own)
         except EtcdError as error:
             # The backup still counts: an etcd without free space needs it most.
+            own.is_refused = True
             return evolve(own.taken, unrecorded=str(error))
         return own.taken
 
@@ -469,8 +487,10 @@ class SnapshotTaker:
                 raise NotFound(own.unfound) from None
             own.taken, own.unfound = evolve(own.taken, is_newest=is_newest), None
         as_seen = Compare.written_at(SNAPSHOT, own.recorded_at)
-        put = Put(SNAPSHOT, encode_snapshot(own.taken.record))
-        await self._client.transact([as_seen], [put], [])
+        puts = [Put(SNAPSHOT, encode_snapshot(own.taken.record))]
+        if own.inventory is not None:
+            puts.append(Put(INVENTORY, own.inventory))
+        await self._client.transact([as_seen], puts, [])
         self._unrecorded = None
 
     async def _upload(

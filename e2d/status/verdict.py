@@ -42,7 +42,13 @@ _RESTORING = {Code.RESTORING.value, Code.RESTORE_FAILED.value}
 _RESTORE_JOB = "restore"  # to import JobKind would slow `e2d status` down
 _SETTINGS = {*STANDING, WarningCode.SIZE.value, WarningCode.API.value}
 _BACKUP = WarningCode.BACKUP.value
-_ABOUT_BACKUPS = {_BACKUP, WarningCode.DRILL.value, Code.TWO_IN_STORE.value}
+_NOT_RELAYED = STANDING - {WarningCode.APPEND_ONLY.value}  # only the writer knows that
+_ABOUT_BACKUPS = {
+    _BACKUP,
+    WarningCode.VANISHED.value,
+    WarningCode.DRILL.value,
+    Code.TWO_IN_STORE.value,
+}
 
 
 class Tone(Enum):
@@ -122,7 +128,7 @@ def printed_warnings(status: Status) -> list[str]:
         for text, nodes in notice.texts.items():
             if own in nodes:
                 lines.append(Advice(f"{notice.code}: ", text))
-            elif notice.code not in STANDING:
+            elif notice.code not in _NOT_RELAYED:
                 lines.append(
                     Advice(f"{notice.code}: on {list_names(sorted(nodes))}: ", text)
                 )

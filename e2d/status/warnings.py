@@ -65,6 +65,7 @@ CONCERNS = {
     WarningCode.SLOW_DISK.value: "a disk is slow",
     WarningCode.SLOW_LINK.value: "a link is slow",
     WarningCode.LEADER_CHANGES.value: "the leader changes often",
+    WarningCode.VANISHED.value: "backups have vanished from the store",
     WarningCode.BACKUP.value: "the backups need attention",
     WarningCode.DRILL.value: "the last drill of the backups did not pass",
     WarningCode.CERTIFICATE.value: "a certificate needs attention",

@@ -23,6 +23,7 @@ from e2d.interfaces import EtcdUnavailable, IByteSource
 from e2d.model import EtcdStart, EtcdStatus, InitialState, MemberID, NodeName
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.heartbeats import HeartbeatService, HeartbeatWriter
+from e2d.snapshots.inventory import InventoryCheck
 from e2d.snapshots.pruning import Pruner
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
@@ -139,6 +140,7 @@ class Saving:
     store: MemorySnapshotStore = field(factory=MemorySnapshotStore)
     world: EtcdWorld = field(init=False)
     etcd: SavedEtcd = field(init=False)
+    pruner: Pruner = field(init=False)
     taker: SnapshotTaker = field(init=False)
     service: SnapshotService = field(init=False)
     heartbeats: HeartbeatService = field(init=False)
@@ -158,7 +160,16 @@ class Saving:
         self.world.found("n1")
         self.etcd = SavedEtcd(world=self.world, origin=machine, url=machine.client_url)
         random = Random(2)
+        self.pruner = Pruner(self.store, self.retention)
         self.taker = SnapshotTaker(
+            inventory=InventoryCheck(
+                clock=self.clock,
+                client=self.etcd,
+                store=self.store,
+                pruner=self.pruner,
+                store_id="memory",
+                log_hours=0,
+            ),
             clock=self.clock,
             client=self.etcd,
             store=self.store,
@@ -192,7 +203,7 @@ class Saving:
             clock=self.clock,
             wall_clock=self.wall_clock,
             taker=self.taker,
-            pruner=Pruner(self.store, self.retention),
+            pruner=self.pruner,
             is_responsible=lambda: self.appointed,
             may_prune=lambda: self.may_prune,
             on_taken=self.heartbeats.beat,

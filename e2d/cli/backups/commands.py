@@ -22,7 +22,9 @@ from e2d.cli.backups.access import (
     SNAPSHOT_ALONE,
     configuration_or_packaged,
     make_fetcher,
+    note_ways_back,
     settings_to_open,
+    warn_of_missing,
     with_backup,
     with_store,
 )
@@ -33,6 +35,7 @@ from e2d.cli.backups.options import (
     key_arguments,
     key_options,
     point_options,
+    store_as_of_option,
 )
 from e2d.cli.backups.output import (
     manifest_document,
@@ -66,6 +69,7 @@ from e2d.support.files import require_room_beside
 
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
+    from e2d.interfaces.snapshot_store import Period
     from e2d.model import Revision
     from e2d.snapshots.pruning import Pruning
     from e2d.snapshots.taking import TakenSnapshot
@@ -80,9 +84,9 @@ _FORKED = (
     " their snapshots stay: choose one as `e2d explain E2D-H26` describes"
 )
 
-_NOT_NOTED = (
-    "warning: cannot write pruned.json to the store, so a cluster with a longer"
-    " retention will report these snapshots as vanished (E2D-W58)"
+_COPY_UNCHANGED = (
+    "warning: the copy in {} was not changed: keep the old keys until its present"
+    " snapshots have expired"
 )
 
 _NOT_DRILLED = "; your etcd's certificates, passwords and quota were not tested"
@@ -153,17 +157,23 @@ def save(config: str | None, *, accept_loss: bool, as_json: bool) -> None:
 @snapshot.command("list")
 @_config
 @json_option
-def list_snapshots(config: str | None, *, as_json: bool) -> None:
+@store_as_of_option
+def list_snapshots(
+    config: str | None, *, as_json: bool, store_as_of: Period | None
+) -> None:
     """List the snapshots in the store, the newest last."""
 
-    async def look(_pool: SnapshotThreads, store: ISnapshotStore) -> None:
+    async def look(pool: SnapshotThreads, store: ISnapshotStore) -> None:
         original = await store.original() is not None
         show = print_catalogues_as_json if as_json else print_catalogues
         await show(
             all_catalogues(store), partial(revision_of, store), original=original
         )
+        await warn_of_missing(store)
+        await note_ways_back(configuration, pool, store)
 
-    with_store(configuration_or_packaged(config, needs.LIST), look)
+    configuration = configuration_or_packaged(config, needs.LIST)
+    with_store(configuration, look, as_of=store_as_of)
 
 
 @snapshot.command()
@@ -262,6 +272,7 @@ def verify(
 @json_option
 @key_options
 @point_options
+@store_as_of_option
 def fetch(
     version: str | None,
     output: str,
@@ -270,6 +281,7 @@ def fetch(
     as_json: bool,
     opening: KeyOptions,
     wanted: Wanted,
+    store_as_of: Period | None,
 ) -> None:
     """
     Write a snapshot to a file, for etcdutl snapshot restore.
@@ -289,7 +301,9 @@ def fetch(
             return await fetcher.fetch(backup, output, grown)
 
     configuration, opening = settings_to_open(config, needs.OPEN, version, opening)
-    backup, revision = with_backup(version, configuration, opening, get, wanted)
+    backup, revision = with_backup(
+        version, configuration, opening, get, wanted, store_as_of
+    )
     document = {"version": backup.title, "revision": revision, "output": output}
     text = f"{printable(output)}: {printable(backup.title)}, revision {revision}"
     print_result(document, text, as_json=as_json)
@@ -375,8 +389,7 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
 
     async def clear(pool: SnapshotThreads, store: ISnapshotStore) -> Pruning:
         from e2d.cli.backups.agent import recognize_if_up
-        from e2d.snapshots.pruning import note_pruned
-        from e2d.tap.backups.building import make_pruner
+        from e2d.tap.backups.retention import make_pruner
         from e2d.tap.etcd import make_client
 
         if configuration.is_agent:
@@ -398,16 +411,19 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
                 what = f"{what} of {clusters} clusters"
             require_terminal(f"{what} would be removed for good")
             confirm_with_reactor(f"Remove {what} for good?")
-        is_noted = await note_pruned(store, due)  # a full store has room afterwards
-        pruning = await pruner.remove(due)
-        if not is_noted and not await note_pruned(store, pruning.removed):
-            click.echo(_NOT_NOTED, err=True)
+        pruning = await pruner.remove_with_note(due)
         pruning.errors += [error for each in found for error in each.errors]
         pruning.errors += [StoreError(_FORKED.format(each)) for each in forked]
         pruning.is_finished = all(each.is_finished for each in found)
         return pruning
 
-    pruning = with_store(configuration, clear)
+    _print_pruning(with_store(configuration, clear), as_json=as_json)
+
+
+def _print_pruning(pruning: Pruning, *, as_json: bool) -> None:
+    if pruning.unnoted is not None:
+        effect = "a cluster with a longer retention will miss these snapshots (E2D-W58)"
+        click.echo(printable(f"warning: {effect}: {pruning.unnoted}"), err=True)
     removed = f"removed {format_count(len(pruning.removed), 'snapshot')}"
     if pruning.problem is not None:
         raise click.ClickException(printable(f"{pruning.problem} ({removed})"))
@@ -428,7 +444,8 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
 
     Give the old keys or passphrases with --key. The manifests and the change log are
     signed and uploaded again. A snapshot is uploaded again only if e2d 1.1 or older
-    encrypted it with a passphrase that is not UTF-8.
+    encrypted it with a passphrase that is not UTF-8. Copies of the store still need the
+    old keys.
     """
     configuration = load_or_refuse(config, needs.REKEY).configuration
     found: set[Weakness] = set()
@@ -466,6 +483,8 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
         click.echo("warning: some backups had no signature to check first", err=True)
     if found & {Weakness.UNENCRYPTED, Weakness.UNPROTECTED}:
         click.echo("warning: some backups are not encrypted, and stay so", err=True)
+    if url := configuration.snapshot.copy.file:
+        click.echo(_COPY_UNCHANGED.format(url), err=True)
     text = f"changed {format_count(len(changed), 'snapshot')}"
     print_result({"changed": changed, "problems": problems}, text, as_json=as_json)
     if problems:

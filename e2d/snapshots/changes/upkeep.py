@@ -46,7 +46,8 @@ from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogReader, list_log, reaching
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.stores.listing import catalogue_in, snapshots_in
-from e2d.snapshots.stores.objects import completing, revision_of
+from e2d.snapshots.stores.objects import completing, exists, revision_of
+from e2d.snapshots.stores.read_ahead import NARROW
 from e2d.snapshots.taking import SnapshotTaker
 from e2d.support.files import RunInPool
 
@@ -70,6 +71,7 @@ class LogUpkeep:
         as of the last `examine`.
     :ivar gaps: the revision before each gap, and a time after it; as of `tidy`.
     :ivar damaged: the objects that could not be read, and why.
+    :ivar denied: the error of a store that has denied the last removal.
     """
 
     _store: ISnapshotStore
@@ -79,6 +81,8 @@ class LogUpkeep:
     _may_prune: Callable[[], bool]
     _keep: float
     weight: tuple[int, int] = field(default=(0, 0), init=False)
+    denied: str | None = field(default=None, init=False)
+    _removed: LogName | None = field(default=None, init=False)
     _denied_at: int | None = field(default=None, init=False)
     gaps: dict[int, datetime] = field(factory=dict, init=False)
     _swept_at: int | None = field(default=None, init=False)
@@ -114,8 +118,10 @@ class LogUpkeep:
         """Look for `damaged` objects after a snapshot's revision, the newest first."""
         reader = await self._reader()
         listed = await list_log(self._store, folder, snapshot)
-        for found in reversed(chain_from(listed, snapshot)):
-            await self._is_whole(reader, found.name)
+        newest_first = chain_from(listed, snapshot)[::-1]
+        with reader.ahead(newest_first, NARROW):
+            for found in newest_first:
+                await self._is_whole(reader, found.name)
 
     def recent_gaps(self) -> int:
         """How many of the `gaps` are within the time that is kept."""
@@ -145,8 +151,11 @@ class LogUpkeep:
             ):
                 await self._remove_earlier_logs(folder, len(logged_hours(listed)))
                 self._swept_at = snapshot
-        except RemovalDenied:  # until the next snapshot
+        except RemovalDenied as error:  # until the next snapshot
             self._denied_at = snapshot
+            self.denied = str(error)
+        else:
+            self.denied = None
 
     async def _remove_earlier_logs(self, folder: ClusterFolder, hours: int) -> None:
         """That of a generation goes once the later ones cover the time that is kept."""
@@ -176,6 +185,8 @@ class LogUpkeep:
         names = {each.name for each in listed}
         self.damaged = {k: why for k, why in self.damaged.items() if k in names}
         self._lacked_key &= names
+        if self._removed not in names:  # else the store may only pretend to remove
+            self._removed = None
         expired = await self._expired(folder, listed) if self._may_prune() else 0
         await self._remove(each for each in listed if each.name.last <= expired)
         listed = [each for each in listed if each.name.last > expired]
@@ -184,7 +195,8 @@ class LogUpkeep:
             for each in span:  # a merge may have been interrupted before its removals
                 await self._remove_covered(reader, each.name, listed)
             for parts in merges(span, self._wall_clock()):
-                name = await self._merge(reader, parts)
+                with reader.ahead(parts, NARROW):
+                    name = await self._merge(reader, parts)
                 if name and not await self._remove_covered(reader, name, listed):
                     await self._undo_merge(name, parts)
 
@@ -265,11 +277,20 @@ class LogUpkeep:
             raise
 
     async def _remove(self, objects: Iterable[LogObject]) -> None:
-        for each in objects:
-            await self._store.remove(str(each.name))
+        name = self._removed
+        for part in objects:
+            name = part.name
+            with suppress(ObjectMissing):
+                await self._store.remove(str(name))
+            if name == self._removed and await exists(self._store, str(name)):
+                raise StoreError(
+                    f"{self._store.url} still has {name} after two removals"
+                )
+        self._removed = self._removed or name
 
     async def _reader(self) -> LogReader:
-        return LogReader(self._store, await self._run_in_pool(self._keys))
+        keys = await self._run_in_pool(self._keys)
+        return LogReader(self._store, keys, run_in_pool=self._run_in_pool)
 
 
 async def log_bases(store: ISnapshotStore, folder: ClusterFolder) -> set[SnapshotName]:

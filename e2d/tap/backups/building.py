@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
+import json
 import os
 import secrets
 from collections.abc import Callable
 from functools import partial
+from hashlib import sha256
 from importlib import import_module
-from math import ceil
 from typing import TYPE_CHECKING
 
-from attrs import asdict, evolve
+from attrs import evolve
 
 from e2d import __version__
-from e2d.archive.retention import RetentionPolicy
+from e2d.archive.retention import kept_hours
 from e2d.cluster.backups.drills import DrillSchedule
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.config.configuration import Configuration
-from e2d.config.quantities import DAY
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.line import cluster_line
 from e2d.etcd.data.records import is_own_folder, read_identity
@@ -32,7 +32,7 @@ from e2d.snapshots.changes.database import DatabaseChanges
 from e2d.snapshots.changes.last_writes import UPLOAD_SECONDS, LastWrites
 from e2d.snapshots.changes.recording import BacklogLimit, Recorder
 from e2d.snapshots.changes.spool import Spool, Uploader
-from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
+from e2d.snapshots.changes.upkeep import LogUpkeep
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.drill.room import free_room
 from e2d.snapshots.drill.service import DrillService
@@ -44,8 +44,8 @@ from e2d.snapshots.heartbeats import (
     HeartbeatWriter,
     heartbeat_interval,
 )
+from e2d.snapshots.inventory import InventoryCheck
 from e2d.snapshots.log_reading import LogWait
-from e2d.snapshots.pruning import Pruner
 from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
@@ -54,8 +54,9 @@ from e2d.snapshots.timeline import TimelineReader
 from e2d.snapshots.waiting import BackupChecks
 from e2d.support.jobs import JobRunner
 from e2d.support.services import ResourceService
-from e2d.tap.backups.parts import BackupParts, Rechecks
-from e2d.tap.backups.stores import load_library, make_store
+from e2d.tap.backups.parts import BackupParts, Rechecks, store_warnings
+from e2d.tap.backups.retention import make_pruner
+from e2d.tap.backups.stores import load_library, make_copy_store, make_store
 from e2d.tap.clock import wall_clock
 from e2d.tap.threads import SnapshotThreads, StoreThreads
 
@@ -95,7 +96,7 @@ def backup_parts(
     pool, store_pool = SnapshotThreads(reactor), StoreThreads(reactor)
     store = make_store(configuration, store_pool.run, for_ticks=True)
     address = None if configuration.is_agent else str(configuration.peer.advertise)
-    taker = make_taker(configuration, client, store, pool, address)
+    taker = make_taker(configuration, client, store, pool, address, is_command=False)
     if agent is not None:
         taker = evolve(taker, is_own=agent.is_own, when_full=agent.folder_when_full)
     keys = partial(load_keys, configuration)
@@ -133,6 +134,7 @@ def backup_parts(
         url=url,
         interval=configuration.snapshot.shortest_interval,
         logged_interval=logged_interval,
+        has_loss=lambda: duties.loss(taker.unrecorded_inventory) is not None,
     )
     log_wait = LogWait(
         clock=reactor,
@@ -168,10 +170,18 @@ def backup_parts(
         is_responsible=duties.runs_drills,
     )
     known_keys = partial(pool.run, partial(keys, only_to_open=True))
-    is_directory = url.startswith("file://")
-    searched = make_store(configuration, store_pool.run) if is_directory else store
+    searched = (
+        make_store(configuration, store_pool.run)
+        if url.startswith("file://")
+        else store
+    )
+    copy_pool = StoreThreads(reactor)
     store_check = StoreCheck(
-        clock=reactor, store=searched, on_change=loop.wake, keys=known_keys
+        clock=reactor,
+        store=searched,
+        on_change=loop.wake,
+        keys=known_keys,
+        copy=make_copy_store(configuration, copy_pool.run),
     )
     loop.follow(Rechecks(heartbeats, snapshots, store_check).follow)
     work = WorkDirectory(os.path.abspath(configuration.data_dir))
@@ -211,7 +221,7 @@ def backup_parts(
         drills,
         last_writes,
     )
-    return BackupParts(
+    parts = BackupParts(
         services,
         store_check,
         claims,
@@ -226,7 +236,25 @@ def backup_parts(
         drills,
         changes,
         configuration.snapshot.continuous.interval,
+        store_warnings=partial(store_warnings, duties, taker, snapshots, upkeep),
     )
+    return _with_copy(parts, configuration, copy_pool, loop, duties)
+
+
+def _with_copy(
+    parts: BackupParts,
+    configuration: Configuration,
+    pool: StoreThreads,
+    loop: ILoop,
+    duties: SnapshotDuties,
+) -> BackupParts:
+    if configuration.snapshot.copy.file is None:
+        return parts
+    from e2d.tap.backups.copying import make_copy_service
+
+    copy = make_copy_service(configuration, pool, loop, duties)
+    threads = ResourceService(pool.threads.start, pool.stop)
+    return evolve(parts, services=(threads, *parts.services, copy), copy=copy)
 
 
 def make_change_log(
@@ -284,23 +312,14 @@ def _changes_of(client: EtcdClient, pool: SnapshotThreads) -> BacklogLimit:
     return BacklogLimit(client, partial(pool.run, lambda: free_room("/").memory_bytes))
 
 
-def make_pruner(configuration: Configuration, store: ISnapshotStore) -> Pruner:
-    """Make the part that removes old snapshots."""
-    policy = RetentionPolicy(**asdict(configuration.snapshot.retention))
-    continuous = configuration.snapshot.continuous
-    if not continuous.enabled:
-        return Pruner(store, policy)
-    # The log is cut only at a snapshot that has outlived the time that is kept.
-    daily = max(policy.daily, ceil(continuous.keep / DAY) + 2)
-    return Pruner(store, evolve(policy, daily=daily), partial(log_bases, store))
-
-
 def make_taker(
     configuration: Configuration,
     client: EtcdClient,
     store: ISnapshotStore,
     pool: SnapshotThreads,
     address: str | None = None,
+    *,
+    is_command: bool = True,
 ) -> SnapshotTaker:
     """Make the part that takes snapshots of one member."""
     settings = SnapshotSettings(
@@ -309,7 +328,19 @@ def make_taker(
         compression=configuration.snapshot.compression,
         limit_rate=configuration.snapshot.limit_rate,
     )
+    continuous = configuration.snapshot.continuous
+    place = (configuration.snapshot.file, configuration.snapshot.s3.endpoint)
+    inventory = InventoryCheck(
+        clock=pool.reactor,
+        client=client,
+        store=store,
+        pruner=make_pruner(configuration, store),
+        store_id=sha256(json.dumps(place).encode()).hexdigest()[:16],
+        log_hours=kept_hours(continuous.keep) if continuous.enabled else 0,
+        is_command=is_command,
+    )
     return SnapshotTaker(
+        inventory=inventory,
         clock=pool.reactor,
         client=client,
         changes=_changes_of(client, pool),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING
 
@@ -23,10 +23,12 @@ from e2d.cluster.backups.snapshots import own_snapshot, snapshots_are_late, unsa
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
 from e2d.interfaces import Command, ILoop
-from e2d.model import ChangeLogState
+from e2d.model import ChangeLogState, StoreState
 from e2d.model.warning_codes import WarningCode
+from e2d.snapshots.changes.upkeep import LogUpkeep
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.drill.service import DrillService
+from e2d.snapshots.duties import SnapshotDuties
 from e2d.snapshots.heartbeats import HeartbeatService
 from e2d.snapshots.log_reading import LogWait
 from e2d.snapshots.service import SnapshotService
@@ -40,6 +42,7 @@ from e2d.tap.feature import Feature
 
 if TYPE_CHECKING:
     from e2d.snapshots.changes.service import ChangeLogService
+    from e2d.snapshots.copy.service import CopyService
 
 _LATE_SECONDS = 30.0
 """A log may be so far behind, and three ticks: a standby's estimate is that coarse."""
@@ -58,6 +61,28 @@ _SAVE = advice.Advice(
     " on the node with this warning, and check whether something else deletes files in"
     " the store",
 )
+_BRING_BACK = advice.Advice(
+    "check the store's mount and lifecycle rules, and bring the backups back; if they"
+    " are gone for good, run ",
+    advice.Command("e2d snapshot save --accept-loss"),
+)
+
+
+def store_warnings(
+    duties: SnapshotDuties,
+    taker: SnapshotTaker,
+    snapshots: SnapshotService,
+    upkeep: LogUpkeep,
+) -> Iterator[StatusWarning]:
+    """Warn of a store that loses backups, or that lets none be removed."""
+    if loss := duties.loss(taker.unrecorded_inventory):
+        yield StatusWarning(WarningCode.VANISHED, loss, remedy=_BRING_BACK)
+    denied = snapshots.removal_denied or upkeep.denied
+    if denied and duties.takes_snapshots():
+        text = (
+            f"the snapshot store denies removals, so it grows without limit: {denied}"
+        )
+        yield from choices(WarningCode.APPEND_ONLY, text)
 
 
 @frozen(eq=False, repr=False)
@@ -73,7 +98,7 @@ class BackupParts(Feature):
     store_check: StoreCheck
     claims: StoreClaims
     timeline: TimelineReader
-    reconnect: Callable[[], None]
+    _reconnect: Callable[[], None]
     taker: SnapshotTaker
     _loop: ILoop
     snapshots: SnapshotService
@@ -84,6 +109,14 @@ class BackupParts(Feature):
     _changes: ChangeLogService | None = None
     _tick: float = 1.0
     _heard_lag: Callable[[], float | None] = lambda: None
+    _store_warnings: Callable[[], Iterable[StatusWarning]] = tuple
+    _copy: CopyService | None = None
+
+    def reconnect(self) -> None:
+        """Have the stores read their credentials again."""
+        self._reconnect()
+        if self._copy is not None:
+            self._copy.reload()
 
     def store_fails(self) -> bool:
         """Whether the last heartbeat could not be written."""
@@ -91,6 +124,10 @@ class BackupParts(Feature):
 
     def fails(self) -> bool:
         """Whether heartbeats, snapshots or the change log fail on this node."""
+        last = self._loop.last_situation()
+        is_empty = last and last.recovery.store.state is StoreState.EMPTY
+        if last and is_empty and lasting_doubt(last.observation):
+            return True  # a standby without its mount must not take over alone
         log_problem = self._changes and self._changes.report().problem
         return self.store_fails() or bool(
             self.snapshots.report().problem or log_problem
@@ -122,6 +159,7 @@ class BackupParts(Feature):
             changes=changes,
             drill=self._drills.report(),
             failure=self.problem(),
+            copy=None if self._copy is None else self._copy.report(),
         )
         if (situation := self._loop.last_situation()) is not None:
             own = self._with_cluster(own, situation, report.at)
@@ -148,7 +186,11 @@ class BackupParts(Feature):
             changes = evolve(changes, writer=writer)
         lags = [known for known in (lag, self._heard_lag()) if known is not None]
         known = evolve(own, loss_seconds=min(lags, default=None))
-        cost = total_loss(situation, known, now_at=now_at, tick=self._tick)
+        codes = {warning.code for warning in self._store_warnings()}
+        merges = WarningCode.APPEND_ONLY not in codes
+        cost = total_loss(
+            situation, known, now_at=now_at, tick=self._tick, merges=merges
+        )
         bounds = [cost.loss_seconds or 0.0]
         if observation.agents is None:  # an agent's readiness goes by the whole loss
             bounds += [*lags, *other_writers(situation).values()]
@@ -176,6 +218,9 @@ class BackupParts(Feature):
         if lost is not None:
             yield StatusWarning(WarningCode.BACKUP, lost, remedy=_SAVE)
         yield from (each for each in self._failures() if each.text != lost)
+        yield from self._store_warnings()
+        if self._copy is not None and (why := self._copy.report().problem):
+            yield StatusWarning(WarningCode.COPY, Advice("snapshot.copy: ", why))
         if self.snapshots.report().blind:
             yield from choices(WarningCode.PUBLIC_KEYS, _CANNOT_RESTORE)
 

@@ -1,0 +1,129 @@
+"""Real daemons and agents whose store loses its backups while they run."""
+
+import json
+import shutil
+from pathlib import Path
+
+from tests.harness.agents import SECONDS, AgentTestCase
+from tests.harness.clusters import ClusterTestCase
+from tests.harness.watching import until
+from tests.options import long
+
+
+def await_warning(nodes, *, shown, code="E2D-W58") -> None:
+    """Wait until each node is up, and has the warning in its metrics or has not."""
+
+    def agrees(node):
+        answer, metrics = node.get("/metrics")
+        return answer == 200 and (f'code="{code}"' in metrics) is shown
+
+    until(f"{code} is shown: {shown}", lambda: all(map(agrees, nodes)), SECONDS, 0.3)
+
+
+def mount(link: Path, name: str) -> Path:
+    """Let the store's path lead to another directory, in one step."""
+    directory = link.with_name(name)
+    directory.mkdir(exist_ok=True)
+    link.with_name("next").symlink_to(directory)
+    link.with_name("next").replace(link)
+    return directory
+
+
+class AgentTests(AgentTestCase):
+    """The store's path is a link."""
+
+    def begin(self, size=1):
+        """Start agents on the real store."""
+        members = self.plain(size=size)
+        self.store.rmdir()
+        self.real = mount(self.store, "real")
+        return self.guarded(*members)
+
+    def test_missing_mount(self) -> None:
+        """The agent warns while it backs up to the local disk, until it is accepted."""
+        (agent,) = self.begin()
+        agent.kill()
+        mount(self.store, "local")
+        agent.start()
+        await_warning([agent], shown=True)
+        self.stored(self.put("third", "3"), agent)
+        self.assertRegex(agent.command("status"), "(?s)^backups AT RISK.*--accept-loss")
+        agent.command("snapshot", "save", "--accept-loss")
+        await_warning([agent], shown=False)
+
+    @long
+    def test_mounted_again(self) -> None:
+        """The real store gets all that was written meanwhile, with default settings."""
+        (agent,) = self.begin()
+        local = mount(self.store, "local")
+        await_warning([agent], shown=True)
+        until("a local snapshot", lambda: list(local.rglob("0*.json")), SECONDS)
+        self.stored(self.put("third", "3"), agent)
+        agent.command("snapshot", "save")
+        self.assertIn("E2D-W58", agent.command("status"))
+        before = set(self.real.rglob("0*.json"))
+        mount(self.store, "real")
+        await_warning([agent], shown=False)
+        until("a snapshot", lambda: set(self.real.rglob("0*.json")) - before, SECONDS)
+        self.stored(self.put("fourth", "4"), agent)
+        agent.wait_status("all is well", lambda status: status["ready"], SECONDS)
+        self.assertEqual(len(self.fetched(agent)), 4)
+
+    @long
+    def test_standby_without_mount(self) -> None:
+        """The writer warns of it too."""
+        (writer,) = self.begin()
+        (empty := self.store.with_name("empty")).mkdir()
+        self.agent(
+            writer.member, snapshot={"file": f"file://{empty}/"}, overrideName="standby"
+        ).start()
+        writer.wait_status(
+            "it warns", lambda status: status["agent"]["failing"], 2 * SECONDS
+        )
+
+    @long
+    def test_on_purpose(self) -> None:
+        """A prune with another retention is no loss, and neither is a new store."""
+        (agent,) = self.begin()
+        for _ in range(3):
+            agent.command("snapshot", "save")
+        retention = {"last": 1, "hourly": 0, "daily": 0, "weekly": 0}
+        elsewhere = self.agent(agent.member, snapshot={"retention": retention})
+        pruned = elsewhere.command("snapshot", "prune", "--yes", "--json")
+        self.assertTrue(json.loads(pruned)["removed"])
+        agent.command("snapshot", "save")
+        self.assertNotIn("pruned.json", str(agent.e2d("snapshot", "list")))
+        self.assertIn('"lost": []', self.etcds.etcdctl("get", "/.e2d/inventory"))
+        agent.kill()
+        (other := self.store.with_name("other")).mkdir()
+        agent.configure(snapshot={"file": f"file://{other}/"})
+        agent.start()
+        agent.wait_status("all is well", lambda status: status["ready"], SECONDS)
+        self.assertNotIn("E2D-W58", agent.log())
+
+
+@long
+class ClusterTests(ClusterTestCase):
+    """Three daemons."""
+
+    def test_deleted(self) -> None:
+        """All warn, also with another writer, until the backups are copied back."""
+        store = Path(self.mktemp()).absolute()
+        real = mount(store, "real")
+        cluster = self.cluster(evictAfter="1h", snapshot={"file": f"file://{store}/"})
+        cluster.found()
+        nodes = cluster.running()
+        cluster.write(nodes[0])
+        until("the log has begun", lambda: list(real.rglob("*.log")), SECONDS)
+        emptied = mount(store, "emptied")
+        await_warning(nodes, shown=True)
+        for node in nodes:
+            node.kill()
+            await_warning([other for other in nodes if other is not node], shown=True)
+            node.start()
+            await_warning(nodes, shown=True)
+        for node in nodes:
+            self.assertIn("vanished", node.e2d("status").out.splitlines()[0])
+        heartbeat = shutil.ignore_patterns("head.json")
+        shutil.copytree(real, emptied, ignore=heartbeat, dirs_exist_ok=True)
+        await_warning(nodes, shown=False)
