@@ -13,12 +13,12 @@ locals {
     }
     # With a condition on the prefix, S3 would answer 403 for a missing object.
     Listing = {
-      Action   = ["s3:ListBucket"]
+      Action   = ["s3:GetLifecycleConfiguration", "s3:ListBucket", "s3:ListBucketVersions"]
       Resource = [aws_s3_bucket.store.arn]
     }
     # Without s3:DeleteObjectVersion, whatever a node deletes can be brought back.
     Backups = {
-      Action   = ["s3:AbortMultipartUpload", "s3:DeleteObject", "s3:GetObject", "s3:PutObject"]
+      Action   = ["s3:AbortMultipartUpload", "s3:DeleteObject", "s3:GetObject", "s3:GetObjectVersion", "s3:PutObject"]
       Resource = ["${aws_s3_bucket.store.arn}/${local.backups}*"]
     }
     Package = {

@@ -16,6 +16,7 @@ from e2d.agent.election import Election
 from e2d.agent.identity import Identity
 from e2d.cluster.backups.agents import Agent, OtherAgents
 from e2d.cluster.backups.change_log import backup_conditions
+from e2d.cluster.bootstrap.store import store_emptied
 from e2d.cluster.observation import Observation
 from e2d.cluster.policy import Policy
 from e2d.cluster.recovery.two_clusters import RESTING_SECONDS
@@ -140,9 +141,14 @@ class EtcdMonitor(PeriodicService):
         is_read = store is not None and store.state is not StoreState.UNCLEAR
         if not is_read and not self._identity.known:
             return seen, verdicts.unread_store(store)
-        keys = await self._identity.recognize(page, store.clusters if store else ())
+        stored = store.clusters if store else ()
+        if store and not stored and not self._identity.known:
+            stored = store.elsewhere.clusters
+        keys = await self._identity.recognize(page, stored)
         if keys is None:
-            return seen, verdicts.other_cluster(client.endpoint)
+            stays = "this etcd, which is another cluster, is not backed up"
+            emptied = store and store_emptied(store, stays)
+            return seen, emptied or verdicts.other_cluster(client.endpoint)
         own = self._own_record(status)
         agents = await self._election.take_part(own, page.items, may_write=not alarms)
         return evolve(seen, keys=keys, agents=agents), None

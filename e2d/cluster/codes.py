@@ -198,5 +198,8 @@ class Code(Enum):
     SEVERAL_MEMBERS = "E2D-H28"
     """A backup agent's address leads to more than one member."""
 
+    STORE_EMPTIED = "E2D-H29"
+    """The store is empty, but its old versions or its copy have backups."""
+
     APART = "E2D-H21"
     """Enough members with data, and for ten minutes their etcds reach no quorum."""

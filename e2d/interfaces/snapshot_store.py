@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Protocol, TypeVar
 
-from attrs import frozen
+from attrs import field, frozen
 
 from zope.interface import Attribute, Interface
 
@@ -38,10 +38,12 @@ class StoredObject:
     A complete object.
 
     :param name: relative to the store, with parts separated by ``/``.
+    :param etag: optional. If it is the content's MD5 in hex, e2d may spare a download.
     """
 
     name: str
     size_bytes: int
+    etag: str = field(default="", eq=False, repr=False, kw_only=True)
 
 
 @frozen
@@ -153,11 +155,7 @@ class ISnapshotStore(Interface):
 
 
 class NoOldVersions(StoreError):
-    """The store does not keep old versions, or has no call that lists them."""
-
-
-class VersionsDenied(StoreError):
-    """The store's access rules do not let e2d list old versions."""
+    """e2d lacks the right to list old versions, or the server lacks the call."""
 
 
 @frozen(kw_only=True)
@@ -184,20 +182,26 @@ class Period:
     end: datetime | None
 
 
+@frozen
+class VersionPage:
+    """
+    A part of a listing of versions.
+
+    :param versions: in the order of their names, and of each name the newest first.
+    :param following: the name and version that the next page follows; None at the end.
+    """
+
+    versions: Sequence[ObjectVersion]
+    following: tuple[str, str | None] | None
+
+
 class IOldVersions(Interface):
     """The past of a store, which its optional coroutine ``versions()`` returns."""
 
     async def page(
         prefix: str, after: tuple[str, str | None], limit: int
-    ) -> tuple[Sequence[ObjectVersion], tuple[str, str | None] | None]:
-        """
-        List versions in the order of their names, and of each name the newest first.
-
-        :param after: a name and one of its versions; None stands for all of them.
-        :return: the versions, and where the next page begins; None after the last.
-        :raises NoOldVersions: the server lacks the call.
-        :raises VersionsDenied: e2d lacks the right.
-        """
+    ) -> VersionPage:
+        """List after one version of a name, or after all. May raise `NoOldVersions`."""
 
     async def read(
         name: str, consume: Callable[[BlockingReader], _T], version_id: str
@@ -206,6 +210,3 @@ class IOldVersions(Interface):
 
     async def is_deleted(name: str) -> bool:
         """Whether a plain read shows that an object was deleted. Not all stores do."""
-
-    async def are_kept() -> bool | None:
-        """Whether versioning is on, or once was; None if the store does not tell."""

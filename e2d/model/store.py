@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime
 from enum import Enum
 
-from attrs import field, frozen
+from attrs import asdict, field, frozen
 
 from e2d.model.etcd import EtcdMember
 from e2d.model.identities import ClusterID, MemberID, Revision
@@ -48,6 +48,7 @@ class NewestBackup:
     revision: int | None = None
     taken_at: datetime | None = None
     is_shared: bool = False
+    warning: str | None = field(default=None, eq=False)
 
 
 @frozen(kw_only=True)
@@ -136,6 +137,28 @@ class FoundingClaim:
         return f"founding-{self.number:06d}.json"
 
 
+@frozen(kw_only=True)
+class Elsewhere:
+    """
+    Backups that are not in the store, but in its old versions or its copy.
+
+    :param ways: advice that brings them back, for each of the places.
+    :param failure: why a place did not answer, which never counts as empty.
+    :param unchecked: why old versions cannot be listed at all.
+    """
+
+    places: tuple[str, ...] = ()
+    ways: tuple[str, ...] = ()
+    folders: tuple[ClusterFolder, ...] = ()
+    failure: str | None = None
+    unchecked: str | None = None
+
+    @property
+    def clusters(self) -> tuple[StoredCluster, ...]:
+        """The clusters of the folders, the latest generation last."""
+        return tuple(StoredCluster(**asdict(folder)) for folder in sorted(self.folders))
+
+
 @frozen
 class StoreAnswer:
     """
@@ -156,6 +179,7 @@ class StoreAnswer:
     :param asked_at: when the store was asked, in seconds of the reactor's clock.
     :param watched_for: for how many seconds it has answered without a failure.
     :param is_partial: the first look has not ended, and has only read these claims.
+    :param elsewhere: only looked for if the store is empty or lacks something.
     """
 
     state: StoreState
@@ -171,6 +195,7 @@ class StoreAnswer:
     clusters: tuple[StoredCluster, ...] = field(default=(), kw_only=True)
     claims: tuple[RestoreClaim, ...] = field(default=(), kw_only=True)
     foundings: tuple[FoundingClaim, ...] = field(default=(), kw_only=True)
+    elsewhere: Elsewhere = field(default=Elsewhere(), kw_only=True)
     is_partial: bool = field(default=False, kw_only=True)
     asked_at: float = field(default=0.0, kw_only=True, eq=False)
     watched_for: float = field(default=0.0, kw_only=True, eq=False)

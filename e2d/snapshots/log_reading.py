@@ -30,7 +30,7 @@ from e2d.archive.segments import Header, Records, Segment, read_segments
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.protection import Warn, Weakness, examine
-from e2d.snapshots.stores.listing import PAGE
+from e2d.snapshots.stores.listing import PAGE, objects_below
 from e2d.snapshots.stores.objects import pieces_of, read_in_pool, read_up_to
 from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL, WIDE, CallsAhead
 from e2d.support.files import RunInPool
@@ -74,7 +74,7 @@ async def list_log(
     prefix = log_prefix(folder)
     position = f"{prefix}{after + 1:020d}"
     while len(found) <= MAX_LISTED:
-        page = await store.objects_after(position, PAGE)
+        page = await objects_below(store, prefix, position, PAGE)
         inside = [each for each in page.objects if each.name.startswith(prefix)]
         for each in inside:
             name = LogName.parse(each.name)

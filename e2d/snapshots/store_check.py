@@ -15,7 +15,9 @@ from e2d.archive.names import ClusterFolder
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import RestoreClaim, StoreAnswer, StoreState
+from e2d.model.store import Elsewhere
 from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.lost import lacks_backups, look_elsewhere
 from e2d.snapshots.survey import Heartbeats, StoreSurvey, unverified
 from e2d.support.services import start_logged
 
@@ -87,18 +89,22 @@ class StoreCheck:
 
     :param on_change: called when the answer is another than before.
     :param keys: loads the keys that check signatures.
+    :param copy: the store of ``snapshot.copy.file``.
     """
 
     _clock: IReactorTime
     _store: ISnapshotStore
     _on_change: Callable[[], None]
     _keys: Callable[[], Awaitable[SnapshotKeys]] = field(factory=_without_keys)
+    _copy: ISnapshotStore | None = None
     _log: Logger = field(factory=Logger)
     _watch: _Watch = field(factory=_Watch, init=False)
     _answer: StoreAnswer | None = field(default=None, init=False)
     _answered_at: float = field(default=0.0, init=False)
     _asked_at: float | None = field(default=None, init=False)
     _asking: bool = field(default=False, init=False)
+    _elsewhere: Elsewhere = field(factory=Elsewhere, init=False)
+    _elsewhere_until: float = field(default=0.0, init=False)
 
     def current_answer(
         self, max_age: float = NOT_EMPTY_CHECK_SECONDS
@@ -122,13 +128,26 @@ class StoreCheck:
 
     async def _update_answer(self) -> None:
         try:
-            answer = await self._check_store()
+            answer = await self._with_elsewhere(await self._check_store())
         finally:
             self._asking = False
         before, self._answer = self._answer, answer
         self._answered_at = self._clock.seconds()
         if answer != before:
             self._on_change()
+
+    async def _with_elsewhere(self, answer: StoreAnswer) -> StoreAnswer:
+        if not lacks_backups(answer):
+            return answer
+        is_empty = answer.state is StoreState.EMPTY
+        # Only for an empty store does a decision depend on it.
+        if is_empty or self._clock.seconds() >= self._elsewhere_until:
+            found = await look_elsewhere(self._store, self._copy, self._clock)
+            if found.unchecked not in (None, self._elsewhere.unchecked):
+                self._log.warn("e2d {unchecked}", unchecked=found.unchecked)
+            self._elsewhere = found
+            self._elsewhere_until = self._clock.seconds() + NOT_EMPTY_CHECK_SECONDS
+        return evolve(answer, elsewhere=self._elsewhere)
 
     def _take_early(self, claim: RestoreClaim) -> None:
         """Let a claim count at once, since the rest of the look may hang."""

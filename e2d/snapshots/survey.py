@@ -15,16 +15,19 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
+from math import inf
 
 from attrs import evolve, frozen
 
 from e2d.archive.catalogue import Catalogue
+from e2d.archive.change_log import LogObject
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import MAX_WATCHED, Histories
-from e2d.archive.history import Contents, History
+from e2d.archive.history import Contents, History, LogPart, Table
 from e2d.archive.manifest import ClusterHeartbeat, decode_heartbeat, heartbeat_path
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
-from e2d.archive.refusals import LogBroken, NotListed, NotRestorable
+from e2d.archive.refusals import Incomplete, LogBroken, NotListed
+from e2d.archive.remains import Remains
 from e2d.cluster.etcd_keys import MAX_SIZE
 from e2d.interfaces import ORIGINAL, ISnapshotStore, ObjectMissing
 from e2d.model import (
@@ -86,6 +89,8 @@ class StoreSurvey:
         contents = fetcher.contents(
             catalogue, catalogue.log if outline.is_whole else None
         )
+        logs = Table(partial(_log_part, outline, catalogue, contents))
+        contents = evolve(contents, logs=logs)
         for folder, content in heartbeats.items():
             contents.heartbeats[folder] = unverified(folder, content)
         with suppress(ArchiveError):
@@ -106,18 +111,16 @@ class StoreSurvey:
         """Add the backup to restore, or why there is none."""
         try:
             newest = self._newest(contents, heartbeats, found.claims)
-        except NotRestorable as error:
-            return evolve(
-                found,
-                doubt=error.reason,
-                choices=error.failure.offers,
-                unlisted=str(error.name) if isinstance(error, NotListed) else None,
-                has_lost=isinstance(error, LogBroken | NotListed),
-            )
         except KeyMissing as error:
             return evolve(found, doubt=error.reason, advice=error.offer())
         except ArchiveError as error:
-            return evolve(found, doubt=str(error))
+            return evolve(
+                found,
+                doubt=error.failure.reason,
+                choices=Remains(contents).offered(error).failure.offers,
+                unlisted=error.name if isinstance(error, Incomplete) else None,
+                has_lost=isinstance(error, LogBroken | NotListed),
+            )
         if newest is None:
             lineage = next((f"{each.lineage}/" for each in heartbeats), None)
             return evolve(
@@ -210,7 +213,15 @@ class StoreSurvey:
         source = SnapshotSource(manifest.name)
         if point.revision > manifest.revision:
             source = SnapshotSource.up_to(manifest.name, point.revision)
+        for folder in latest:
+            if heartbeats[folder] is None:  # Note [Part of a store] in `histories`
+                raise Incomplete(
+                    f"the snapshot store lacks the heartbeat {heartbeat_path(folder)},"
+                    " as an unfinished copy does, so later backups may be missing",
+                    max(source.name, f"{folder}/"),
+                )
         return NewestBackup(
+            warning=point.warning,
             source=source,
             lineage=name.folder.lineage,
             cluster_id=name.folder.cluster_id,
@@ -227,6 +238,16 @@ class StoreSurvey:
                 decode_heartbeat(content, folder, self._keys.required)
         except ArchiveError as error:
             raise error.about(heartbeat_path(folder)) from None
+
+
+async def _log_part(
+    outline: Outline, catalogue: Catalogue, contents: Contents, part: LogPart
+) -> Sequence[LogObject]:
+    """A part of a log, without another listing if the outline has it."""
+    if part.after < outline.log_after.get(part.folder, inf):
+        return await contents.logs.read(part)
+    own = (found for found in catalogue.log if found.name.folder == part.folder)
+    return [found for found in own if found.name.last > part.after]
 
 
 def _with_clusters(

@@ -32,6 +32,7 @@ UNUSED_RIGHTS = {
     "s3:AbortMultipartUpload": "after a failed upload of a large snapshot",
     "autoscaling:RecordLifecycleActionHeartbeat": "while a launch or an end is slow",
     "s3:DeleteObject": "once backups are old enough to be merged or pruned",
+    "s3:GetLifecycleConfiguration": "after the first removal",
     "ssm:UpdateInstanceInformation": "by SSM's agent",
     "ssmmessages:CreateControlChannel": "by SSM's agent",
     "ssmmessages:CreateDataChannel": "by SSM's agent",
@@ -216,7 +217,10 @@ class FleetTests(SynchronousTestCase):
         ]
         # This adds nothing: the right to a path includes all levels below it.
         below = ("ssm:GetParametersByPath", "parameter/e2d/orders/pki/*")
-        self.assertEqual(unused, [below])
+        self.assertEqual(unused[-1:], [below])
+        # Old versions of backups are only read after a loss.
+        others = {(action, arn.partition("/")[2]) for action, arn in unused[:-1]}
+        self.assertLessEqual(others, {("s3:GetObjectVersion", "backups/*")})
 
     def test_image_cannot_install(self) -> None:
         """A refresh stops at an image on which the package cannot be installed."""

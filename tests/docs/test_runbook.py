@@ -51,6 +51,7 @@ FOLLOWED = {
     "E2D-W06": f"{ADVICE}.DataTests.test_begun_anew",
     "E2D-W07": "integration.daemon.test_daemon.PauseTests"
     ".test_observing_founds_nothing_until_resumed",
+    "E2D-H29": "system.test_store_lost.OneNodeTests.test_deleted",
     "E2D-W09": "integration.daemon.test_surroundings.DataTests.test_disk_that_fills_up",
     "E2D-W11": "integration.daemon.test_remedies.DeniedTests.test_log_in",
     "E2D-W12": "integration.daemon.test_remedies.FullTests.test_make_room",

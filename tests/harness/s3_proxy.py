@@ -44,6 +44,8 @@ _KINDS = [
     ("complete", r"POST .*[?&]uploadId="),
     ("abort", r"DELETE .*[?&]uploadId="),
     ("list", r"GET .*[?&]list-type="),
+    ("versions", r"GET .*[?&]versions\b"),
+    ("rules", r"GET .*[?&]lifecycle\b"),
     ("size", r"HEAD "),
     ("write", r"PUT "),
     ("read", r"GET "),

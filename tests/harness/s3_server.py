@@ -79,6 +79,30 @@ class S3Server:
         self.client().create_bucket(Bucket=name)
         return name
 
+    def locked_bucket(self) -> str:
+        """The name of a new one, whose versions nobody can delete for a day."""
+        name = f"locked-{os.urandom(4).hex()}"
+        client = self.client()
+        client.create_bucket(Bucket=name, ObjectLockEnabledForBucket=True)
+        rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
+        lock = {"ObjectLockEnabled": "Enabled", "Rule": rule}
+        client.put_object_lock_configuration(Bucket=name, ObjectLockConfiguration=lock)
+        return name
+
+    def keep_versions(self, bucket: str) -> None:
+        """Turn its versioning on."""
+        self.client().put_bucket_versioning(
+            Bucket=bucket, VersioningConfiguration={"Status": "Enabled"}
+        )
+
+    def delete_all(self, bucket: str, part: str = "") -> None:
+        """Delete the objects with this in their names, as ``aws s3 rm`` does."""
+        client = self.client()
+        for page in client.get_paginator("list_objects_v2").paginate(Bucket=bucket):
+            for found in page.get("Contents", ()):
+                if part in found["Key"]:
+                    client.delete_object(Bucket=bucket, Key=found["Key"])
+
     def keep_everything(self, bucket: str) -> None:
         """Nobody may remove anything from it any more."""
         statement = {

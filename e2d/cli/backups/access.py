@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cache, partial
 from typing import TYPE_CHECKING, TypeVar
 
@@ -20,13 +20,16 @@ from e2d.archive.names import SnapshotName
 from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.options import KeyOptions, Wanted, point_lines
 from e2d.cli.config import file_or_packaged, load_or_refuse, service_file
-from e2d.cli.terminal import Failed, WrongUsage, echo, run_with_reactor
+from e2d.cli.terminal import Failed, WrongUsage, echo, print_note, run_with_reactor
 from e2d.config import needs
 from e2d.interfaces import EtcdError, SnapshotFailed, StoreError
+from e2d.interfaces.snapshot_store import Period
 from e2d.snapshots.contents import answer
-from e2d.snapshots.encryption_keys import load_keys
+from e2d.snapshots.encryption_keys import SnapshotKeys, load_keys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.protection import Weakness
+from e2d.snapshots.stores.as_of import store_as_of_time
+from e2d.snapshots.stores.versions import versions_of
 from e2d.status.text import printable
 
 if TYPE_CHECKING:
@@ -47,6 +50,7 @@ def with_backup(
     opening: KeyOptions,
     work: Callable[[SnapshotThreads, SnapshotFetcher, Backup], Awaitable[_T]],
     wanted: Wanted | None,
+    as_of: Period | None = None,
 ) -> tuple[Backup, _T]:
     """
     Choose a backup, and run a coroutine with it.
@@ -77,9 +81,14 @@ def with_backup(
             backup = await fetcher.choose_file(os.path.basename(path))
         if backup.warning:
             click.echo(backup.warning, err=True)
-        return backup, await work(pool, fetcher, backup)
+        try:
+            return backup, await work(pool, fetcher, backup)
+        except ArchiveError as error:
+            raise (
+                error if path else await fetcher.offered(error, backup.source)
+            ) from None
 
-    return with_store(configuration, run, path)
+    return with_store(configuration, run, path, as_of)
 
 
 def _require_generation(backup: Backup, generation: int | None) -> None:
@@ -123,6 +132,26 @@ async def _with_its_log(
     return backup
 
 
+async def warn_of_missing(store: ISnapshotStore) -> None:
+    """Add to ``e2d snapshot list`` what shows that the store is incomplete."""
+    fetcher = SnapshotFetcher(store, SnapshotKeys(), warn=lambda *_weakness: None)
+    try:
+        backup, _ = await fetcher.choose_point(None)
+    except ArchiveError as error:
+        options = sys.argv[sys.argv.index("list") + 1 :] if "list" in sys.argv else []
+        fetch = Command("e2d snapshot fetch", *options, where=Place.AS_TYPED)
+        if advice := [
+            offer.advice(fetch.with_options(*offer.arguments, "--output", "backup.db"))
+            for offer in error.failure.offers
+        ]:
+            echo("WARNING: " + joined("; ", [error.failure.reason, *advice]), err=True)
+    except StoreError as error:
+        echo(Advice("warning: cannot check for missing backups: ", error), err=True)
+    else:
+        if backup.warning:
+            echo(backup.warning, err=True)
+
+
 async def make_fetcher(
     configuration: Configuration,
     opening: KeyOptions,
@@ -149,12 +178,15 @@ def with_store(
     configuration: Configuration,
     work: Callable[[SnapshotThreads, ISnapshotStore], Awaitable[_T]],
     path: str | None = None,
+    as_of: Period | None = None,
 ) -> _T:
     """
     Run a coroutine with the configured store.
 
     :param path: a file to use instead of the store.
     """
+    if path is not None and as_of is not None:
+        raise WrongUsage(f"{printable(path)} is a file: leave out --store-as-of")
     url = configuration.snapshot.file
     if url is None and path is None:
         raise WrongUsage(
@@ -168,9 +200,34 @@ def with_store(
         with store_threads(reactor) as pool:
             if path is not None:
                 return await work(pool, store_of_file(path, pool.run))
-            return await work(pool, make_store(configuration, pool.run))
+            store = await store_as_of_time(make_store(configuration, pool.run), as_of)
+            try:
+                return await work(pool, store)
+            except ArchiveError:
+                await note_ways_back(configuration, pool, store)
+                raise
 
     return run_with_reactor(run)
+
+
+async def note_ways_back(
+    configuration: Configuration, pool: SnapshotThreads, store: ISnapshotStore
+) -> None:
+    """Say where else there are backups, if the store is empty or lacks some."""
+    from e2d.snapshots.lost import lacks_backups, look_elsewhere
+    from e2d.snapshots.survey import StoreSurvey
+    from e2d.tap.backups.stores import make_copy_store
+
+    copy = make_copy_store(configuration, pool.run)
+    with suppress(ArchiveError, StoreError):
+        if copy is None and await versions_of(store) is None:
+            return
+        if lacks_backups((await StoreSurvey(store, SnapshotKeys()).run())[0]):
+            found = await look_elsewhere(store, copy, pool.reactor)
+            for place, way in zip(found.places, found.ways, strict=True):
+                print_note(f"there are backups in {place}; " + way)
+            for problem in filter(None, (found.unchecked, found.failure)):
+                print_note(problem)
 
 
 @contextmanager
@@ -217,13 +274,16 @@ def _command_for(choice: Alternative) -> Command:
     replaced = {"--generation"} if choice.version or choice.generation else set()
     if choice.version or choice.revision:
         replaced |= {"--revision", "--time"}
+    typed = (
+        click.get_current_context().params.get("version") if choice.version else None
+    )
     words, rest = [], iter(sys.argv[1:])
     for word in rest:
         if word == "--":
             words += [word, *rest]
         elif word in replaced:
             next(rest, None)
-        elif word.partition("=")[0] not in replaced:
+        elif word != typed and word.partition("=")[0] not in replaced:
             words.append(word)
     return Command("e2d", *words, where=Place.AS_TYPED).with_options(*choice.arguments)
 

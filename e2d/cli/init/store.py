@@ -11,9 +11,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from e2d.cli.backups.access import store_threads
-from e2d.cli.terminal import Failed, WrongUsage
+from e2d.cli.terminal import Failed, WrongUsage, print_note
 from e2d.config import Configuration
 from e2d.interfaces import IDaemonReactor, StoreError
+from e2d.snapshots.stores.azure_settings import CREDENTIALS_FILE
 
 _S3_VARIABLES = {
     "endpoint": ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"),
@@ -30,6 +31,11 @@ HIDDEN_FROM_SERVICE = ("/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/")  
 
 _CLOSED_TO_SERVICE = (*HIDDEN_FROM_SERVICE, "/boot/", "/etc/", "/usr/")
 """The hidden directories, and the ones that ``ProtectSystem`` makes read-only."""
+
+_USED = (
+    "choose another --store. To add a machine or to restore, use the node/ directory of"
+    " the first `e2d init`: new keys cannot open its backups"
+)
 
 
 def settings_for(url: str, out_dir: Path) -> dict[str, object]:
@@ -54,6 +60,7 @@ def settings_for(url: str, out_dir: Path) -> dict[str, object]:
 
 async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> None:
     """:raises Failed: the store cannot be listed or written, or is not empty."""
+    from e2d.snapshots.lost import look_elsewhere
     from e2d.snapshots.stores.objects import try_upload
     from e2d.tap.backups.stores import make_store
 
@@ -68,10 +75,15 @@ async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> No
         try:
             if found := (await store.objects_after("", 4)).objects:
                 raise Failed(
-                    f"{store.url} is not empty: it has {found[0].name}; choose another"
-                    " --store. To add a machine or to restore, use the node/ directory"
-                    " of the first `e2d init`: new keys cannot open its backups"
+                    f"{store.url} is not empty: it has {found[0].name}; {_USED}"
                 )
+            lost = await look_elsewhere(store, None, reactor)
+            if lost.places:
+                raise Failed(
+                    f"{store.url} has deleted backups (`e2d explain E2D-H29`); {_USED}"
+                )
+            if problem := lost.unchecked or lost.failure:
+                print_note(problem)
             await try_upload(store, "e2d-init")
         except StoreError as error:
             raise Failed(f"{error}. {advice}") from None
@@ -84,9 +96,10 @@ def prepare(configuration: Configuration) -> Iterator[str]:
         yield "there are NO BACKUPS until you set the section snapshot in e2d.yaml"
         return
     if not url.startswith("file://"):
+        source = CREDENTIALS_FILE if url.startswith("az://") else "the machine's role"
         yield (
             "the store was tried with your credentials. The service takes its own from"
-            " the machine's role, or from variables in /etc/e2d.conf (mode 600)"
+            f" {source}, or from variables in /etc/e2d.conf (mode 600)"
         )
         return
     path = url.removeprefix("file://")

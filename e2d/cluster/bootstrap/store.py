@@ -10,7 +10,7 @@ So a store whose listing wrongly shows nothing still refuses a second founding.
 
 from __future__ import annotations
 
-from e2d.advice import Advice
+from e2d.advice import Advice, joined
 from e2d.advice.recovery import restore_command
 from e2d.cluster.codes import Code
 from e2d.cluster.jobs import job_for, start_when_due
@@ -18,7 +18,7 @@ from e2d.cluster.peers import bootstrap_records
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Step, Wait
 from e2d.cluster.wording import list_names
-from e2d.model import BootstrapProposal, FoundingClaim, StoreState
+from e2d.model import BootstrapProposal, FoundingClaim, StoreAnswer, StoreState
 
 
 def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
@@ -29,6 +29,8 @@ def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
     if any(each.state.record.phase for each in view.others):
         reason = "waiting to be invited to join: the cluster has just been restored"
         return Wait(code=Code.NOT_INVITED, reason=reason)
+    if (halt := store_emptied(view.store, "no empty cluster is created")) is not None:
+        return halt
     if situation.policy.require_snapshot:
         return Halt(
             code=Code.SNAPSHOT_REQUIRED,
@@ -43,6 +45,20 @@ def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
         )
     forbids = None if situation.policy.store is None else _store_forbids(situation)
     return forbids or _backups_remembered(situation)
+
+
+def store_emptied(store: StoreAnswer, consequence: str) -> Halt | None:
+    """Halt if an empty store is not new, since its backups are elsewhere."""
+    if store.state is not StoreState.EMPTY or not store.elsewhere.places:
+        return None
+    return Halt(
+        code=Code.STORE_EMPTIED,
+        reason="the snapshot store is empty, but there are backups in"
+        f" {' and in '.join(store.elsewhere.places)}, so {consequence}",
+        remedy=joined("; ", store.elsewhere.ways)
+        + "; to go on without the old data instead, point snapshot.file and any"
+        " snapshot.copy.file to new locations, and restart e2d",
+    )
 
 
 def _backups_remembered(situation: Situation) -> Halt | None:
@@ -68,7 +84,14 @@ def _backups_remembered(situation: Situation) -> Halt | None:
 def _store_forbids(situation: Situation) -> Halt | Wait | None:
     answer = situation.observation.store
     if answer is not None and answer.state is StoreState.EMPTY:
-        return _claimed_by_another(situation)
+        if answer.elsewhere.failure is None:
+            return _claimed_by_another(situation)
+        return Halt(
+            code=Code.STORE_UNCLEAR,
+            reason="the snapshot store is empty, but e2d cannot check whether it has"
+            f" lost backups, so no new cluster is created: {answer.elsewhere.failure}",
+            remedy="fix the cause of that error; e2d retries",
+        )
     if answer is None or _has_just_joined(situation):
         answered = "it has not answered yet" if answer is None else answer.words
         return Wait(

@@ -46,6 +46,7 @@ _LOOKS_LOST = _WITHOUT_QUORUM | {
     Code.STARTING,
     Code.LOST,
     Code.STORE_HOLDS,
+    Code.STORE_EMPTIED,
     Code.RESTORE_DUE,
     Code.INSTANCES_AWAITED,
     Code.NOT_INVITED,

@@ -13,9 +13,11 @@ node id.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from attrs import frozen
 
-from e2d.advice import Advice, Command, joined
+from e2d.advice import Advice, Command, commands_of, joined
 from e2d.advice.recovery import gone_option, restore_command
 from e2d.cluster.bootstrap.preconditions import restore_forbidden
 from e2d.cluster.bootstrap.rivals import cluster_exists, withdrawal_check
@@ -37,7 +39,7 @@ from e2d.model import (
     SurvivorSource,
     format_id,
 )
-from e2d.model.recovery import FailureCause
+from e2d.model.recovery import FailureCause, RestoreOffer
 
 
 @frozen
@@ -140,14 +142,37 @@ def log_advice(cause: FailureCause) -> str | None:
     )
 
 
+def failure_advice(
+    situation: Situation, problem: str, cause: FailureCause
+) -> str | None:
+    """What to do if a damaged backup has ended a restore, which offered another."""
+    offers = [
+        RestoreOffer("for the state named above", command.argv[3:])
+        for command in commands_of(problem)
+        if command.argv[:3] == restore_command().argv and "--revision" in command.argv
+    ]
+    if cause.lacks_key or not offers:
+        return log_advice(cause)
+    return Advice(
+        "put the missing or damaged object back if you have a copy; otherwise, ",
+        offers_advice(situation, offers),
+    )
+
+
 def store_advice(situation: Situation) -> str | None:
     """The commands that restore what e2d does not restore by itself, if any."""
-    store, unreachable = situation.recovery.store, unaccounted(fences(situation))
+    store = situation.recovery.store
+    return offers_advice(situation, filter(None, (*store.choices, store.advice)))
+
+
+def offers_advice(situation: Situation, offers: Iterable[RestoreOffer]) -> str | None:
+    """The commands of some offers, each with the ``--gone`` that it needs."""
+    unreachable = unaccounted(fences(situation))
     ways = joined(
         "; ",
         (
             offer.advice(restore_command(*offer.arguments, *gone_option(unreachable)))
-            for offer in filter(None, (*store.choices, store.advice))
+            for offer in offers
         ),
     )
     if not ways or not unreachable:
@@ -164,13 +189,17 @@ def _needs_a_person(situation: Situation) -> Halt | None:
     order, newest = view.order, view.store.newest
     if view.store.doubt is not None and not _is_listed_elsewhere(view):
         advice = store_advice(situation) or _NAME_ONE
+        if view.store.unlisted or view.store.has_lost:
+            advice = "if the store is still being copied, wait; otherwise, " + advice
+        advice = joined("; ", (*view.store.elsewhere.ways, advice))
         return not_by_itself(view, view.store.doubt, advice)
     if newest is not None and newest.cluster_name not in (None, policy.cluster_name):
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
         return not_by_itself(view, why, _NAME_ONE)
     if order is not None and order.kind is OrderKind.STOP:
         why = order.problem or f"{order.by} ran `e2d recover --stop`"
-        return not_by_itself(view, why, log_advice(order.cause) or _RECOVER)
+        advice = failure_advice(situation, why, order.cause) or _RECOVER
+        return not_by_itself(view, why, advice)
     if not policy.restores_snapshots:
         return not_by_itself(view, "recovery.mode is manual", _RECOVER)
     if _is_too_old(situation):

@@ -7,7 +7,7 @@ from hashlib import sha256
 
 from attrs import evolve, frozen
 
-from e2d.advice import Advice, Command
+from e2d.advice import Advice, Command, joined
 from e2d.advice.recovery import gone_option, restore_command
 from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
 from e2d.cluster.guards import recovery_forbidden
@@ -346,6 +346,7 @@ def _newest(situation: Situation, order: RecoveryOrder) -> RecoveryOrder | Refus
         restore_command("VERSION"),
         ", or give a file in place of VERSION",
     )
+    advice = joined("; or ", (*view.store.elsewhere.ways, advice))
     return Refusal(
         Advice(
             "no reachable node has data, and e2d cannot choose a snapshot: ",
@@ -408,7 +409,7 @@ def _of_order(
         action=order.kind.value,
         lines=(
             *_what_is_lost(ordered, order),
-            *_shared_log(ordered, command, order),
+            *_backup_warnings(ordered, command, order),
             *_last_failure(situation, order),
             *_who_is_fenced(ordered, order),
         ),
@@ -460,14 +461,14 @@ def _survivors_or_backup(situation: Situation, order: RecoveryOrder) -> Iterator
     yield f"Will be lost: writes that no remaining node ({names}) has received{nor}."
 
 
-def _shared_log(
+def _backup_warnings(
     situation: Situation, command: RecoveryCommand, order: RecoveryOrder
 ) -> Iterator[str]:
-    """A command that names a snapshot has given this warning itself."""
+    """A command that names a snapshot has given these warnings itself."""
     view = situation.recovery
     newest, used = view.store.newest, order.snapshot or view.competing_backup[1]
-    if newest and newest.is_shared and newest.source == used and not command.snapshot:
-        yield SHARED_LOG
+    if newest and newest.source == used and not command.snapshot:
+        yield from filter(None, [SHARED_LOG * newest.is_shared, newest.warning])
 
 
 def _last_failure(situation: Situation, order: RecoveryOrder) -> Iterator[str]:

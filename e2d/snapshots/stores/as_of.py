@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
 from typing import NoReturn, TypeVar
 
@@ -11,12 +11,13 @@ from attrs import define, field
 
 from zope.interface import implementer
 
+from e2d.archive.manifest import heartbeat_path
+from e2d.archive.names import ClusterFolder
 from e2d.interfaces.snapshot_store import (
     ORIGINAL,
     BlockingReader,
     IOldVersions,
     ISnapshotStore,
-    NoOldVersions,
     ObjectMissing,
     ObjectPage,
     ObjectVersion,
@@ -24,13 +25,18 @@ from e2d.interfaces.snapshot_store import (
     StoredObject,
     StoreError,
 )
-from e2d.snapshots.stores.listing import PAGE, all_objects
-from e2d.snapshots.stores.wrappers import versions_of
+from e2d.snapshots.stores.listing import PAGE, all_objects, backups_after
+from e2d.snapshots.stores.versions import folders_in, skim, versions_of
 
 _T = TypeVar("_T")
 
 _MAX_REMEMBERED = 20_000
 """So many listed objects can be read without another listing; about 10 MB."""
+
+_NOT_THEN = (
+    "of that time: it was written later, was deleted earlier, or its version has"
+    " expired; give --store-as-of another time, or a period such as '1d ago..now'"
+)
 
 
 async def store_as_of_time(
@@ -44,14 +50,19 @@ async def store_as_of_time(
     if period is None:
         return store
     versions = await versions_of(store)
-    first, _ = await versions.page("", ("", None), PAGE)
-    # Objects that were written without versioning have the version "null".
-    if {v.version_id for v in first} <= {"null"} and not await versions.are_kept():
-        raise NoOldVersions(
-            f"{store.url} shows no sign of versioning, so its past is not known; leave"
-            " out --store-as-of"
+    if versions is None or not (folders := await folders_in(versions)):
+        raise StoreError(
+            f"{store.url} has no old versions of backups: --store-as-of needs an S3"
+            " bucket with versioning, whose versions have not expired"
         )
-    return StoreAsOf(store.url, versions, period)
+    past = StoreAsOf(store.url, versions, period)
+    saved = [f for f in folders if (await backups_after(past, f, ""))[0].snapshots]
+    if not saved:
+        raise StoreError(f"{store.url} has no snapshot {_NOT_THEN}")
+    # Older snapshots outlive the versions of a time, and would pass for the newest.
+    if period.end and not await past.version_of(heartbeat_path(saved[-1])):
+        raise StoreError(f"{store.url} has no {heartbeat_path(saved[-1])} {_NOT_THEN}")
+    return past
 
 
 @implementer(ISnapshotStore)
@@ -70,8 +81,12 @@ class StoreAsOf:
 
     async def objects_after(self, name: str, limit: int) -> ObjectPage:
         """See `ISnapshotStore.objects_after`."""
+        return await self.objects_below("", name, limit)
+
+    async def objects_below(self, prefix: str, name: str, limit: int) -> ObjectPage:
+        """See `e2d.snapshots.stores.listing.objects_below`."""
         found: list[StoredObject] = []
-        async with aclosing(self._existing("", name)) as versions:
+        async with aclosing(self.existing(prefix, name)) as versions:
             async for version in versions:
                 found.append(StoredObject(version.name, version.size_bytes or 0))
                 if len(found) == limit:
@@ -80,19 +95,27 @@ class StoreAsOf:
 
     async def original(self) -> StoredObject | None:
         """See `ISnapshotStore.original`."""
-        version = await self._version(ORIGINAL)
+        version = await self.version_of(ORIGINAL)
         return version and StoredObject(ORIGINAL, version.size_bytes or 0)
 
     async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
         """See `ISnapshotStore.read`."""
-        version = await self._version(name)
+        version = await self.version_of(name)
         if version is None:
             raise ObjectMissing(f"{self.url} has no version of {name} of that time")
         return await self._versions.read(name, consume, version.version_id)
 
+    async def landmarks(self) -> AsyncIterator[ClusterFolder | StoredObject]:
+        """See Note [Delete markers] in `e2d.snapshots.stores.listing`."""
+        async for found in skim(self._versions):
+            if isinstance(found, ClusterFolder):
+                yield found
+            elif version := await self.version_of(found.name):
+                yield StoredObject(version.name, version.size_bytes or 0)
+
     async def is_replaced(self, name: str) -> bool:
         """Whether an object has been overwritten or deleted since."""
-        version = await self._version(name)
+        version = await self.version_of(name)
         return version is not None and not version.is_latest
 
     async def _refuse(self, name: str, *_: object) -> NoReturn:
@@ -100,21 +123,26 @@ class StoreAsOf:
 
     write = create = upload = remove = _refuse
 
-    async def _version(self, name: str) -> ObjectVersion | None:
+    async def version_of(self, name: str) -> ObjectVersion | None:
+        """The version of an object that counts, if any."""
         if name not in self._listed:
-            async with aclosing(self._existing(name, "")) as versions:
+            async with aclosing(self.existing(name, "")) as versions:
                 await anext(versions, None)
         return self._listed.get(name)
 
-    async def _existing(
+    async def existing(
         self, prefix: str, after: str
     ) -> AsyncGenerator[ObjectVersion, None]:
         """The version of each object, with one page of the listing in memory."""
-        position: tuple[str, str | None] | None = (after, None)
+        position: tuple[str, str | None] | None = (
+            after if after >= prefix else "",
+            None,
+        )
         decided = after
         while position is not None:
-            page, position = await self._versions.page(prefix, position, PAGE)
-            for version in page:
+            page = await self._versions.page(prefix, position, PAGE)
+            position = page.following
+            for version in page.versions:
                 if version.name <= decided or not self._counts(version):
                     continue
                 decided = version.name

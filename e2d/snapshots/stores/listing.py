@@ -9,6 +9,14 @@ the rest of the folder in which the page ends. The end of that folder is then li
 from the backup that its heartbeat names. The heartbeat only says where to begin: if
 that leads to no backup, or is far from the end, the end is found by bisection. So the
 cost depends on the number of clusters, and not on the number of their objects.
+
+Note [Delete markers]
+---------------------
+A versioned bucket gains a delete marker for each merged part of the log. A listing does
+not show them, but the server has to scan them, even with a delimiter. A page of old
+versions has a bounded cost. So a store with many markers finds its claims and folders
+that way, and yields them from its optional ``landmarks()``. Of each folder, only the
+snapshots and the log after the newest one are then listed.
 """
 
 from __future__ import annotations
@@ -18,11 +26,15 @@ from math import isqrt
 
 from attrs import define, field
 
+from twisted.internet.defer import Deferred, succeed
+
 from e2d.archive.catalogue import Catalogue, StoredSnapshot, catalogue_of
+from e2d.archive.change_log import log_prefix
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, decode_heartbeat, heartbeat_path
 from e2d.archive.names import (
     MANIFEST_SUFFIX,
+    SNAPSHOT_SUFFIX,
     ClusterFolder,
     SnapshotName,
     skippable_prefix,
@@ -54,12 +66,28 @@ class Outline:
     :ivar sizes: bytes by the names of the objects that were listed.
     :ivar is_whole: whether these are all objects.
     :ivar cut: the folders whose ends are not listed yet.
+    :ivar log_after: of some folders, a revision after which all of the log is listed.
     """
 
     _store: ISnapshotStore
     sizes: dict[str, int] = field(factory=dict)
     is_whole: bool = True
     cut: set[ClusterFolder] = field(factory=set)
+    log_after: dict[ClusterFolder, int] = field(factory=dict)
+
+    async def add_folder(self, folder: ClusterFolder) -> None:
+        """List a folder without its older log."""
+        objects, following = await _page_in(self._store, folder, "", PAGE)
+        if following is not None:
+            self.cut.add(folder)
+            objects = [*objects, *await _end_of(self._store, folder)]
+        newest = catalogue_of(_sizes(objects).items()).newest_in(folder)
+        revision = 0 if newest is None else newest.revision
+        start = f"{log_prefix(folder)}{revision:020d}"
+        rest = await objects_below(self._store, f"{folder}/", start, PAGE)
+        self.sizes |= _sizes([*objects, *rest.objects])
+        if not rest.more:
+            self.log_after[folder] = revision
 
     async def catalogue(self) -> Catalogue:
         """
@@ -78,6 +106,10 @@ async def outline_of(store: ISnapshotStore) -> Outline:
 
     :raises StoreError: the store did not answer.
     """
+    if hasattr(store, "landmarks"):
+        outline = await _outline_around(store, store.landmarks())
+        if any(name.endswith(SNAPSHOT_SUFFIX) for name in outline.sizes):
+            return outline
     outline, after = Outline(store), ""
     while True:
         page = await store.objects_after(after, PAGE)
@@ -95,6 +127,35 @@ async def outline_of(store: ISnapshotStore) -> Outline:
             after = max(after, f"{prefix}~")
             if folder := ClusterFolder.parse(prefix.removesuffix("/")):
                 outline.cut.add(folder)
+
+
+async def _outline_around(
+    store: ISnapshotStore, landmarks: AsyncIterator[ClusterFolder | StoredObject]
+) -> Outline:
+    """See Note [Delete markers]. A folder is listed while the next one is sought."""
+    outline = Outline(store, is_whole=False)
+    listing = succeed(None)
+    try:
+        async for found in landmarks:
+            if isinstance(found, StoredObject):
+                outline.sizes[found.name] = found.size_bytes
+            else:
+                await listing
+                listing = Deferred.fromCoroutine(outline.add_folder(found))
+        await listing
+    finally:
+        listing.addErrback(lambda _failure: None).cancel()
+    return outline
+
+
+async def objects_below(
+    store: ISnapshotStore, prefix: str, name: str, limit: int
+) -> ObjectPage:
+    """As `ISnapshotStore.objects_after`, but a store may stop where a prefix ends."""
+    if not hasattr(store, "objects_below"):
+        return await store.objects_after(name, limit)
+    page: ObjectPage = await store.objects_below(prefix, name, limit)
+    return page
 
 
 async def catalogue_in(store: ISnapshotStore) -> Catalogue:
@@ -226,7 +287,7 @@ async def _page_in(
     store: ISnapshotStore, folder: ClusterFolder, after: str, limit: int
 ) -> tuple[Sequence[StoredObject], str | None]:
     """As `_without_split`, but only as far as backups of a folder can be."""
-    page = await store.objects_after(after or f"{folder}/", limit)
+    page = await objects_below(store, f"{folder}/0", after or f"{folder}/", limit)
     end = f"{folder}/1"  # a revision has fewer than 20 digits
     inside = tuple(each for each in page.objects if each.name < end)
     return _without_split(ObjectPage(inside, page.more and inside == page.objects))

@@ -7,7 +7,7 @@ Errors of ``boto3`` become a `StoreError`, with a line that says what to do.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from contextlib import closing, contextmanager, suppress
 from enum import Enum, auto
 from functools import partial
@@ -32,6 +32,7 @@ from botocore.parsers import ResponseParserError
 from zope.interface import implementer
 
 from e2d.archive.manifest import HEARTBEAT_NAME
+from e2d.archive.names import ClusterFolder
 from e2d.archive.retention import NO_ROOM_ADVICE
 from e2d.config.sections.snapshot import Snapshots
 from e2d.interfaces import (
@@ -229,7 +230,7 @@ def open_s3_store(
     if place.literal is not None:
         with as_store_error(url, "list"), closing(make_client()) as client:
             place = location_in_use(client, place)
-    notices = BucketNotices(url, place.prefix)
+    notices = BucketNotices(url, place)
     return S3Store(url, place, make_client, run_in_pool, notices)
 
 
@@ -252,6 +253,10 @@ class S3Store:
     _connecting: Lock = field(factory=Lock, init=False)
     _ranging: Lock = field(factory=Lock, init=False)
     _has_tried_condition: bool = field(default=False, init=False)
+    _versions: BucketVersions = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._versions = BucketVersions(self.url, self._location, self.ask, self.read)
 
     async def objects(self) -> tuple[StoredObject, ...]:
         """See `ISnapshotStore.objects`."""
@@ -259,9 +264,15 @@ class S3Store:
 
     async def objects_after(self, name: str, limit: int) -> ObjectPage:
         """See `ISnapshotStore.objects_after`."""
+        return await self.objects_below("", name, limit)
+
+    async def objects_below(self, prefix: str, name: str, limit: int) -> ObjectPage:
+        """See `e2d.snapshots.stores.listing.objects_below`."""
         return await self.ask(
             "list",
-            lambda client: list_page(client, self.url, self._location, name, limit),
+            lambda client: list_page(
+                client, self.url, self._location, name, limit, prefix
+            ),
         )
 
     async def original(self) -> StoredObject | None:
@@ -353,11 +364,15 @@ class S3Store:
                 "remove objects",
                 lambda client: client.delete_object(**self._request_key(name)),
             )
-            self._notices.note_removal(answer)
+            await self._notices.note_removal(answer, self.ask)
 
     async def versions(self) -> BucketVersions:
-        """See `e2d.snapshots.stores.wrappers.versions_of`."""
-        return BucketVersions(self.url, self._location, self.ask, self.read)
+        """See `e2d.snapshots.stores.versions.versions_of`."""
+        return self._versions
+
+    def landmarks(self) -> AsyncIterator[ClusterFolder | StoredObject]:
+        """See `BucketVersions.landmarks`."""
+        return self._versions.landmarks()
 
     async def ask(self, action: str, question: Callable[[Client], _T]) -> _T:
         """

@@ -13,9 +13,11 @@ from io import BytesIO
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 from attrs import define, evolve, field, frozen
+from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 from botocore.loaders import Loader
+from botocore.utils import determine_content_length
 
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
@@ -106,6 +108,9 @@ def _clean(path: str) -> str:
 _MAX_IDLE_CONNECTIONS = 64
 """More than the threads of a store. With fewer, requests would connect again."""
 
+_SMALL_BYTES = 64 * 1024
+"""A server may refuse more while it is sent, which would look like a network error."""
+
 _ADDRESSING_STYLES = {None: "auto", True: "path", False: "virtual"}
 """For ``snapshot.s3.pathStyle``. ``auto`` is ``virtual`` at Amazon, else ``path``."""
 
@@ -137,7 +142,14 @@ def connect(
         "s3", endpoint_url=place.endpoint, region_name=region, config=config
     )
     _request_encryption(client, options.s3)
+    client.meta.events.register("before-sign.s3.PutObject", _send_at_once)
     return client
+
+
+def _send_at_once(request: AWSRequest, **_: object) -> None:
+    """Spare a small object the round trip of ``Expect: 100-continue``."""
+    if determine_content_length(request.data) <= _SMALL_BYTES:
+        del request.headers["Expect"]
 
 
 def _request_encryption(client: Client, options: S3Options) -> None:
@@ -348,7 +360,7 @@ class MultipartUpload:
 
 
 def list_page(
-    client: Client, url: str, place: S3Location, after: str, limit: int
+    client: Client, url: str, place: S3Location, after: str, limit: int, below: str = ""
 ) -> ObjectPage:
     """
     See `ISnapshotStore.objects_after`. Blocks.
@@ -356,10 +368,10 @@ def list_page(
     A server may answer with fewer keys than were asked for, even with none, and have
     more. One that ignores ``StartAfter`` or does not sort is listed as far as needed.
     """
-    start = {"StartAfter": f"{place.prefix}{after}"} if after else {}
+    start = {"StartAfter": f"{place.prefix}{after}"} if after and after >= below else {}
     pages = client.get_paginator("list_objects_v2").paginate(
         Bucket=place.bucket,
-        Prefix=place.prefix,
+        Prefix=place.prefix + below,
         PaginationConfig={"PageSize": limit},
         **start,
     )
@@ -376,7 +388,8 @@ def list_page(
             # Web consoles make such an empty object for each folder.
             if name > after and not name.endswith("/"):
                 is_sorted = is_sorted and (not found or found[-1].name < name)
-                found.append(StoredObject(name, each["Size"]))
+                etag = each.get("ETag", "").strip('"')
+                found.append(StoredObject(name, each["Size"], etag=etag))
         more = page.get("IsTruncated", False)
         if more and not page.get("NextContinuationToken"):
             raise StoreError(

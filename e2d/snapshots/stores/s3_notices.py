@@ -1,13 +1,29 @@
-"""Logs what answers reveal about a bucket, which needs no further right."""
+"""Logs what answers reveal about a bucket."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
+from math import inf
 
 from attrs import define, field
+from botocore.exceptions import ClientError
 
 from twisted.logger import Logger
+
+from e2d.interfaces import StoreError
+from e2d.snapshots.stores.s3_client import Client, S3Call, S3Location
+
+_ADVISED_DAYS = 14
+"""The time to notice a deletion, holidays included."""
+
+_FEWEST_DAYS = 4
+
+_UNKNOWN = (
+    ", unless the bucket has one like it (e2d needs s3:GetLifecycleConfiguration to"
+    " check that)"
+)
 
 
 @define(eq=False, repr=False)
@@ -16,16 +32,15 @@ class BucketNotices:
     Warns once of each property of a bucket that costs money or safety.
 
     :param url: the store's, as configured.
-    :param prefix: the beginning of its keys.
     """
 
     _url: str
-    _prefix: str
+    _place: S3Location
     _log: Logger = field(factory=Logger)
     _lacks_conditions: bool = field(default=False, init=False)
     _is_versioned: bool = field(default=False, init=False)
 
-    def note_removal(self, answer: Mapping[str, object]) -> None:
+    async def note_removal(self, answer: Mapping[str, object], ask: S3Call) -> None:
         """
         Notice versioning by the delete marker in the answer to ``DeleteObject``.
 
@@ -39,16 +54,52 @@ class BucketNotices:
         if self._is_versioned or not is_kept:
             return
         self._is_versioned = True
+        days = None
+        with suppress(StoreError):
+            days = await ask("read the lifecycle rules", self._days_kept)
+        if days is None or days == inf:
+            self._advise_rule(_UNKNOWN if days is None else "")
+        elif days < _FEWEST_DAYS:
+            self._log.warn(
+                "{url}: a lifecycle rule has NoncurrentDays {days}, so a deletion"
+                " before a weekend may be permanent when it is noticed. Raise it to"
+                " {advised}",
+                url=self._url,
+                days=days,
+                advised=_ADVISED_DAYS,
+            )
+
+    def _days_kept(self, client: Client) -> float | None:
+        """When the rules let all old versions expire; None if that is not known."""
+        try:
+            answer = client.get_bucket_lifecycle_configuration(
+                Bucket=self._place.bucket
+            )
+        except ClientError as error:
+            code = error.response.get("Error", {}).get("Code")
+            return inf if code == "NoSuchLifecycleConfiguration" else None
+        days = inf
+        for rule in answer.get("Rules", ()):
+            only = dict(rule.get("Filter", {}))
+            prefix = only.pop("Prefix", rule.get("Prefix", ""))
+            applies = self._place.prefix.startswith(prefix) and not only
+            if applies and rule.get("Status") == "Enabled":
+                expiration = rule.get("NoncurrentVersionExpiration", {})
+                days = min(days, expiration.get("NoncurrentDays", inf))
+        return days
+
+    def _advise_rule(self, unless: str) -> None:
         rule = {
             "ID": "e2d",
             "Status": "Enabled",
-            "Filter": {"Prefix": self._prefix},
-            "NoncurrentVersionExpiration": {"NoncurrentDays": 1},
+            "Filter": {"Prefix": self._place.prefix},
+            "NoncurrentVersionExpiration": {"NoncurrentDays": _ADVISED_DAYS},
             "Expiration": {"ExpiredObjectDeleteMarker": True},
         }
         self._log.warn(
             "{url}: the bucket is versioned, so removed snapshots still take space. Add"
-            " this lifecycle rule, unless the bucket has one like it: {rule}",
+            " this lifecycle rule{unless}: {rule}",
+            unless=unless,
             url=self._url,
             rule=json.dumps(rule),
         )

@@ -6,36 +6,46 @@ https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectVersions.html
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable
 from heapq import merge
-from http import HTTPStatus
 from typing import Any
 
-from attrs import frozen
+from attrs import define
 from botocore.exceptions import ClientError
+from botocore.parsers import ResponseParserError
 
 from zope.interface import implementer
 
+from e2d.archive.names import ClusterFolder
 from e2d.interfaces.snapshot_store import (
     ORIGINAL,
     IOldVersions,
     NoOldVersions,
     ObjectVersion,
+    StoredObject,
     StoreError,
-    VersionsDenied,
+    VersionPage,
 )
 from e2d.snapshots.stores.s3_client import Client, S3Call, S3Location
+from e2d.snapshots.stores.versions import SKIMMED, skim
 
-_NO_SUCH_CALL = {
-    HTTPStatus.BAD_REQUEST,
-    HTTPStatus.NOT_FOUND,
-    HTTPStatus.METHOD_NOT_ALLOWED,
-    HTTPStatus.NOT_IMPLEMENTED,
-}
+_NO_SUCH_CALL = {200, 400, 404, 405, 501}
+"""Statuses of an answer that is no listing: 501 is usual, see minio/minio#10407."""
+
+_OTHER_CAUSES = {"ExpiredToken", "InvalidAccessKeyId", "NoSuchBucket", "RequestTimeout"}
+
+_MANY_DELETIONS = SKIMMED // 10
+
+_PLAIN_SEARCHES = 100
+"""So many searches follow before the next look for delete markers: about an hour."""
+
+
+class _Failed(StoreError):
+    """The server has answered a listing of versions with another error."""
 
 
 @implementer(IOldVersions)
-@frozen
+@define(eq=False, repr=False)
 class BucketVersions:
     """The versions of the objects of an `S3Store`."""
 
@@ -43,10 +53,30 @@ class BucketVersions:
     _place: S3Location
     _ask: S3Call
     read: Callable[..., Awaitable[Any]]
+    _plain_searches: int = 0
+
+    async def landmarks(self) -> AsyncIterator[ClusterFolder | StoredObject]:
+        """See Note [Delete markers] in `e2d.snapshots.stores.listing`."""
+        self._plain_searches -= 1
+        if self._plain_searches >= 0:
+            return
+        try:
+            first = await self.page("", ("", None), SKIMMED)
+        except (NoOldVersions, _Failed):  # a plain listing may work, or tells why not
+            first = VersionPage((), None)
+        deletions = sum(version.size_bytes is None for version in first.versions)
+        if first.following is None or deletions < _MANY_DELETIONS:
+            self._plain_searches = _PLAIN_SEARCHES
+            return
+        async for found in skim(self, first):
+            if isinstance(found, ClusterFolder):
+                yield found
+            elif found.size_bytes is not None:
+                yield StoredObject(found.name, found.size_bytes)
 
     async def page(
         self, prefix: str, after: tuple[str, str | None], limit: int
-    ) -> tuple[Sequence[ObjectVersion], tuple[str, str | None] | None]:
+    ) -> VersionPage:
         """See `IOldVersions.page`."""
         name, version_id = after
         start = {"KeyMarker": name and self._key(name), "VersionIdMarker": version_id}
@@ -56,13 +86,8 @@ class BucketVersions:
             MaxKeys=limit,
             **{key: value for key, value in start.items() if value},
         )
-        if _status(answer) == HTTPStatus.FORBIDDEN:
-            raise VersionsDenied(
-                f"{self._url}: may not list old versions; grant s3:ListBucketVersions"
-                " on the bucket to e2d's user or role"
-            )
-        if "Name" not in answer:
-            raise NoOldVersions(f"{self._url}: the server cannot list old versions")
+        if "Name" not in answer or "Error" in answer:
+            raise self._refusal(answer)
         # The client separates writes from deletions, and so loses their order.
         found = merge(
             map(self._version, answer.get("Versions", ())),
@@ -70,15 +95,15 @@ class BucketVersions:
             key=lambda v: (v.name, not v.is_latest, -v.made_at.timestamp()),
         )
         if not answer.get("IsTruncated"):
-            return list(found), None
+            return VersionPage(list(found), None)
         last = self._name(answer.get("NextKeyMarker", ""))
         following = (last, answer.get("NextVersionIdMarker") or None)
-        if last < name or following == after:
-            raise StoreError(
+        if not last or last < name or following == after:
+            raise _Failed(
                 f"{self._url}: the listing of old versions does not advance: check the"
                 " S3 service"
             )
-        return list(found), following
+        return VersionPage(list(found), following)
 
     async def is_deleted(self, name: str) -> bool:
         """See `IOldVersions.is_deleted`. Amazon sends the header, and Ceph does not."""
@@ -86,30 +111,37 @@ class BucketVersions:
         headers = answer["ResponseMetadata"]["HTTPHeaders"]
         return bool(headers.get("x-amz-delete-marker") == "true")
 
-    async def are_kept(self) -> bool | None:
-        """See `IOldVersions.are_kept`."""
-        answer = await self._answer("get_bucket_versioning")
-        return "Status" in answer if _status(answer) == HTTPStatus.OK else None
+    def _refusal(self, answer: dict[str, Any]) -> StoreError:
+        code = str(answer.get("Error", {}).get("Code"))[:60]
+        status = answer.get("ResponseMetadata", {}).get("HTTPStatusCode", 200)
+        if code in {"403", "AccessDenied", "Forbidden"}:
+            return NoOldVersions(
+                f"{self._url}: e2d may not list old versions; grant"
+                " s3:ListBucketVersions on the bucket to its user or role"
+            )
+        if status in _NO_SUCH_CALL and code not in _OTHER_CAUSES:
+            return NoOldVersions(f"{self._url}: the server cannot list old versions")
+        return _Failed(
+            f"{self._url}: could not list old versions ({code!a}); check the bucket,"
+            " the credentials and the S3 service"
+        )
 
-    async def _answer(self, call: str, **arguments: object) -> Any:  # noqa: ANN401 - boto3's
-        """The answer to a call, even if the server denies or lacks that call."""
+    async def _answer(self, call: str, **arguments: object) -> dict[str, Any]:
+        """The server's answer to a call, even if that is an error."""
 
-        def ask(client: Client) -> object:
+        def ask(client: Client) -> dict[str, Any]:
             try:
-                return getattr(client, call)(Bucket=self._place.bucket, **arguments)
-            except ClientError as error:
-                if _status(error.response) not in (
-                    HTTPStatus.FORBIDDEN,
-                    *_NO_SUCH_CALL,
-                ):
-                    raise
-                # This raises if the cause is the bucket or the credentials.
-                client.list_objects_v2(
-                    Bucket=self._place.bucket, Prefix=self._key("~"), MaxKeys=1
+                return dict(
+                    getattr(client, call)(Bucket=self._place.bucket, **arguments)
                 )
-                return error.response
+            except ClientError as error:
+                if error.operation_name not in {"HeadObject", "ListObjectVersions"}:
+                    raise
+                return dict(error.response)
+            except ResponseParserError:
+                return {}
 
-        return await self._ask("list old versions", ask)
+        return await self._ask("list", ask)
 
     def _version(self, entry: dict[str, Any]) -> ObjectVersion:
         return ObjectVersion(
@@ -126,7 +158,3 @@ class BucketVersions:
     def _name(self, key: str) -> str:
         is_original = key == self._place.original
         return ORIGINAL if is_original else key.removeprefix(self._place.prefix)
-
-
-def _status(answer: dict[str, Any]) -> object:
-    return answer.get("ResponseMetadata", {}).get("HTTPStatusCode")

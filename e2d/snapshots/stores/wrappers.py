@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from typing import TypeVar
 
 from attrs import define, field
@@ -12,6 +12,7 @@ from twisted.internet.task import deferLater
 from twisted.python.components import proxyForInterface
 from zope.interface import implementer
 
+from e2d.archive.names import ClusterFolder
 from e2d.interfaces import (
     BlockingReader,
     ISnapshotStore,
@@ -20,8 +21,10 @@ from e2d.interfaces import (
     StoredObject,
     StoreError,
 )
-from e2d.interfaces.snapshot_store import IOldVersions, NoOldVersions
+from e2d.interfaces.snapshot_store import IOldVersions
+from e2d.snapshots.stores.listing import objects_below
 from e2d.snapshots.stores.objects import exists
+from e2d.snapshots.stores.versions import versions_of
 from e2d.support.files import RunInPool
 
 _T = TypeVar("_T")
@@ -97,24 +100,27 @@ class LazyStore:
         """See `ISnapshotStore.remove`."""
         await (await self._get_store()).remove(name)
 
-    async def versions(self) -> IOldVersions:
+    async def versions(self) -> IOldVersions | None:
         """See `versions_of`."""
         return await versions_of(await self._get_store())
+
+    async def objects_below(self, prefix: str, name: str, limit: int) -> ObjectPage:
+        """See `e2d.snapshots.stores.listing.objects_below`."""
+        store = await self._get_store()
+        if hasattr(store, "objects_below"):
+            return await objects_below(store, prefix, name, limit)
+        return await self.objects_after(name, limit)
+
+    async def landmarks(self) -> AsyncIterator[ClusterFolder | StoredObject]:
+        """See Note [Delete markers] in `e2d.snapshots.stores.listing`."""
+        if hasattr(store := await self._get_store(), "landmarks"):
+            async for found in store.landmarks():
+                yield found
 
     def reconnect(self) -> None:
         """Have the store read its credentials again, if it is open and has any."""
         if self._store is not None and hasattr(self._store, "reconnect"):
             self._store.reconnect()
-
-
-async def versions_of(store: ISnapshotStore) -> IOldVersions:
-    """:raises NoOldVersions: this kind of store has none."""
-    if not hasattr(store, "versions"):
-        raise NoOldVersions(
-            f"{store.url}: e2d reads old versions only from S3; leave out --store-as-of"
-        )
-    versions: IOldVersions = await store.versions()
-    return versions
 
 
 _MIN_DELAY_SECONDS = 0.05

@@ -95,8 +95,7 @@ def backup_parts(
     duties = agent or SnapshotDuties(loop, ring)
     pool, store_pool = SnapshotThreads(reactor), StoreThreads(reactor)
     store = make_store(configuration, store_pool.run, for_ticks=True)
-    address = None if configuration.is_agent else str(configuration.peer.advertise)
-    taker = make_taker(configuration, client, store, pool, address, is_command=False)
+    taker = make_taker(configuration, client, store, pool, is_command=False)
     if agent is not None:
         taker = evolve(taker, is_own=agent.is_own, when_full=agent.folder_when_full)
     keys = partial(load_keys, configuration)
@@ -317,7 +316,6 @@ def make_taker(
     client: EtcdClient,
     store: ISnapshotStore,
     pool: SnapshotThreads,
-    address: str | None = None,
     *,
     is_command: bool = True,
 ) -> SnapshotTaker:
@@ -339,12 +337,13 @@ def make_taker(
         log_hours=kept_hours(continuous.keep) if continuous.enabled else 0,
         is_command=is_command,
     )
+    has_address = not is_command and not configuration.is_agent
     return SnapshotTaker(
         inventory=inventory,
         clock=pool.reactor,
         client=client,
         changes=_changes_of(client, pool),
-        address=address,
+        address=str(configuration.peer.advertise) if has_address else None,
         store=store,
         settings=settings,
         keys=lambda: load_keys(configuration),

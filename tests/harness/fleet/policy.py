@@ -27,6 +27,7 @@ _S3_ACTIONS = {
     ("GET", "bucket", "uploads"): "ListBucketMultipartUploads",
     ("GET", "bucket", "versions"): "ListBucketVersions",
     ("GET", "bucket", "versioning"): "GetBucketVersioning",
+    ("GET", "bucket", "lifecycle"): "GetLifecycleConfiguration",
     ("GET", "object"): "GetObject",
     ("HEAD", "object"): "GetObject",
     ("GET", "object", "versionId"): "GetObjectVersion",
@@ -44,6 +45,7 @@ _S3_ACTIONS = {
 _S3_ARGUMENTS = {
     "continuation-token", "delimiter", "encoding-type", "key-marker", "max-keys",
     "max-uploads", "partNumber", "prefix", "start-after", "upload-id-marker",
+    "version-id-marker",
 }  # fmt: skip
 
 

@@ -185,7 +185,13 @@ class ModuleTests(ModuleCase):
         )
         self.assertEqual(
             self.rights(role, f"{bucket}/backups/snapshot"),
-            {"AbortMultipartUpload", "DeleteObject", "GetObject", "PutObject"},
+            {
+                "AbortMultipartUpload",
+                "DeleteObject",
+                "GetObject",
+                "GetObjectVersion",
+                "PutObject",
+            },
         )
         for arn in (PARAMETERS, f"{PARAMETERS}/escrow.key"):
             self.assertEqual(self.rights(role, arn), {"UpdateInstanceInformation"})

@@ -8,9 +8,12 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SkipTest
 
+from tests.archive.test_retention import FOLDER
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
+from tests.options import long
 from tests.packaging.tree import ROOT
+from tests.snapshots.crowded import old_backup
 
 
 class StoreTests(SynchronousTestCase):
@@ -67,3 +70,16 @@ class StoreTests(SynchronousTestCase):
         client = server.client()
         self.assertNotIn("Contents", client.list_objects_v2(Bucket=bucket))
         self.assertNotIn("Uploads", client.list_multipart_uploads(Bucket=bucket))
+
+    @long
+    def test_emptied(self):
+        """A bucket with deleted backups is not new."""
+        if missing := s3_missing():
+            raise SkipTest(missing)
+        server = shared_s3()
+        bucket = server.bucket()
+        server.keep_versions(bucket)
+        server.client().put_object(Bucket=bucket, Key=old_backup(FOLDER, 0, 1).snapshot)
+        server.delete_all(bucket)
+        self.variables |= {**CREDENTIALS, "AWS_ENDPOINT_URL": server.endpoint}
+        self.assertIn("has deleted backups", self.init(f"s3://{bucket}/", 1))

@@ -319,19 +319,36 @@ class NoticeTests(ProxiedTestCase):
 
     @driven
     async def test_versioned(self) -> None:
-        """The warning has the manual's rule, and needs no request of its own."""
+        """The warning has the manual's rule, and comes until the bucket has that."""
         client: Any = self.server.client()
         client.put_bucket_versioning(
             Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"}
         )
         await self.churn()
         (line,) = self.logged
-        self.assertEqual(set(self.proxy.seen), {"size", "write", "remove"})
+        self.assertEqual(set(self.proxy.seen), {"size", "write", "remove", "rules"})
         rule = json.loads(line[line.index("{") :])
         self.assertEqual({"Rules": [rule]}, json.loads(blocks("stores", "json")[-1]))
-        client.put_bucket_lifecycle_configuration(
-            Bucket=self.bucket, LifecycleConfiguration={"Rules": [rule]}
-        )
+        for change, words in [
+            ({"Filter": {"Prefix": "other/"}}, "Add this lifecycle rule:"),
+            ({"NoncurrentVersionExpiration": {"NoncurrentDays": 1}}, "Raise it to 14"),
+            ({}, None),
+        ]:
+            client.put_bucket_lifecycle_configuration(
+                Bucket=self.bucket, LifecycleConfiguration={"Rules": [rule | change]}
+            )
+            self.logged.clear()
+            await self.open("/etcd/").remove("a")
+            self.assertEqual([words in e for e in self.logged], [True] if words else [])
+
+    @driven
+    async def test_rules_denied(self) -> None:
+        """The warning says that the rules could not be checked."""
+        self.server.keep_versions(self.bucket)
+        self.proxy.faults = {"rules": repeat(refuse(403, "AccessDenied"))}
+        await self.churn()
+        (line,) = self.logged
+        self.assertIn("s3:GetLifecycleConfiguration", line)
 
     @driven
     async def test_condition_refused(self) -> None:

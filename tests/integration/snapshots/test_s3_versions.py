@@ -1,0 +1,160 @@
+"""The old versions in real buckets."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from itertools import repeat
+from typing import Any
+
+from attrs import evolve
+
+from twisted.internet.task import Clock
+
+from e2d.archive.change_log import LogName
+from e2d.archive.manifest import heartbeat_path
+from e2d.interfaces.snapshot_store import Period
+from e2d.snapshots.lost import look_elsewhere
+from e2d.snapshots.stores import as_of, s3_versions, versions
+from e2d.snapshots.stores.as_of import store_as_of_time
+from e2d.snapshots.stores.listing import outline_of
+from e2d.snapshots.stores.objects import read_document
+from simulation.contracts.driving import driven
+from tests.archive.test_retention import FOLDER
+from tests.harness.radosgw import radosgw_missing, shared_radosgw
+from tests.harness.s3_proxy import answer, refuse
+from tests.integration.snapshots.test_s3_clouds import ProxiedTestCase, refusal
+from tests.snapshots.crowded import old_backup
+from tests.snapshots.saved import NOON
+
+BACKUP = old_backup(FOLDER, 3, 4)
+HEAD = heartbeat_path(FOLDER)
+NAMES = [BACKUP.manifest, BACKUP.snapshot, HEAD]
+DENIED = refuse(403, "AccessDenied")
+EVER = Period(NOON.replace(year=2000), None)
+
+
+class VersionTests(ProxiedTestCase):
+    """SeaweedFS, with pages of three versions."""
+
+    def setUp(self) -> None:
+        """A backup was written before versioning was turned on."""
+        super().setUp()
+        self.patch(as_of, "PAGE", 3)
+        self.patch(versions, "SKIMMED", 3)
+        self.client: Any = self.server.client()
+        for name in NAMES:
+            self.put(name)
+
+    def put(self, name: str, content: bytes = b"x") -> None:
+        """Write an object, past the proxy."""
+        self.client.put_object(Bucket=self.bucket, Key=f"etcd/{name}", Body=content)
+
+    def delete(self) -> datetime:
+        """Write more heartbeats, and delete all; the time of the last write."""
+        self.server.keep_versions(self.bucket)
+        for beat in b"12345":
+            self.put(HEAD, bytes([beat]))
+        self.server.delete_all(self.bucket)
+        written = self.client.list_object_versions(Bucket=self.bucket)["Versions"]
+        return max(version["LastModified"] for version in written)
+
+    @driven
+    async def test_one_second(self) -> None:
+        """The last write of a second counts, and a deletion in it does not."""
+        moment = self.delete()
+        past = await store_as_of_time(self.store, Period(moment, moment))
+        self.assertEqual([found.name for found in await past.objects()], NAMES)
+        self.assertEqual(await read_document(past, HEAD), b"5")
+        self.assertEqual(await read_document(past, BACKUP.snapshot), b"x")
+        self.assertIn("cannot change", await refusal(past.remove(HEAD)))
+        for other in (moment - timedelta(hours=1), moment + timedelta(hours=1)):
+            opening = store_as_of_time(self.store, Period(other, other))
+            self.assertIn("no snapshot of that time", await refusal(opening))
+
+    @driven
+    async def test_expired(self) -> None:
+        """A snapshot that has outlived the versions of a time does not stand for it."""
+        moment = self.delete()
+        found = self.client.list_object_versions(
+            Bucket=self.bucket, Prefix=f"etcd/{HEAD}"
+        )
+        for old in found["Versions"]:
+            self.client.delete_object(
+                Bucket=self.bucket, Key=old["Key"], VersionId=old["VersionId"]
+            )
+        opening = store_as_of_time(self.store, Period(moment, moment))
+        self.assertIn("head.json of that time", await refusal(opening))
+
+    @driven
+    async def test_not_versioned(self) -> None:
+        """The present does not pass for the past."""
+        self.assertIn(
+            "with versioning", await refusal(store_as_of_time(self.store, EVER))
+        )
+        self.assertEqual((await look_elsewhere(self.store, None, Clock())).places, ())
+
+    @driven
+    async def test_may_not_read(self) -> None:
+        """The right to list is enough to find deleted backups."""
+        self.delete()
+        self.proxy.faults = {"read": repeat(DENIED)}
+        found = await look_elsewhere(self.store, None, Clock())
+        self.assertEqual(found.folders, (FOLDER,))
+        past = await store_as_of_time(self.store, EVER)
+        self.assertIn("s3:GetObjectVersion", await refusal(read_document(past, HEAD)))
+
+    @driven
+    async def test_cannot_list(self) -> None:
+        """A missing right or call is named, and is no failure."""
+        for fault, words in [
+            (DENIED, "s3:ListBucketVersions"),
+            (refuse(501, "NotImplemented"), "server cannot"),
+        ]:
+            self.proxy.faults = {"versions": repeat(fault)}
+            found = await look_elsewhere(self.store, None, Clock())
+            self.assertEqual((found.places, found.failure), ((), None))
+            self.assertIn(words, found.unchecked)
+            self.assertIn(words, await refusal(store_as_of_time(self.store, EVER)))
+            self.assertEqual(list((await outline_of(self.store)).sizes), NAMES)
+
+    @driven
+    async def test_failure(self) -> None:
+        """Any other error does not count as an empty past."""
+        self.proxy.faults = {"versions": repeat(refuse(400, "ExpiredToken"))}
+        found = await look_elsewhere(self.store, None, Clock())
+        self.assertIn("ExpiredToken", found.failure)
+
+    @driven
+    async def test_marker_in_header(self) -> None:
+        """Amazon reveals a deletion to a role that may not list versions."""
+        deleted = answer(404, b"", x_amz_delete_marker="true")
+        self.proxy.faults = {"versions": repeat(DENIED), "size": repeat(deleted)}
+        (way,) = (await look_elsewhere(self.store, None, Clock())).ways
+        self.assertIn("s3:ListBucketVersions", way)
+
+    @driven
+    async def test_search_among_markers(self) -> None:
+        """It finds all but the log before each newest snapshot."""
+        self.patch(s3_versions, "SKIMMED", 6)
+        self.patch(s3_versions, "_MANY_DELETIONS", 1)
+        self.server.keep_versions(self.bucket)
+        later = evolve(FOLDER, generation=2)
+        log = [
+            str(LogName(folder=FOLDER, first=n, last=n, ended_at=NOON))
+            for n in (2, 3, 4, 11)
+        ]
+        alone = LogName(folder=later, first=20, last=20, ended_at=NOON)
+        others = [str(alone), f"{FOLDER.lineage}/000002.json", "founding-000001.json"]
+        for name in (*log, *others, "founding-000002.json"):
+            self.put(name)
+        for name in (*log[:2], "founding-000002.json"):
+            await self.store.remove(name)
+        outline = await outline_of(self.store)
+        self.assertEqual(set(outline.sizes), {*NAMES, log[-1], *others})
+
+
+class CephVersionTests(VersionTests):
+    """Ceph's gateway."""
+
+    missing = staticmethod(radosgw_missing)
+    shared = staticmethod(shared_radosgw)
