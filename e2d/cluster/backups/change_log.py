@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime
+from math import inf
 
 from attrs import evolve
 
@@ -32,6 +33,7 @@ from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_generation
 from e2d.cluster.situation import Situation
 from e2d.model import ChangeLogState, GossipState, Serving, StoreAnswer, StoreState
 from e2d.model.summary import LossCost
+from e2d.model.warning_codes import WarningCode
 
 RARE_INTERVAL = 3600.0
 """Seconds between two snapshots while the change log works."""
@@ -52,6 +54,12 @@ RESTORE_START_SECONDS = 3.0
 _RESTORE_BYTES_PER_SECOND = 60e6
 _RESTORE_REVISIONS_PER_SECOND = 50_000
 """A restore from a directory on two cores: see docs/benchmarks.rst."""
+
+_REQUEST_SECONDS = 0.004
+"""For each object of the log, if the store answers 16 requests at once in 50 ms."""
+
+_MERGED_OBJECTS = 180
+"""Those of the last two minutes, and one for each other minute of an hour."""
 
 _NOT_RESTORED = "a total loss would not be restored automatically: "
 _NONE_YET = "this cluster has no snapshot yet"
@@ -116,13 +124,19 @@ def _own_lag(observation: Observation) -> int | None:
 
 
 def total_loss(
-    situation: Situation, own: LossCost, *, now_at: datetime, tick: float
+    situation: Situation,
+    own: LossCost,
+    *,
+    now_at: datetime,
+    tick: float,
+    merges: bool = True,
 ) -> LossCost:
     """
     What the loss of all machines would cost. All forms of the status show this.
 
     :param own: what this node knows at first hand. Its loss is the lag of the log.
     :param tick: seconds between two segments. The lag of an idle log leaves one out.
+    :param merges: False if this node has found that the store denies removals.
     """
     seen = situation.observation
     delay = NEWS_SECONDS + max(0.0, (now_at - seen.now_at).total_seconds())
@@ -156,7 +170,17 @@ def total_loss(
         return evolve(cost, no_promise=why)
     if seen.agents is not None:  # an operator restores, so there is no time to promise
         return cost
-    return _with_wait(evolve(cost, no_promise=_needs_operator(situation)), situation)
+    cost = evolve(cost, no_promise=_needs_operator(situation))
+    is_merged = merges and not _peer_cannot_remove(situation)
+    return _with_wait(cost, situation, tick, _MERGED_OBJECTS if is_merged else inf)
+
+
+def _peer_cannot_remove(situation: Situation) -> bool:
+    return any(
+        peer.state.summary.has_warning(WarningCode.APPEND_ONLY.value)
+        for peer in situation.peers
+        if peer.state and peer.state.summary
+    )
 
 
 def _not_restored(seen: Observation, why: str | None) -> str:
@@ -260,7 +284,9 @@ def expected_restore_seconds(database_bytes: int, revisions: int) -> float:
     )
 
 
-def _with_wait(cost: LossCost, situation: Situation) -> LossCost:
+def _with_wait(
+    cost: LossCost, situation: Situation, tick: float, max_objects: float
+) -> LossCost:
     """Add the time until the first write on new machines, by the last drill."""
     seen, policy = situation.observation, situation.policy
     keys, status, last = seen.keys, seen.status, own_snapshot(seen)
@@ -268,6 +294,8 @@ def _with_wait(cost: LossCost, situation: Situation) -> LossCost:
     revisions = status.revision - last.revision if log_is_written(situation) else 0
     work = expected_restore_seconds(status.db_size_bytes, max(0, revisions))
     work *= ((keys.drill and keys.drill.time_percent) or 100) / 100
+    ticks = (seen.now_at - last.taken_at).total_seconds() / tick
+    work += _REQUEST_SECONDS * max(0, min(revisions, ticks, max_objects))
     # These waits run side by side: see `e2d.cluster.recovery.fencing`. So does some of
     # the work, but the estimate should rather be too high.
     stored = next(reversed(situation.recovery.stored), None)

@@ -314,6 +314,15 @@ class WaitTests(SynchronousTestCase):
         """Voters that nothing else accounts for have to be silent for so long."""
         self.assertEqual(self.waits(recovery_after=600), (3, 611))
 
+    def test_requests(self) -> None:
+        """Each object of the log costs one, and there are more without merges."""
+        seen = saved_before(WELL, 3000, revision=0)
+        status = evolve(seen.status, db_size_bytes=0, revision=50_000)
+        situation = seeing(evolve(seen, status=status), WRITES)
+        unmerged = total_loss(situation, LossCost(), now_at=NOON, tick=1, merges=False)
+        self.assertAlmostEqual(cost(situation).restore_seconds, 4.72)
+        self.assertAlmostEqual(unmerged.restore_seconds, 16)
+
     def test_work(self) -> None:
         """It grows with the database and the log, and follows the last drill."""
 
