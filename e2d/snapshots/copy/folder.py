@@ -200,7 +200,11 @@ class FolderCopy:
         ]
         held = spans_of(self.target.log)
         runs = [LogName.joined([part.name for part in span]) for span in held]
-        log = [part for part in self.source.log if not _is_covered(part.name, runs)]
+        log = [
+            part
+            for part in self.source.log
+            if part.name in self.target.damaged or not _is_covered(part.name, runs)
+        ]
         names: list[_Name] = [*snapshots, *(part.name for part in log)]
         before = transfers.read_bytes
         with self._progress(sum(self.source.sizes[name] for name in names)) as show:

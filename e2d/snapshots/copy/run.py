@@ -136,13 +136,21 @@ class CopyRun:
                 raise StoreError(self._text(_AHEAD))
 
     async def _copy(self) -> None:
-        for name in sorted(self._source.sizes, reverse=True):
-            if self._is_due_claim(name):
-                await self._copy_claim(name)
+        claims = sorted(filter(self._is_due_claim, self._source.sizes))
+        for name in filter(FOUNDING_CLAIM.fullmatch, claims):
+            await self._copy_claim(name)
+        # A restore's claim names backups of the generation before it.
+        restores = list(filter(RESTORE_CLAIM.fullmatch, claims))
         for folder in self._source.folders:
+            while (
+                restores and restores[0] < f"{folder.lineage}/{folder.generation:06d}~"
+            ):
+                await self._copy_claim(restores.pop(0))
             is_done = _is_replaced(folder, self._target.beats) and not self._is_way_back
             if not is_done or self._is_behind(folder):
                 await self._copy_folder(folder)
+        for name in restores:
+            await self._copy_claim(name)
         for copy in self.folders:
             await self._finish(copy)
         await self._compare_keys()
@@ -153,22 +161,17 @@ class CopyRun:
     def _is_due_claim(self, name: str) -> bool:
         if claim := RESTORE_CLAIM.fullmatch(name):
             # Its withdrawal may be lost, and it would stop the cluster that went on.
-            generation = claim["lineage"], int(claim["generation"])
-            for folder, beat in self._target.beats.items():
-                went_on = _is_later(beat, self._source.beats.get(folder, beat))
-                is_last = not _is_replaced(folder, self._source.folders)
-                if (
-                    went_on
-                    and is_last
-                    and (folder.lineage, folder.generation) < generation
-                ):
-                    return False
-        elif not FOUNDING_CLAIM.fullmatch(name):
-            return False
-        # A withdrawal changes the size.
-        return self._is_way_back or self._source.sizes[name] != self._target.sizes.get(
-            name
-        )
+            claimed = claim["lineage"], int(claim["generation"])
+            went_on = filter(self._went_on, self._target.beats)
+            if any((own.lineage, own.generation) < claimed for own in went_on):
+                return False
+        is_same = self._source.sizes[name] == self._target.sizes.get(name)
+        return self._is_way_back or not is_same  # a withdrawal changes the size
+
+    def _went_on(self, folder: ClusterFolder) -> bool:
+        beat = self._target.beats[folder]
+        is_last = not _is_replaced(folder, self._source.folders)
+        return is_last and _is_later(beat, self._source.beats.get(folder, beat))
 
     async def _copy_claim(self, name: str) -> None:
         content = await read_document(self._source.store, name)

@@ -1,0 +1,37 @@
+"""Which settings a URL gets, and which URLs are refused as a pair."""
+
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.interfaces import StoreError
+from e2d.tap.backups.stores import at_url, require_apart
+from tests.config.loading import beta, loaded
+
+PLAIN = loaded(beta("snapshot: {file: 's3://a/b/', s3: {profile: own}}"))
+ELSEWHERE = loaded(
+    beta("snapshot: {file: 's3://a/b/', copy: {s3: {endpoint: 'http://127.0.0.1:1'}}}")
+)
+
+
+class PlaceTests(SynchronousTestCase):
+    """No store is asked."""
+
+    def test_settings(self) -> None:
+        """Other URLs have the copy's settings, if there are any."""
+        self.assertEqual(at_url(PLAIN, "s3://c/").snapshot.s3.profile, "own")
+        self.assertIsNotNone(at_url(ELSEWHERE, "s3://c/").snapshot.s3.endpoint)
+        self.assertIsNone(at_url(ELSEWHERE, "s3://a/b/").snapshot.s3.endpoint)
+
+    def test_buckets(self) -> None:
+        """Another spelling, and a place inside or around the source, are refused."""
+        for url in ("s3://a//b/./", "s3://a/b/copy/", "s3://a/"):
+            self.assertRaises(StoreError, require_apart, PLAIN, "s3://a/b/", url)
+        require_apart(PLAIN, "s3://a/b/", "s3://a/b2/")
+
+    def test_link(self) -> None:
+        """A symbolic link to the source is refused."""
+        root = Path(self.mktemp()).absolute()
+        root.symlink_to(root.parent)
+        urls = f"file://{root}/", f"file://{root.parent}"
+        self.assertRaises(StoreError, require_apart, PLAIN, *urls)

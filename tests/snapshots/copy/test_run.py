@@ -1,0 +1,232 @@
+"""What one run copies, leaves alone and refuses."""
+
+import json
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.archive.change_log import LogObject, spans_of
+from e2d.archive.manifest import mark_drilled
+from e2d.interfaces import RemovalDenied, StoreError
+from e2d.snapshots.copy import transfers
+from e2d.tap.backups.retention import make_copy_retention
+from tests.config.loading import beta, loaded
+from tests.snapshots.copy.copied import Copied, ending
+from tests.snapshots.saved import NOON, OURS, at_once
+
+CLAIM = f"{OURS}/000002.json"
+KEEP_ONE = "snapshot: {copy: {retention: {last: 1, hourly: 0, daily: 0}}}"
+
+
+def claim(*, withdrawn):
+    """The part of a restore's claim that a copy reads."""
+    return json.dumps({"id": "1", "withdrawn": withdrawn}).encode()
+
+
+def spoil(store, name):
+    """Change the last byte of an object."""
+    content = store.content[name]
+    store.content[name] = content[:-1] + bytes([content[-1] ^ 1])
+
+
+class Case(SynchronousTestCase):
+    """A copy was made, and the cluster has written more since."""
+
+    def setUp(self) -> None:
+        """Make that copy."""
+        self.world = Copied(self.mktemp())
+        self.source = self.world.store
+        self.target = self.world.target
+        self.world.copy()
+        self.before = dict(self.target.content)
+        self.world.write(5)
+
+    def assert_whole(self, run):
+        """The copy gives the same state as the source."""
+        self.assertEqual(run.problems, [])
+        self.assertEqual(self.world.copied_revision(), self.world.restorable())
+
+    def assert_refused(self, word):
+        """A run fails, and neither writes nor prunes."""
+        before = dict(self.target.content)
+        error = self.assertRaises(StoreError, self.world.copy, prune=self.fail)
+        self.assertIn(word, str(error))
+        self.assertEqual(self.target.content, before)
+
+
+class SourceTests(Case):
+    """Nothing that happens to the source spoils the copy."""
+
+    def test_one_object_for_each_run(self) -> None:
+        """Small objects are joined, and a merged one is not copied again."""
+        self.world.copy()
+        self.world.saving.pass_seconds(130)
+        self.assert_whole(self.world.copy())
+        self.assertEqual(
+            (len(self.world.names()), len(self.world.copied_log())), (1, 2)
+        )
+
+    def test_empty(self) -> None:
+        """An empty source is an error."""
+        self.source.content.clear()
+        self.assert_refused("no backups")
+
+    def test_new_lineage(self) -> None:
+        """A new cluster's backups are not mixed with the good ones."""
+        content = self.source.content.items()
+        self.source.content = {k.replace(OURS, "f" * 16): v for k, v in content}
+        self.assert_refused("different clusters")
+
+    def test_target_is_ahead(self) -> None:
+        """The target may be the store of a cluster."""
+        self.target.content = self.source.content
+        self.source.content = self.before
+        self.assert_refused("newer")
+
+    def test_overwritten(self) -> None:
+        """No object is replaced or added."""
+        self.source.content = dict.fromkeys(self.source.content, b"pay")
+        self.assertTrue(self.world.copy(prune=self.fail).problems)
+        self.assertEqual(self.target.content, self.before)
+
+    def test_damaged_log(self) -> None:
+        """The copy ends before the damage, and goes on with the next snapshot."""
+        name = self.world.names()[-3]
+        spoil(self.source, str(name))
+        run = self.world.copy(prune=self.fail)
+        self.assertIn(str(name), run.problems[0])
+        self.assertEqual(self.world.copied_revision(), name.first - 1)
+        self.world.save()
+        self.assertTrue(self.world.copy().advanced)
+        self.assert_whole(self.world.copy())
+
+    def test_damaged_stream(self) -> None:
+        """A large snapshot that fails its check never appears."""
+        self.patch(transfers, "HELD_BYTES", 4000)
+        self.world.save()
+        name = ending(self.source, ".snap")[-1]
+        spoil(self.source, name)
+        self.assertFalse(self.world.copy().advanced)
+        self.assertNotIn(name, self.target.content)
+        self.assertIn("abort", self.target.calls)
+        spoil(self.source, name)
+        self.assert_whole(self.world.copy())
+
+    def test_late_log(self) -> None:
+        """Changes that reach the source after a later snapshot are still copied."""
+        self.world.saving.heartbeats._writer._logged = lambda _folder: None
+        self.world.save()
+        late = {k: self.source.content.pop(k) for k in ending(self.source, ".log")[-7:]}
+        self.assertTrue(self.world.copy().advanced)
+        self.source.content.update(late)
+        self.assert_whole(self.world.copy())
+        log = [LogObject(name, 0) for name in self.world.copied_log()]
+        self.assertEqual(len(spans_of(log)), 1)
+
+    def test_rewritten_manifest(self) -> None:
+        """A drill goes unmentioned, and a rekey does not. Neither is passed on."""
+        name = self.world.saving.names()[0].manifest
+        self.source.content[name] = mark_drilled(self.before[name], NOON, ())
+        self.assertEqual(self.world.copy().warnings, [])
+        rekeyed = json.loads(self.before[name]) | {"keys": [{"kind": "other"}]}
+        self.source.content[name] = json.dumps(rekeyed).encode()
+        self.assertIn("old keys", self.world.copy().warnings[0])
+        self.assertEqual(self.target.content[name], self.before[name])
+
+    def test_withdrawn_claim(self) -> None:
+        """A withdrawal is passed on, and never undone."""
+        for offered, held in [(False, False), (True, True), (False, True)]:
+            self.source.content[CLAIM] = claim(withdrawn=offered)
+            self.world.copy()
+            self.assertEqual(self.target.content[CLAIM], claim(withdrawn=held))
+
+    def test_claim_follows_its_source(self) -> None:
+        """A restore's claim comes after the backups that it names."""
+        self.source.content[CLAIM] = claim(withdrawn=False)
+        self.world.copy()
+        self.assertEqual(list(self.target.content)[-1], CLAIM)
+
+
+class RetentionTests(Case):
+    """The copy keeps one snapshot, and the one that its log begins with."""
+
+    def setUp(self) -> None:
+        """The source keeps all of its four."""
+        super().setUp()
+        self.world.saving.may_prune = False
+        for _ in range(3):
+            self.world.save()
+        self.prune = make_copy_retention(loaded(beta(KEEP_ONE)), self.target, at_once)
+
+    def test_not_copied_again(self) -> None:
+        """Pruned snapshots stay away."""
+        self.world.copy(prune=self.prune)
+        self.assert_whole(self.world.copy())
+        self.assertEqual(len(ending(self.target, ".snap")), 2)
+
+    def test_log_is_merged(self) -> None:
+        """The objects of several runs become one."""
+        self.world.copy(prune=self.prune)
+        self.assertEqual(len(self.world.copied_log()), 1)
+
+    def test_full(self) -> None:
+        """A lowered retention makes room although the run fails."""
+        self.world.copy()
+        self.world.write(2)
+        self.target.refused["create"] = StoreError("full")
+        self.assertRaises(StoreError, self.world.copy, prune=self.prune)
+        self.assertEqual(len(ending(self.target, ".snap")), 2)
+
+    def test_source_under_another_name(self) -> None:
+        """The source is never pruned."""
+        self.target.content = self.source.content
+        self.assertFalse(self.world.copy(prune=self.fail).advanced)
+
+    def test_years_without_removals(self) -> None:
+        """Old objects in both stores add no requests."""
+        self.target.refused["remove"] = RemovalDenied("denied")
+        self.world.copy()
+        first = self.world.saving.names()[0]
+        costs = []
+        for count in (1000, 4000):
+            names = [evolve(first, version=f"{n:08x}") for n in range(count)]
+            old = {k: b"" for name in names for k in (name.snapshot, name.manifest)}
+            self.world.write(2)
+            source = evolve(self.source, content=self.source.content | old, calls=[])
+            self.target.content.update(old)
+            self.target.calls.clear()
+            run = self.world.copy(source, prune=self.prune)
+            self.assertEqual((run.problems, len(run.warnings)), ([], 1))
+            costs.append(len(source.calls + self.target.calls))
+        self.assertEqual(costs[0], costs[1])
+
+
+class WayBackTests(Case):
+    """The target is the cluster's store."""
+
+    def test_overwritten(self) -> None:
+        """Damage is replaced, even if the sizes are the same."""
+        self.world.copy()
+        for name in self.source.content:
+            spoil(self.source, name)
+        self.assert_whole(self.world.copy_back())
+
+    def test_no_replacement(self) -> None:
+        """Damage that remains is named, and not deleted."""
+        name = str(self.world.names()[-1])
+        spoil(self.source, name)
+        self.assertIn(name, self.world.copy_back().problems[0])
+        self.assertIn(name, self.source.content)
+
+    def test_beside_the_cluster(self) -> None:
+        """Its heartbeat stays, and no stale claim comes back to stop it."""
+        self.target.content[CLAIM] = claim(withdrawn=False)
+        old = self.world.names()[1].last
+        self.source.content.clear()
+        self.world.save()
+        written = dict(self.source.content)
+        self.assertEqual(self.world.copy_back().problems, [])
+        self.assertLessEqual(written.items(), self.source.content.items())
+        self.assertNotIn(CLAIM, self.source.content)
+        self.assertEqual(self.world.restorable(old), old)
