@@ -28,7 +28,7 @@ from e2d.archive.manifest import decode_manifest
 from e2d.archive.names import MANIFEST_SUFFIX, ClusterFolder, SnapshotName
 from e2d.archive.recipients import Passphrase, unwrap_key
 from e2d.archive.segments import Header, Segment
-from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.cluster.etcd_keys import LastSnapshot, read_keys
 from e2d.interfaces import (
     EtcdError,
     IEtcdClient,
@@ -36,11 +36,12 @@ from e2d.interfaces import (
     SnapshotFailed,
     StoreError,
 )
-from e2d.snapshots.cluster_state import ClusterState
+from e2d.snapshots.cluster_state import ClusterState, UsersWatch, read_own_keys
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogReader, list_log
 from e2d.snapshots.stores.listing import snapshots_in
 from e2d.snapshots.stores.objects import read_document
+from e2d.snapshots.stores.read_ahead import NARROW
 from e2d.support.files import RunInPool
 
 _OTHER_KEYS = "the keys for backups have changed, and no snapshot has the new ones yet"
@@ -51,6 +52,9 @@ _LOG_CHECK_SECONDS = (1.0, 5.0, 15.0, 45.0)
 
 _BRIEF_FAILURE_SECONDS = 10.0
 """Longer than an election, or than one request that times out."""
+
+_WHOLE_LOOK_SECONDS = 10.0
+"""While clients write, the members and etcd's line are read only so often."""
 
 _log = Logger()
 
@@ -90,6 +94,12 @@ class UnloggedChanges:
     _saved_at: float | None = field(default=None, init=False)
     _users_differ: bool = field(default=False, init=False)
     _is_unusable: bool = field(default=False, init=False)
+    _observed: tuple[ClusterState, str, float] | None = field(default=None, init=False)
+    _revision: int = field(default=0, init=False)
+    _users: UsersWatch = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._users = UsersWatch(self._client)
 
     @property
     def users_unsaved_seconds(self) -> float | None:
@@ -116,7 +126,7 @@ class UnloggedChanges:
         """Another node has the duty now."""
         self._users_differ = self.keys_differ = self._is_unusable = False
         self.users_unknown = False
-        self._raft_index = self._saved_at = self.unrestorable = None
+        self._raft_index = self._saved_at = self.unrestorable = self._observed = None
         self._compared, self._log_checks = ("", None), []
 
     async def look(self, folder: ClusterFolder | None = None) -> bool:
@@ -143,10 +153,18 @@ class UnloggedChanges:
 
     async def _look_at_etcd(self) -> None:
         began = self._clock.seconds()
+        if await self._only_clients_wrote():
+            self._saved_at = began
+            return
+        self._observed = None
+        sealed, _ = self.sealed
         # Each change of users is an entry in Raft's log, so an idle etcd costs little.
         index = (await self._client.status()).raft_index
         if index != self._raft_index or self.needs_snapshot or self.users_unknown:
             state = await self._observe()
+            if state.revision != self._revision and not state.is_upgrading:
+                self._observed = state, sealed, began + _WHOLE_LOOK_SECONDS
+            self._revision = state.revision
             before = self._last  # a client may delete its record
             is_own = before and before.name.startswith(f"{state.folder}/")
             self._last = state.last_snapshot or (before if is_own else None)
@@ -166,6 +184,22 @@ class UnloggedChanges:
             self._raft_index = None if state.is_upgrading else index
         if not self._users_differ and not self.users_unknown:
             self._saved_at = began
+
+    async def _only_clients_wrote(self) -> bool:
+        """Whether a busy etcd has the users and e2d's keys that were last observed."""
+        if self._observed is None or self.needs_snapshot or self.users_unknown:
+            return False
+        state, sealed, until = self._observed
+        if self._clock.seconds() >= until or sealed != self.sealed[0]:
+            return False
+        page = await read_own_keys(self._client)  # so the member is up to date
+        is_busy = page.revision > self._revision
+        self._revision = page.revision
+        return (
+            is_busy
+            and read_keys((item.key, item.value) for item in page.items) == state.keys
+            and await self._users.read(state.folder) == state.auth
+        )
 
     def _compare_users(self, state: ClusterState, auth: AuthState) -> None:
         last = self._last
@@ -256,7 +290,7 @@ class UnloggedChanges:
 
     async def _open_log(self, folder: ClusterFolder, last: LastSnapshot) -> None:
         keys = await self._run_in_pool(self._keys)
-        reader = LogReader(self._store, keys)
+        reader = LogReader(self._store, keys, run_in_pool=self._run_in_pool)
 
         def is_needed(header: Header) -> bool:
             return header.end.revision > last.revision
@@ -265,14 +299,16 @@ class UnloggedChanges:
             if not keys.only_seals:
                 reader.data_key(segment)
 
-        for stored in await list_log(self._store, folder, last.revision):
-            try:
-                await reader.read(stored.name, try_keys, is_needed)
-            except KeyMissing:
-                self.keys_differ, self.unrestorable = True, _MIXED_KEYS
-                break
-            except ArchiveError:
-                break  # that is left to the next check, and to the log's upkeep
+        listed = await list_log(self._store, folder, last.revision)
+        with reader.ahead(listed, NARROW):
+            for stored in listed:
+                try:
+                    await reader.read(stored.name, try_keys, is_needed)
+                except KeyMissing:
+                    self.keys_differ, self.unrestorable = True, _MIXED_KEYS
+                    break
+                except ArchiveError:
+                    break  # that is left to the next check, and to the log's upkeep
 
 
 def _is_for(content: bytes, keys: SnapshotKeys) -> bool:

@@ -1,5 +1,6 @@
-"""Tests of `e2d.snapshots.unlogged`: looks that fail."""
+"""Tests of `e2d.snapshots.unlogged`: looks that fail, and at a busy etcd."""
 
+from twisted.internet.defer import succeed
 from twisted.logger import capturedLogs, formatEvent
 
 from e2d.interfaces import EtcdDenied, EtcdUnavailable, StoreError
@@ -58,3 +59,54 @@ class FailureTests(SavingCase):
         self.assertIn(len(attempts), range(4, 8))
         self.assertEqual("".join(map(formatEvent, events)).count("denied"), 1)
         self.assertTrue(self.successResultOf(changes.look()))
+
+
+class BusyTests(SavingCase):
+    """Clients write between any two looks."""
+
+    def setUp(self) -> None:
+        """Take a snapshot, and count the whole looks from then on."""
+        super().setUp()
+        self.start()
+        self.saving.pass_seconds(3)
+        self.changes = self.saving.taker.unlogged
+        self.look()
+        self.whole_looks = []
+        observe = self.changes._observe
+        self.changes._observe = lambda: self.whole_looks.append(None) or observe()
+
+    def look(self) -> None:
+        """After a write."""
+        self.saving.put()
+        self.successResultOf(self.changes.look())
+
+    def test_few_calls(self) -> None:
+        """The whole state is read only once in ten seconds."""
+        for _ in range(30):
+            self.saving.put()
+            self.saving.pass_seconds(1)
+        self.assertIn(len(self.whole_looks), (2, 3))
+
+    def test_users(self) -> None:
+        """The very next look notices a change of users."""
+        self.look()
+        self.assertEqual((self.whole_looks, self.changes.needs_snapshot), ([], False))
+        self.saving.etcd.users += 1
+        self.look()
+        self.assertTrue(self.changes.needs_snapshot)
+
+    def test_authentication(self) -> None:
+        """So it does if authentication is switched on, which has no revision."""
+        self.saving.etcd.users += 1
+        self.saving.pass_seconds(5)
+        self.look()
+        self.assertFalse(self.changes.needs_snapshot)
+        self.patch(SavedEtcd, "auth_enabled", lambda _client: succeed(True))
+        self.look()
+        self.assertTrue(self.changes.needs_snapshot)
+
+    def test_users_unknown(self) -> None:
+        """So it does if etcd no longer tells."""
+        self.patch(SavedEtcd, "auth_revision", lambda _client: succeed(None))
+        self.look()
+        self.assertTrue(self.changes.users_unknown)

@@ -23,7 +23,7 @@ from zope.interface import implementer
 from e2d.cluster.quota import disk_seconds
 from e2d.etcd.client.connection import PROBE_KEY, Connection
 from e2d.etcd.client.errors import NoMetrics
-from e2d.etcd.client.metrics import NamedMetrics, read_metrics
+from e2d.etcd.client.metrics import Gauge, NamedMetrics, read_metrics
 from e2d.interfaces import (
     Compare,
     CompareTarget,
@@ -167,7 +167,7 @@ class EtcdClient(Connection):
         :raises EtcdUnavailable: etcd did not answer.
         """
         try:
-            value = (await self._read_metrics([name.decode()])).get(name.decode())
+            value = (await self._read_metrics(Gauge((name,)))).get(name.decode())
         except NoMetrics:
             if self._lacked_metrics:
                 return None
@@ -178,13 +178,13 @@ class EtcdClient(Connection):
 
     async def metrics(self, names: Sequence[str]) -> Mapping[str, float] | None:
         """See `NamedMetrics`; None if etcd does not answer."""
+        metrics = NamedMetrics(tuple(name.encode() for name in names))
         try:
-            return await self._read_metrics(names)
+            return await self._read_metrics(metrics)
         except EtcdUnavailable:
             return None
 
-    async def _read_metrics(self, names: Sequence[str]) -> Mapping[str, float]:
-        metrics = NamedMetrics(tuple(name.encode() for name in names))
+    async def _read_metrics(self, metrics: NamedMetrics) -> Mapping[str, float]:
         await read_metrics(self._reactor, self._pool, *self._target(), metrics)
         return metrics.values
 

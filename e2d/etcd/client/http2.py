@@ -187,6 +187,7 @@ class Http2Stream:
     channel: Http2Channel
     _number: int
     _received: bytearray = field(factory=bytearray, init=False)
+    _read_bytes: int = field(default=0, init=False)
     _error: EtcdError | None = field(default=None, init=False)
     _waiter: Deferred[None] | None = field(default=None, init=False)
 
@@ -199,7 +200,7 @@ class Http2Stream:
         return int(_PREFIX.unpack(await self.read(_PREFIX.size))[1])
 
     async def read(self, size_bytes: int) -> bytes:
-        """Wait for so many bytes of the message: 1 to `WINDOW_BYTES`."""
+        """Wait for so many bytes of the message: 1 to half of `WINDOW_BYTES`."""
         while len(self._received) < size_bytes:
             if error := self._error or self.channel.error:
                 raise error
@@ -207,7 +208,10 @@ class Http2Stream:
             await self.channel.wait(self._waiter)
         piece = bytes(self._received[:size_bytes])
         del self._received[:size_bytes]
-        self.channel.allow(self._number, size_bytes)
+        self._read_bytes += size_bytes
+        if self._read_bytes >= WINDOW_BYTES // 2:
+            self.channel.allow(self._number, self._read_bytes)
+            self._read_bytes = 0
         return piece
 
     def close(self) -> None:

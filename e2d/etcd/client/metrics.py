@@ -105,8 +105,9 @@ async def _fetch(
             f"cannot load the TLS files needed to read etcd's metrics: {problem}",
         ) from problem
     try:
-        await scrape.run(metrics.feed)
-        metrics.end()
+        await scrape.run(metrics.feed, metrics.has_all)
+        if not metrics.has_all():
+            metrics.end()
     except UnreadableMetrics as error:
         kind = NoMetrics if scrape.was_rejected else EtcdUnavailable
         raise kind(str(address), str(error)) from error
@@ -135,6 +136,10 @@ class MetricsParser:
                 self._is_etcd = True
             else:
                 self._parse_line(line)
+
+    def has_all(self) -> bool:
+        """Whether the rest of the metrics is not needed."""
+        return False
 
     def end(self) -> None:
         """
@@ -195,3 +200,11 @@ class NamedMetrics(MetricsParser):
             self.values[intern(found[1].decode())] = float(found[2])
             if len(self.values) > _MAX_SERIES:
                 raise UnreadableMetrics("etcd's metrics list too many peers")
+
+
+class Gauge(NamedMetrics):
+    """One metric without labels. The revision of users is in etcd's first lines."""
+
+    def has_all(self) -> bool:
+        """Whether its line has arrived."""
+        return self._names[0].decode() in self.values

@@ -84,16 +84,19 @@ class Scrape:
             return self._connection is not None
         return HTTPStatus.OK < self._status < HTTPStatus.TOO_MANY_REQUESTS
 
-    async def run(self, on_data: Callable[[bytes], None]) -> None:
+    async def run(
+        self, on_data: Callable[[bytes], None], has_all: Callable[[], bool]
+    ) -> None:
         """
         Make the request. The connection is closed when this returns.
 
         :param on_data: called with each piece of the answer; may raise
             `UnreadableMetrics` to end the request.
+        :param has_all: whether the rest of the answer is not needed.
         :raises UnreadableMetrics: the answer is not complete, or is not one of etcd.
         """
         try:
-            await self._exchange(on_data)
+            await self._exchange(_Body(on_data, has_all))
         except (*REQUEST_ERRORS, UnreadableMetrics) as error:
             if is_cancellation(error):
                 raise CancelledError from error
@@ -121,14 +124,13 @@ class Scrape:
         self._connection = await connect_limited(self._endpoint, factory, LIMIT_BYTES)
         return self._connection.wrappedProtocol
 
-    async def _exchange(self, on_data: Callable[[bytes], None]) -> None:
+    async def _exchange(self, body: _Body) -> None:
         agent = Agent.usingEndpointFactory(self._reactor, self)
         headers = Headers({"Host": [str(self._address)]})
         response = await agent.request(b"GET", b"http://etcd/metrics", headers)
         self._status = response.code
         if response.code != HTTPStatus.OK:
             raise UnreadableMetrics(f"/metrics returned HTTP status {response.code}")
-        body = _Body(on_data)
         response.deliverBody(body)
         await body.done
 
@@ -136,8 +138,11 @@ class Scrape:
 class _Body(Protocol):
     """Passes the body of the response on; ``done`` fires at its end."""
 
-    def __init__(self, on_data: Callable[[bytes], None]) -> None:
+    def __init__(
+        self, on_data: Callable[[bytes], None], has_all: Callable[[], bool]
+    ) -> None:
         self._on_data = on_data
+        self._has_all = has_all
         self.done: Deferred[None] = Deferred()
 
     def dataReceived(self, data: bytes) -> None:
@@ -148,6 +153,9 @@ class _Body(Protocol):
             self._on_data(data)
         except UnreadableMetrics:
             self.done.errback(Failure())
+        else:
+            if self._has_all():
+                self.done.callback(None)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Handle the end of the body, or of the connection before it."""

@@ -14,11 +14,14 @@ recorded already, and counts only if that is still not compacted afterwards.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack
 from datetime import datetime
 from functools import partial
+from itertools import islice
 from math import inf
+from operator import attrgetter
 
 from attrs import define, evolve, field
 
@@ -112,8 +115,8 @@ class _Run:
         """Move on to the last of these."""
         if changes:
             self.reached = changes[-1].revision
-        if puts := [each for each in changes if not each.is_delete]:
-            self.last_put = puts[-1:]
+        puts = (change for change in reversed(changes) if not change.is_delete)
+        self.last_put = list(islice(puts, 1)) or self.last_put
 
     def position(self) -> Position:
         """Where the log ends, if the last revision is whole."""
@@ -199,8 +202,9 @@ class Recorder:
         if has_hole(changes, run.reached):
             raise Gap(_HOLE)
         if run.writer is None:
-            run.note([each for each in changes if each.revision == start.revision])
-            changes = [each for each in changes if each.revision > start.revision]
+            known = bisect_right(changes, start.revision, key=attrgetter("revision"))
+            run.note(changes[:known])
+            changes = changes[known:]
             if not changes:
                 return
             differs = start.hash not in (None, run.position().hash)
@@ -250,7 +254,7 @@ class Recorder:
         async def ask(lease: int) -> None:
             ttls[lease] = await self._source.granted_ttl(LeaseID(lease))
 
-        await for_each(leases, ask, _LEASES_AT_ONCE)
+        await for_each(leases, ask, min(len(leases), _LEASES_AT_ONCE))
         return ttls
 
     def forget_keys(self) -> None:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.etcd.client.errors import UnreadableMetrics
-from e2d.etcd.client.metrics import NamedMetrics, ReceivedBytes
+from e2d.etcd.client.metrics import Gauge, NamedMetrics, ReceivedBytes
 from e2d.model import MemberID
 
 WHOLE = b"""\
@@ -117,6 +117,14 @@ class AuthRevisionTests(SynchronousTestCase):
         self.assertEqual(self.read(b"etcd_debugging_auth_revision 7\n"), 7)
         number = b"etcd_debugging_auth_revision 1.234567e+06\n"
         self.assertEqual(self.read(number), 1234567)
+
+    def test_rest_is_not_needed(self) -> None:
+        """A gauge ends with its own line, once that is whole."""
+        gauge = Gauge((b"etcd_a",))
+        gauge.feed(b"etcd_ab 5\netcd_a 1")
+        self.assertFalse(gauge.has_all())
+        gauge.feed(b"2\netcd_")
+        self.assertEqual((gauge.has_all(), gauge.values["etcd_a"]), (True, 12))
 
     def test_not_told(self) -> None:
         """Without the line the revision is not known."""
