@@ -38,7 +38,7 @@ class StoredObject:
     A complete object.
 
     :param name: relative to the store, with parts separated by ``/``.
-    :param etag: optional. If it is the content's MD5 in hex, e2d may spare a download.
+    :param etag: as S3 lists it; other stores leave it out.
     """
 
     name: str

@@ -57,6 +57,13 @@ So many revisions around the end of the log, as a node finds it, are compared wi
 The original of a clone writes behind that end until its next heartbeat, if that comes.
 """
 
+_QUIET_BEATS = 6
+"""
+After so many heartbeats without a write or another's heartbeat, the log is compared
+only once in as many. An idle cluster never gets past `_AFTER`, and a clone begins with
+a heartbeat.
+"""
+
 
 @define(eq=False, repr=False, kw_only=True)
 class GenerationCheck:
@@ -81,6 +88,7 @@ class GenerationCheck:
     store_went_back: bool = field(default=False, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
     _compared: int = field(default=0, init=False)
+    _quiet: int = field(default=0, init=False)
     _until: int = field(default=0, init=False)
     _logged_levels: set[object] = field(factory=set, init=False)
 
@@ -96,24 +104,33 @@ class GenerationCheck:
         must_move = await self._must_move(histories, folder)
         end = history.last_revision
         self._compared, self._until = max(1, end - _BEFORE), end + _AFTER
+        self._quiet = 0
         self._logged_levels.clear()
         if must_move or await self._differs(folder):
             await self.move(folder, history.heartbeat)
         else:
             self.checked, self.heartbeat = folder, history.heartbeat
 
-    async def confirm(self, folder: ClusterFolder) -> bool:
-        """A short `check` for a folder that has passed one. True if it still does."""
+    async def confirm(self, folder: ClusterFolder, own_beat: str | None = None) -> bool:
+        """
+        A short `check` for a folder that has passed one. True if it still does.
+
+        :param own_beat: the nonce of the last heartbeat, if this node has written it.
+        """
         async with self._lock:
             if folder != self.checked:
                 return False
             beat = await self._readable_heartbeat(folder)
             if self.heartbeat and (not beat or beat.revision < self.heartbeat.revision):
                 self.store_went_back = True
+            live = await self._live_state()
+            is_quiet = beat and (beat.beat, beat.revision) == (own_beat, live.revision)
+            self._quiet = self._quiet + 1 if is_quiet else 0
+            may_rest = self._quiet > _QUIET_BEATS and self._quiet % _QUIET_BEATS
             beat = beat or self.heartbeat
-            if (await self._live_state()).is_behind(beat):
+            if live.is_behind(beat):
                 await self._mark_shared(folder)
-            elif not await self._differs(folder):
+            elif may_rest or not await self._differs(folder):
                 self.heartbeat = beat
                 return True
             await self.move(folder, beat)

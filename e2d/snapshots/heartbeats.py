@@ -70,6 +70,7 @@ class HeartbeatWriter:
     interval: float
     _instances: Callable[[], InstanceView | None] = InstanceView
     _logged: Callable[[ClusterFolder], int | None] = lambda _folder: None
+    _last_beat: str | None = field(default=None, init=False)
     _has_marked: bool = field(default=False, init=False)
 
     @property
@@ -121,6 +122,7 @@ class HeartbeatWriter:
             keys = await self._run_in_pool(self._keys)
             written = encode_heartbeat(heartbeat, keys.signing_key)
             await stalls.wait(self._store.write(heartbeat_path(state.folder), written))
+        self._last_beat = heartbeat.beat
         if not self._has_marked:
             with suppress(StoreError):  # it is tried again with the next heartbeat
                 await stalls.wait(mark_as_used(self._store, keys))
@@ -131,7 +133,8 @@ class HeartbeatWriter:
     ) -> Mapping[str, object] | None:
         """Check that no clone writes to the folder, and return what it follows."""
         with as_failure(EtcdError, StoreError, may_wait=True):
-            if not await stalls.wait(self._taker.generations.confirm(folder)):
+            confirming = self._taker.generations.confirm(folder, self._last_beat)
+            if not await stalls.wait(confirming):
                 raise NotReady("the cluster has begun a new generation")
             return await stalls.wait(self._taker.generations.follows(folder))
 

@@ -15,7 +15,7 @@ from datetime import datetime
 from functools import partial
 from itertools import pairwise
 
-from attrs import define, field
+from attrs import Factory, define, evolve, field
 
 from twisted.logger import Logger
 
@@ -67,6 +67,7 @@ class LogUpkeep:
     :param keys: loads the keys whose signatures count; called in a thread.
     :param may_prune: whether old changes may be removed, which a pause forbids.
     :param keep: seconds for which each revision can be restored.
+    :param parts_store: the same store, which may give the parts of a merge from memory.
     :ivar weight: the revision of a snapshot, and the stored bytes of the log after it,
         as of the last `examine`.
     :ivar gaps: the revision before each gap, and a time after it; as of `tidy`.
@@ -80,6 +81,7 @@ class LogUpkeep:
     _wall_clock: Callable[[], datetime]
     _may_prune: Callable[[], bool]
     _keep: float
+    parts_store: ISnapshotStore = Factory(lambda self: self._store, takes_self=True)
     weight: tuple[int, int] = field(default=(0, 0), init=False)
     denied: str | None = field(default=None, init=False)
     _removed: LogName | None = field(default=None, init=False)
@@ -137,7 +139,7 @@ class LogUpkeep:
         # Where nothing may be deleted, a merge would only add objects.
         if self._denied_at == snapshot:
             return
-        listed = await _oldest(self._store, folder)
+        listed = await _oldest(self.parts_store, folder)
         self.gaps = {
             before[-1].name.last: after[0].name.ended_at
             for before, after in pairwise(spans_of(listed))
@@ -191,12 +193,13 @@ class LogUpkeep:
         await self._remove(each for each in listed if each.name.last <= expired)
         listed = [each for each in listed if each.name.last > expired]
         reader = await self._reader()
+        parts_reader = evolve(reader, store=self.parts_store)
         for span in spans_of(listed):
             for each in span:  # a merge may have been interrupted before its removals
                 await self._remove_covered(reader, each.name, listed)
             for parts in merges(span, self._wall_clock()):
-                with reader.ahead(parts, NARROW):
-                    name = await self._merge(reader, parts)
+                with parts_reader.ahead(parts, NARROW):
+                    name = await self._merge(parts_reader, parts)
                 if name and not await self._remove_covered(reader, name, listed):
                     await self._undo_merge(name, parts)
 

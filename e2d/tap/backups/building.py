@@ -49,6 +49,7 @@ from e2d.snapshots.log_reading import LogWait
 from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
+from e2d.snapshots.stores.remembering import RememberingStore
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.timeline import TimelineReader
 from e2d.snapshots.waiting import BackupChecks
@@ -56,7 +57,7 @@ from e2d.support.jobs import JobRunner
 from e2d.support.services import ResourceService
 from e2d.tap.backups.parts import BackupParts, Rechecks, store_warnings
 from e2d.tap.backups.retention import make_pruner
-from e2d.tap.backups.stores import load_library, make_copy_store, make_store
+from e2d.tap.backups.stores import is_s3, load_library, make_copy_store, make_store
 from e2d.tap.clock import wall_clock
 from e2d.tap.threads import SnapshotThreads, StoreThreads
 
@@ -143,6 +144,7 @@ def backup_parts(
     )
     upkeep = LogUpkeep(
         store=store,
+        parts_store=_remembering(store, store_pool),
         keys=keys,
         run_in_pool=pool.run,
         wall_clock=wall_clock,
@@ -152,7 +154,7 @@ def backup_parts(
     changes = None
     if configuration.snapshot.continuous.enabled:
         changes = make_change_log(
-            configuration, client, store, pool, taker, snapshots, duties, upkeep
+            configuration, client, pool, taker, snapshots, duties, upkeep
         )
     directory = drill_directory(configuration)
     drills = DrillService(
@@ -177,7 +179,7 @@ def backup_parts(
     copy_pool = StoreThreads(reactor)
     store_check = StoreCheck(
         clock=reactor,
-        store=searched,
+        store=_remembering(searched, store_pool),
         on_change=loop.wake,
         keys=known_keys,
         copy=make_copy_store(configuration, copy_pool.run),
@@ -259,7 +261,6 @@ def _with_copy(
 def make_change_log(
     configuration: Configuration,
     client: EtcdClient,
-    store: ISnapshotStore,
     pool: SnapshotThreads,
     taker: SnapshotTaker,
     snapshots: SnapshotService,
@@ -274,7 +275,7 @@ def make_change_log(
         client=client,
         clock=pool.reactor,
         wall_clock=wall_clock,
-        store=store,
+        store=upkeep.parts_store,
         recorder=_make_recorder(configuration, _changes_of(client, pool), spool, pool),
         spool=spool,
         upkeep=upkeep,
@@ -284,6 +285,12 @@ def make_change_log(
         folder=duties.log_folder,
         interval=configuration.snapshot.continuous.interval,
     )
+
+
+def _remembering(store: ISnapshotStore, pool: SnapshotThreads) -> ISnapshotStore:
+    if not is_s3(store.url):
+        return store
+    return RememberingStore(store.url, pool.run, lambda: store)
 
 
 def _spool_directory(configuration: Configuration) -> str:

@@ -1,0 +1,137 @@
+"""How often a cluster asks its store, and what it notices all the same."""
+
+from collections import Counter
+from hashlib import md5
+
+from attrs import evolve
+
+from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
+from e2d.cluster.recovery.fencing import HEARTBEAT_SECONDS
+from e2d.cluster.recovery.two_clusters import RESTING_SECONDS
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.stores.objects import read_document
+from e2d.snapshots.stores.remembering import (
+    MAX_OBJECT_BYTES,
+    MAX_OBJECTS,
+    RememberingStore,
+)
+from e2d.snapshots.survey import StoreSurvey
+from simulation.snapshot_store import MemorySnapshotStore
+from tests.snapshots.changes.logged import result
+from tests.snapshots.changes.test_points import PointCase
+from tests.snapshots.saved import at_once
+
+
+class RequestCase(PointCase):
+    """The store lists ETags, as S3 does."""
+
+    def setUp(self) -> None:
+        """Add them."""
+        super().setUp()
+        plain = MemorySnapshotStore.objects_after
+
+        async def with_etags(store, name, limit):
+            page = await plain(store, name, limit)
+            return evolve(page, objects=tuple(map(self.with_etag, page.objects)))
+
+        self.patch(MemorySnapshotStore, "objects_after", with_etags)
+
+    def with_etag(self, listed):
+        """That of its content."""
+        digest = md5(self.store.content[listed.name], usedforsecurity=False)
+        return evolve(listed, etag=digest.hexdigest())
+
+    def remembering(self):
+        """The store as one node has it."""
+        return RememberingStore(self.store.url, at_once, lambda: self.store)
+
+
+def survey(store):
+    """A node's look at it."""
+    return result(StoreSurvey(store, SnapshotKeys()).run())[0]
+
+
+class IdleTests(RequestCase):
+    """Nothing was written for three minutes."""
+
+    def setUp(self) -> None:
+        """Write heartbeats, and compare the log with etcd."""
+        super().setUp()
+        self.saving.taker.generations._changes = self.log.history
+        self.saving.heartbeats._writer.interval = HEARTBEAT_SECONDS
+        self.saving.heartbeats.startService()
+        self.log.write(2)
+        self.saving.pass_seconds(200)
+        self.folder = self.saving.names()[0].folder
+
+    def test_three_nodes(self) -> None:
+        """The requests of ten minutes, without the snapshots' listing each minute."""
+        nodes = [self.remembering() for _ in range(3)]
+        self.store.calls.clear()
+        for _ in range(round(600 / RESTING_SECONDS)):
+            self.saving.pass_seconds(RESTING_SECONDS)
+            for node in nodes:
+                survey(node)
+        calls = Counter(self.store.calls)
+        del calls["original"]  # no request if the URL ends with a slash
+        self.assertEqual(calls, {"write": 60, "read": 126, "objects": 72})
+
+    def assert_clone_is_noticed(self, seconds) -> None:
+        """It has logged revisions that this etcd lacks."""
+        name = evolve(self.log.names()[-1], first=self.revision + 1, last=9999)
+        self.store.content[str(name)] = b""
+        self.saving.pass_seconds(seconds)
+        self.assertNotEqual(self.saving.taker.generations.checked, self.folder)
+
+    def test_clone(self) -> None:
+        """After another's heartbeat, each of ours compares the log again."""
+        path = heartbeat_path(self.folder)
+        beat = decode_heartbeat(self.store.content[path], self.folder, ())
+        self.store.content[path] = encode_heartbeat(evolve(beat, beat="0" * 8), None)
+        self.saving.pass_seconds(HEARTBEAT_SECONDS)
+        self.assert_clone_is_noticed(HEARTBEAT_SECONDS)
+
+    def test_write(self) -> None:
+        """So it does after a write."""
+        self.log.write(1)
+        self.assert_clone_is_noticed(HEARTBEAT_SECONDS)
+
+    def test_clone_without_heartbeat(self) -> None:
+        """One that died before its first heartbeat is noticed within a minute."""
+        self.assert_clone_is_noticed(60)
+
+
+class RememberingTests(RequestCase):
+    """`RememberingStore`."""
+
+    def test_damaged_manifest(self) -> None:
+        """The next look notices it, even with the same size."""
+        self.saving.heartbeats.startService()
+        self.saving.pass_seconds(2)
+        node = self.remembering()
+        self.assertIsNone(survey(node).doubt)
+        path = self.saving.names()[-1].manifest
+        self.store.content[path] = self.store.content[path][::-1]
+        self.assertIsNotNone(survey(node).doubt)
+
+    def test_merge(self) -> None:
+        """It downloads only its result, before the parts are removed."""
+        node = self.log.nodes[0]
+        node._upkeep.parts_store = node._uploader._store = self.remembering()
+        self.store.calls.clear()
+        self.log.write(130)
+        calls = Counter(self.store.calls)
+        self.assertGreater(calls["remove"], 40)
+        self.assertEqual(calls["read"], calls["complete"])
+        self.assertEqual(self.log.restorable(), self.revision)
+
+    def test_limits(self) -> None:
+        """Old and large objects are downloaded, and any without a new listing."""
+        node = self.remembering()
+        for number in range(MAX_OBJECTS + 1):
+            result(node.write(str(number), b"small"))
+        result(node.write("large", bytes(MAX_OBJECT_BYTES + 1)))
+        result(node.objects_after("", 1000))
+        self.store.content = dict.fromkeys(self.store.content, b"new")
+        found = [result(read_document(node, name)) for name in ("0", "large", "1", "1")]
+        self.assertEqual(found, [b"new", b"new", b"small", b"new"])
