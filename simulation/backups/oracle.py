@@ -27,6 +27,8 @@ from random import Random
 from attrs import define, field, frozen
 
 from e2d.archive.names import ClusterFolder
+from e2d.cluster.backups.inventory import Inventory
+from e2d.cluster.etcd_keys import INVENTORY
 from simulation.backups.product import RETENTION
 from simulation.backups.questions import Answer, Refusal, Span, Undone
 from simulation.backups.states import State
@@ -84,6 +86,7 @@ class Oracle:
             self._checked = self._spans()
             self._check_listing(random)
         self._check_size()
+        self._check_no_loss()
         while world.stops:
             self._check_stop(world.stops.pop())
         while world.clear_times:
@@ -342,6 +345,15 @@ class Oracle:
                 all(map(life.had, stored)) for life in world.writers[folder]
             ):
                 self.fail("mixed histories", f"{folder} has states of several clusters")
+
+    def _check_no_loss(self) -> None:
+        """Only e2d removes backups here, so no cluster warns that some vanished."""
+        for cluster in self._world.clusters:
+            item = cluster.life.state.keys.get(INVENTORY)
+            if item and (folder := cluster.daemon.folder):
+                inventory = Inventory.decode(item.value, folder)
+                if inventory and inventory.loss:
+                    self.fail("false loss", inventory.loss)
 
     def _check_size(self) -> None:
         """Once a daemon has had the chance to prune after its own snapshot."""

@@ -16,7 +16,7 @@ from twisted.application.service import Service
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.names import ClusterFolder
-from e2d.archive.retention import RetentionPolicy
+from e2d.archive.retention import RetentionPolicy, kept_hours
 from e2d.cluster.etcd_keys import (
     LINEAGE,
     SNAPSHOT,
@@ -37,6 +37,7 @@ from e2d.snapshots.contents import LogRuns
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.heartbeats import HeartbeatService, HeartbeatWriter
+from e2d.snapshots.inventory import InventoryCheck
 from e2d.snapshots.pruning import Pruner
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.survey import StoreSurvey
@@ -72,6 +73,7 @@ class Parts:
     recorder: type[Recorder] = Recorder
     upkeep: type[LogUpkeep] = LogUpkeep
     pruner: type[Pruner] = Pruner
+    inventory: type[InventoryCheck] = InventoryCheck
     survey: type[StoreSurvey] = StoreSurvey
     fetcher: type[SnapshotFetcher] = SnapshotFetcher
     runs: type[LogRuns] = LogRuns
@@ -136,6 +138,14 @@ async def _at_once(function: Callable[[], _T]) -> _T:
 
 def _taker(given: Surroundings, address: str | None = None) -> SnapshotTaker:
     return given.parts.taker(
+        inventory=given.parts.inventory(
+            clock=given.clock,
+            client=given.client,
+            store=given.store,
+            pruner=_pruner(given),
+            store_id="bucket",
+            log_hours=kept_hours(KEEP_SECONDS),
+        ),
         clock=given.clock,
         client=given.client,
         changes=given.client,

@@ -21,6 +21,7 @@ _COPIED = (
     "archive.clock_steps",
     _HISTORY,
     _HISTORIES,
+    "archive.remains",
     _RETENTION,
     *modules_in("snapshots", "encryption_keys", "changes.spool"),
     *modules_in("undo", "temporary_files"),
@@ -57,6 +58,11 @@ def _mutant(name: str, caught: tuple[str, str, int], *edits: Edit) -> HistoryMut
 
 
 MUTANTS = (
+    _mutant(
+        "a pruned snapshot counts as vanished",
+        ("false loss", "save, days", 0),
+        ("snapshots.inventory", "if old.name.version not in bases}", "if False}"),
+    ),
     # -- the wrong moment
     _mutant(
         "a snapshot's revision counts from its beginning",

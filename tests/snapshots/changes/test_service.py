@@ -79,12 +79,12 @@ class RecordingTests(LogCase):
 
     @thorough
     def test_idle(self) -> None:
-        """Nothing is written, and nothing is late."""
+        """Nothing is written or late. Only the six looks for vanished backups ask."""
         self.log.write(2)
         self.saving.pass_seconds(130)
         self.store.calls.clear()
         self.saving.pass_seconds(3600)
-        self.assertEqual((self.store.calls, self.lag()), ([], 0))
+        self.assertEqual((self.store.calls, self.lag()), (["objects"] * 12, 0))
 
     def test_lag_while_busy(self) -> None:
         """A change after the last segment is not stored, so the lag is not zero."""
