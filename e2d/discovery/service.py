@@ -96,8 +96,8 @@ class DiscoveryService(RepeatingService):
 
     :param make_source: makes the provider; blocks, and may raise `DiscoveryFailed`.
     :param interval: seconds from an answer to the next lookup.
-    :param on_change: called when `instances`, `addresses` or `has_answered` have
-        changed.
+    :param on_change: called when `instances`, `addresses`, `has_answered` or the ids
+        in `absences` have changed.
     :ivar instances: None while they are not known; see Note [The last answer stands].
     """
 
@@ -290,8 +290,9 @@ class DiscoveryService(RepeatingService):
             )
         self.instances, self._answered = found, self._clock.seconds()
         self._failures, self._failure, self._seeds = 0, None, ()
-        if is_news:
+        if is_news or since.keys() != self._absent_since.keys():
             self._on_change()
+        if is_news:
             await self._run_in_pool(lambda: self._last_answer.write(self._label, found))
 
     def _lookup_failed(self, failure: DiscoveryFailed) -> float:

@@ -190,6 +190,14 @@ class DiscoveryServiceTests(SynchronousTestCase):
             self.next([own])
             self.assertEqual(lookups.absences(), {"i-3": 5})
 
+    def test_new_absence_is_a_change(self) -> None:
+        """The watch before a restore begins with it, so it wakes the loop once."""
+        self.start([N1]).watch(["i-3"])
+        self.changes.clear()
+        self.next([N1])
+        self.next([N1])
+        self.assertEqual(self.changes, [True])
+
     def test_watches_the_first(self) -> None:
         """The instances of a year ago do not crowd out those of today."""
         self.start([N1]).watch(["i-z", *(f"i-{number}" for number in range(99))])
