@@ -98,7 +98,8 @@ def disks_back(run, cloud):
     terminate(run, cloud, old)
     run.split(old, new)
     start_at_once(run, new)
-    run.simulation.run(run.random.uniform(29.0, 30.0))
+    disks = [host.machine.mount.disk for host in new]
+    run.until(lambda: any(disk.recovery.promises for disk in disks), None)
     for host in old:
         cloud.launch(host)
     start_at_once(run, old)
@@ -107,10 +108,10 @@ def disks_back(run, cloud):
     run.simulation.heal()
 
 
-def alive(trouble, run, cloud):
+def alive(trouble, run, cloud, after=9.5):
     """
     Only the heartbeat shows that the old cluster serves. The watch begins right after
-    one, and the trouble right before the next.
+    one, and by default the trouble begins right before the next.
     """
     old, new, content = form(run), run.add(3), run.store.truth.content
     for host in old:
@@ -120,7 +121,7 @@ def alive(trouble, run, cloud):
     last = content[path]
     run.until(lambda: content[path] != last, None)
     start_at_once(run, new)
-    run.simulation.run(9.5)
+    run.simulation.run(after)
     trouble(run, old)
     if run.within(60.0, lambda: any(map(RESTORE_CLAIM.fullmatch, content))):
         run.checks.violated("unwanted", "a restore has stopped the living cluster")
@@ -211,6 +212,8 @@ SCENARIOS = {
     "writer_cut_off": logged(alive, writer_cut_off),
     "writer_stalls": logged(alive, writer_stalls, make_ring=gossip_ring),
     "store_stalls": logged(alive, store_stalls),
+    # No new node has seen a late write yet, which would make the watch longer.
+    "store_stalls_early": logged(partial(alive, after=3.0), store_stalls),
     "later_outage": logged(alive, later_outage),
 }
 
@@ -273,5 +276,5 @@ class MutantTests(SynchronousTestCase):
     def test_stall_counts(self):
         """A store that hangs shows that the heartbeat stands still."""
         self.assert_caught(
-            "store_stalls", "watch.leave_out(", "float(", "snapshots.store_check"
+            "store_stalls_early", "watch.leave_out(", "float(", "snapshots.store_check"
         )
