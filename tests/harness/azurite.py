@@ -40,8 +40,18 @@ def sas_token(permissions: str, account: str = "first", year: int = 2100) -> str
         "sp": permissions, "ss": "b", "srt": "sco", "st": "",
         "se": f"{year}-01-01T00:00:00Z", "sip": "", "spr": "", "sv": "2019-12-12",
     }  # fmt: skip
-    signed = "\n".join([account, *fields.values(), ""]).encode()
-    signature = hmac.digest(b64decode(KEYS[account]), signed, "sha256")
+    return _signed(account, fields, "\n".join([account, *fields.values(), ""]))
+
+
+def container_token(permissions: str, container: str) -> str:
+    """A service SAS. With an account SAS, Azurite answers each removal with 500."""
+    fields = {"sp": permissions, "se": "2100-01-01", "sv": "2019-12-12", "sr": "c"}
+    text = "{sp}\n\n{se}\n/blob/first/{0}\n\n\n\n{sv}\n{sr}\n\n\n\n\n\n"
+    return _signed("first", fields, text.format(container, **fields))
+
+
+def _signed(account: str, fields: dict[str, str], text: str) -> str:
+    signature = hmac.digest(b64decode(KEYS[account]), text.encode(), "sha256")
     fields["sig"] = b64encode(signature).decode()
     return urlencode({name: value for name, value in fields.items() if value})
 
@@ -66,7 +76,7 @@ class Azurite:
         return {
             "AZURE_STORAGE_ACCOUNT": account,
             "AZURE_STORAGE_KEY": KEYS[account],
-            "AZURE_STORAGE_ENDPOINT": f"{self.endpoint}/{account}",
+            "AZURE_STORAGE_ENDPOINT": f"{self.endpoint}/{account}/",
             "E2D_AZURE_CREDENTIALS_FILE": os.devnull,
             # No test may ask an address that only clouds have.
             "AZURE_MSI_ENDPOINT": self.endpoint,

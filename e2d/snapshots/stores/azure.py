@@ -96,15 +96,16 @@ def _store_error(url: str, action: str, text: str) -> StoreError:
     if status:
         what = f"{server} answered {status} {code}".strip()
         remedy = _REMEDIES.get(code) or _REMEDIES.get(status)
-    elif cause := find(r"InvalidCertificate\(\s*(\w+)"):
-        what = f"the certificate of {server} is not valid ({cause})"
+    elif cause := find(r"InvalidCertificate\(\s*(\w+)") or find(r"(No CA cert\w+)"):
+        what = f"cannot verify the certificate of {server} ({cause})"
         remedy = "add its CA to the system's, or name it in SSL_CERT_FILE"
     elif "HTTP error" in text:
         cause = find(r"(dns error|Connection\w+|TimedOut)") or "connection failed"
         what = f"{server} did not answer ({cause})"
         remedy = "check the account's name and the network"
     else:
-        what, remedy = re.sub(r"\?\S+", "", text.partition("\n")[0])[:200], None
+        what = re.sub(r"\?\S+", "", text.partition("\n")[0])[:200]
+        remedy = None
     remedy = remedy or "check the account's settings and credentials"
     return kind(f"{url}: could not {action}: {what}; {remedy}")
 

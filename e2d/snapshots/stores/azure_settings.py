@@ -26,10 +26,15 @@ _CREDENTIAL_TYPES = {
 """obstore's ``credential_type``, by the setting that implies it."""
 
 _SETTINGS = {
-    *_CREDENTIAL_TYPES,
-    *("account_name", "endpoint", "credential_type"),
-    *("client_id", "tenant_id", "authority_host", "msi_endpoint"),
+    **dict.fromkeys((*_CREDENTIAL_TYPES, "credential_type"), ".+"),
+    **dict.fromkeys(("account_name", "client_id", "tenant_id"), r"[\w.-]+"),
+    **dict.fromkeys(
+        ("endpoint", "authority_host", "msi_endpoint"),
+        r"https?://([\w.-]+|\[[\w:]+\])(:\d+)?(/[\w./-]*)?",
+    ),
 }
+"""The pattern of each value. obstore panics at a placeholder such as ``<tenant>``."""
+
 _ALIASES = {
     "account": "account_name",
     "key": "account_key",
@@ -68,9 +73,13 @@ def settings_for(url: re.Match[str], environment: Mapping[str, str]) -> dict[str
             f" or AZURE_CREDENTIAL_TYPE=managed_identity below [{account}] in {path}"
         )
     host = url["host"] or f"{account}.blob.core.windows.net"
-    endpoint = found.setdefault("endpoint", f"https://{host}")
-    if not re.fullmatch(r"https?://[\w.:\[\]/-]+", endpoint, re.ASCII):
-        raise ValueError("the endpoint is no plain URL; correct AZURE_STORAGE_ENDPOINT")
+    found["endpoint"] = found.get("endpoint", f"https://{host}").rstrip("/")
+    for name, value in found.items():
+        if not re.fullmatch(_SETTINGS[name], value, re.ASCII):
+            raise ValueError(
+                f"the {name.upper()} of the credentials is malformed; correct it in"
+                f" {path if section else 'the environment'}"
+            )
     return {**found, "account_name": account, "use_emulator": "false"}
 
 

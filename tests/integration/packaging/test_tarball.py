@@ -11,6 +11,7 @@ import tarfile
 from pathlib import Path
 
 from e2d import __version__
+from tests.harness.azurite import shared_azurite
 from tests.harness.bundle import HOST, bundle_folder, dist_file
 from tests.harness.daemon import Daemon, DaemonTestCase, Outcome
 from tests.harness.environments import must, run
@@ -120,6 +121,20 @@ class OldestGlibcTests(TarballTestCase):
             node = self.node()
             node.configure(etcd={"version": line})
             self.assert_serves_and_drills(node, line)
+
+    @long
+    def test_azure(self) -> None:
+        """Backups go to Azurite. obstore needs some CA for that, even without TLS."""
+        node = self.node()
+        server = shared_azurite()
+        url = f"az://{server.container()}/"
+        node.configure(snapshot={**node.keys["snapshot"], "file": url})
+        node.variables |= server.variables()
+        node.program = (*entering(node.root), "e2d")
+        self.assertIn("SSL_CERT_FILE", node.e2d("snapshot", "list").err)
+        cas = next(bundle_folder().rglob("cacert.pem")).relative_to(bundle_folder())
+        node.variables["SSL_CERT_FILE"] = f"{FOLDER}/{cas}"
+        self.assert_serves_and_drills(node, "3.7")
 
     def test_all_modules_load(self) -> None:
         """Nothing that e2d imports was removed, and stripped extensions work."""
@@ -303,6 +318,10 @@ class Arm64Tests(TarballTestCase):
         """The output of an arm64 program. It cannot start another."""
         qemu = (*entering(node.root, "arm64"), "/bin/qemu")
         return self.output(node.run(*qemu, *command, seconds=scaled(600)))
+
+    def test_obstore(self) -> None:
+        """The library for Azure loads."""
+        self.emulated(self.node(), PYTHON, "-IBc", "import obstore")
 
     def test_fetches_and_verifies(self) -> None:
         """It reads an encrypted backup of amd64, and its etcdutl accepts the file."""

@@ -19,6 +19,7 @@ from simulation.contracts.driving import driven
 from tests.harness.azurite import (
     Azurite,
     ScriptedAzure,
+    container_token,
     sas_token,
     section,
     shared_azurite,
@@ -102,6 +103,18 @@ class AzuriteTests(AzureTestCase, StoreContract):
         self.store.reconnect()
         self.assertEqual(await self.store.objects(), ())
         await self.fails(try_upload(self.store, "a"), "grant")
+
+    @driven
+    async def test_right_to_delete(self) -> None:
+        """A container's SAS token removes objects only with the right ``d``."""
+        container = self.store.url.split("/")[2]
+        self.log_in(AZURE_STORAGE_SAS_TOKEN=container_token("rwl", container))
+        await self.store.write("a", b"")
+        await self.fails(self.store.remove("a"), "rights", RemovalDenied)
+        self.log_in(AZURE_STORAGE_SAS_TOKEN=container_token("rwdl", container))
+        self.store.reconnect()
+        await self.store.remove("a")
+        self.assertEqual(await self.store.objects(), ())
 
     @driven
     async def test_replacement_aborted(self) -> None:
@@ -219,6 +232,12 @@ class ScriptedTests(AzureTestCase):
             {"AZURE_STORAGE_KEY": "SECRET!"},
             {"AZURE_STORAGE_SAS_TOKEN": "SECRET"},
             {"AZURE_CREDENTIAL_TYPE": "typo"},
+            {
+                "AZURE_TENANT_ID": "<my tenant>",
+                "AZURE_CLIENT_ID": "mine",
+                "AZURE_CLIENT_SECRET": "SECRET",
+                "AZURE_AUTHORITY_HOST": self.mock.endpoint,
+            },
         ):
             self.log_in(**variables)
             await self.all_fail("credentials")

@@ -54,7 +54,9 @@ class SettingsTests(SynchronousTestCase):
         self.assertIn("malformed", self.refusal(file="AZURE_STORAGE_KEY=SECRET"))
         self.assertIn("cannot read", self.refusal(E2D_AZURE_CREDENTIALS_FILE="."))
         variables = {"AZURE_ENDPOINT": "https://a/?SECRET", "AZURE_STORAGE_KEY": "k"}
-        self.assertIn("URL", self.refusal(**variables, AZURE_STORAGE_ACCOUNT="first"))
+        self.assertIn(
+            "ENDPOINT", self.refusal(**variables, AZURE_STORAGE_ACCOUNT="first")
+        )
 
     def test_whose_endpoint(self) -> None:
         """An endpoint for all accounts would put a copy into its source's account."""
