@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping
 
 from attrs import frozen
 
@@ -16,6 +17,9 @@ from e2d.archive.names import (
     ClusterFolder,
     SnapshotName,
 )
+
+_TEMPORARY = re.compile(r"(.{40})/(?:changes/)?\.?([0-9]{20})-[-.\w]{,99}", re.ASCII)
+"""While they copy a file, rsync names it .NAME.XXXXXX, and rclone NAME.XXX.partial."""
 
 
 @frozen(kw_only=True, order=True)
@@ -57,10 +61,28 @@ class Catalogue:
         """The clusters that have backups."""
         return tuple(sorted({each.name.folder for each in self.snapshots}))
 
+    @property
+    def seen(self) -> set[ClusterFolder]:
+        """The clusters that have any other object than a complete backup."""
+        named = {name.folder for name in (*self.unfinished, *self.missing)}
+        named |= {part.name.folder for part in self.log}
+        places = (ClusterFolder.parse(name.rpartition("/")[0]) for name in self.unknown)
+        return named.union(self.with_heartbeat, filter(None, places))
+
     def newest_in(self, folder: ClusterFolder) -> SnapshotName | None:
         """The newest backup of one cluster; None if it has none."""
         own = (each.name for each in self.snapshots if each.name.folder == folder)
         return max(own, default=None)
+
+    def traces(self) -> Iterator[tuple[ClusterFolder, int, str]]:
+        """Temporary files and logs without a snapshot, with cluster and revision."""
+        folders = self.folders
+        for part in self.log:
+            if part.name.folder not in folders:
+                yield part.name.folder, part.name.last, str(part.name)
+        for found in filter(None, map(_TEMPORARY.fullmatch, self.unknown)):
+            if folder := ClusterFolder.parse(found[1]):
+                yield folder, int(found[2]), found[0]
 
     def matching(self, version: str) -> list[SnapshotName]:
         """
@@ -115,8 +137,10 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
 
 
 def _is_metadata(text: str, sizes: Mapping[str, int]) -> bool:
-    """Whether an object is a claim, or a listed snapshot's manifest."""
+    """Whether an object is a claim, a note, or a listed snapshot's manifest."""
     if FOUNDING_CLAIM.fullmatch(text) or RESTORE_CLAIM.fullmatch(text):
+        return True
+    if text.endswith("/pruned.json"):
         return True
     data = text.removesuffix(MANIFEST_SUFFIX) + SNAPSHOT_SUFFIX
     return text.endswith(MANIFEST_SUFFIX) and data in sizes

@@ -12,6 +12,14 @@ those stay the same. If one moves, two clusters are alive, and no rule can choos
 
 Where that is not noted, clocks have to do. They never decide which backup is the
 newest: they only show that an operator has to decide.
+
+Note [Part of a store]
+----------------------
+Other tools copy objects in any order. e2d writes a claim, a heartbeat, a snapshot, its
+manifest and the log, in this order. So a claim, heartbeat or snapshot with nothing
+after it may be all that a dying cluster wrote, and only causes a warning. Any other
+trace of a later backup causes a refusal, for which `e2d.archive.remains` finds the
+offer. Without a heartbeat the end is unknown: commands warn, and empty nodes wait.
 """
 
 from __future__ import annotations
@@ -25,7 +33,7 @@ from e2d.advice import Advice, Command
 from e2d.archive.history import Contents, History, Point
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder, SnapshotName
-from e2d.archive.refusals import Alternative, NotRestorable
+from e2d.archive.refusals import Alternative, Incomplete, NotListed, NotRestorable
 from e2d.model import GIVEN_FILE, ClusterID, MemberID, RestoreProposal, SnapshotSource
 
 MAX_WATCHED = 8
@@ -33,6 +41,8 @@ MAX_WATCHED = 8
 
 _CLOCK_SKEW = timedelta(minutes=1)
 """The last write of a lost cluster may be only seconds before its restore."""
+
+_WENT_ON = "WARNING: {}. If this store is an unfinished copy, it lacks later backups."
 
 
 @frozen(kw_only=True)
@@ -320,7 +330,9 @@ class Histories:
     def at(self, wanted: int | datetime, generation: int | None = None) -> Point:
         """The keys at a revision or a time. The users may be older."""
         if isinstance(wanted, datetime):
-            return self._placed(self._at_time(wanted, generation))
+            point = self._placed(self._at_time(wanted, generation))
+            is_last = point.may_be_early(wanted) and not point.following
+            return self._with_warning(point, generation) if is_last else point
         return self._placed(self._nearest(wanted, generation).at_revision(wanted))
 
     def newest(self, generation: int | None = None) -> Point:
@@ -330,10 +342,51 @@ class Histories:
                 each.newest_snapshot()  # raises if the store has lost one
         history = self._meant(generation)[-1]
         point = history.newest()
+        self._require_nothing_later(point, generation)
         history.require_auth(point)
         if generation is None and (restore := self._last_restore(history.folder)):
             self._require_same_source(restore, point)
-        return self._placed(point)
+        return self._with_warning(self._placed(point), generation)
+
+    def _require_nothing_later(self, point: Point, generation: int | None) -> None:
+        """See Note [Part of a store]."""
+        catalogue, own = self._contents.catalogue, point.base.folder
+        for name in reversed(catalogue.missing):
+            is_later = _continues(name.folder, own, generation) and name > point.base
+            if is_later and not self._contents.is_listed[name]:
+                raise NotListed(name, "its manifest")
+        traces = list(catalogue.traces())
+        for restore in self._restores_after(own):
+            source = restore.source
+            if isinstance(source, SnapshotSource) and (
+                base := SnapshotName.parse(source.snapshot)
+            ):
+                claim = f"the restore that began generation {restore.generation}"
+                traces.append((base.folder, source.revision or base.revision, claim))
+        for folder, revision, witness in sorted(traces, reverse=True):
+            is_later = (folder, revision) > (own, point.revision)
+            if is_later and _continues(folder, own, generation):
+                raise Incomplete(
+                    f"the snapshot store is incomplete: generation {folder.generation}"
+                    f" had backups up to revision {revision} according to {witness}",
+                    f"{folder}/{revision:020d}" if folder == own else f"{folder}/",
+                )
+
+    def _with_warning(self, point: Point, generation: int | None) -> Point:
+        """See Note [Part of a store]."""
+        catalogue, own = self._contents.catalogue, point.base.folder
+        signs = [
+            f"snapshot {name.version} of revision {name.revision} has no manifest"
+            for name in catalogue.unfinished
+            if _continues(name.folder, own, generation)
+            and (name.folder, name.revision) > (own, point.revision)
+        ]
+        later = {f.generation for f in catalogue.seen if _continues(f, own, None)}
+        later |= {restore.generation for restore in self._restores_after(own)}
+        later -= {folder.generation for folder in catalogue.folders}
+        if later and generation is None:
+            signs.append(f"generation {max(later)} was begun, but has no snapshot")
+        return evolve(point, warning=_WENT_ON.format(signs[-1])) if signs else point
 
     def _without_snapshots(self) -> list[History]:
         """The latest clusters, if the store lists only their heartbeats."""
@@ -450,6 +503,12 @@ class Histories:
             newest=max(point.revision, self.of(folder).last_revision),
             is_replaced=folder != self.all[-1].folder,
         )
+
+
+def _continues(folder: ClusterFolder, own: ClusterFolder, only: int | None) -> bool:
+    """Whether a folder is a cluster's, or a later one if no generation was named."""
+    is_later = folder.lineage == own.lineage and folder.generation > own.generation
+    return folder == own or (is_later and only is None)
 
 
 def _is_as_noted(history: History, note: object) -> bool:

@@ -34,7 +34,7 @@ from e2d.archive import clock_steps
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogName, LogObject, chain_from, spans_of
 from e2d.archive.database import AuthState
-from e2d.archive.errors import ArchiveError
+from e2d.archive.errors import ArchiveError, bad_snapshot
 from e2d.archive.manifest import ClusterHeartbeat, Manifest
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.refusals import Alternative, LogBroken, NotListed, NotRestorable
@@ -53,6 +53,9 @@ So many neighbouring snapshots are compared, since they may have ended in anothe
 
 If more have overlapped, an answer may be earlier than it need be, but is never later.
 """
+
+COMPARED = 8
+"""The same for the newest state."""
 
 _BEFORE_JUMP = 16
 """So many objects of the log are searched for the beginning of a clock's leap."""
@@ -95,6 +98,7 @@ class Contents:
     :param is_listed: whether a second look finds a snapshot that the catalogue lacks.
     :param manifests: each checked, or else what is wrong with it.
     :param auth: from the snapshot itself, which is read for that.
+    :param ends: the last revision before any damage in an object.
     """
 
     catalogue: Catalogue
@@ -106,6 +110,7 @@ class Contents:
     auth: Table[SnapshotName, AuthState | None]
     logs: Table[LogPart, Sequence[LogObject]]
     marks: Table[LogName, Sequence[Mark]]
+    ends: Table[LogObject, int]
 
 
 @frozen(kw_only=True)
@@ -122,6 +127,7 @@ class Point:
     :param is_replaced: whether the store has a later generation.
     :param other_users: the next snapshot, if its users or roles differ.
     :param unchecked: an unreadable later snapshot, which may have had authentication.
+    :param warning: what shows that the cluster went on after its last backup here.
     """
 
     base: SnapshotName
@@ -134,6 +140,7 @@ class Point:
     is_replaced: bool = False
     other_users: SnapshotName | None = None
     unchecked: SnapshotName | None = None
+    warning: str | None = None
 
     @property
     def after_hole(self) -> Mark | None:
@@ -221,7 +228,7 @@ class History:
             return listed
         if listed is None or listed < named:
             if not self._contents.is_listed[named]:
-                raise NotListed(named, listed)
+                raise NotListed(named, "its heartbeat")
             return named
         other = self._manifest_if_valid(named)  # the two may have overlapped
         is_later = other and other.revision > self.manifest(listed).revision
@@ -236,7 +243,7 @@ class History:
         base = self.newest_snapshot()
         if base is None:
             raise NotRestorable("there are no snapshots")
-        point = self._continued(base, self._end_of_log())
+        point = self._best_beside(base)
         reached, logged = point.revision, self._logged_revision()
         beyond = [e.name.first for e in self._end_of_log() if e.name.last > reached]
         if beyond:
@@ -244,11 +251,34 @@ class History:
             why = f"the store has later changes, but not {missing}"
             raise LogBroken(self.folder, reached, why)
         if reached < logged:
-            why = f"it had reached revision {logged}, but the rest is gone"
+            why = (
+                f"it had reached revision {logged} according to the cluster's"
+                " heartbeat, but the rest is gone or was not copied"
+            )
             if any(self.folder < each for each in self._contents.catalogue.folders):
                 why += " (e2d deletes the logs of earlier generations after a while)"
             raise LogBroken(self.folder, reached, why)
         return point
+
+    def _best_beside(self, base: SnapshotName) -> Point:
+        """The end of a snapshot's log, or a later one of a snapshot that overlapped."""
+        point = self._continued(base, self._end_of_log())
+        for name in self._after(self.manifest(base).previous):
+            may_overlap = base.taken_at - name.taken_at < timedelta(hours=1)
+            other = self._manifest_if_valid(name) if may_overlap else None
+            if other and other.revision > point.revision:
+                if not self._contents.is_listed[name]:
+                    raise NotListed(name, "its manifest")
+                point = self._continued(name, self._end_of_log())
+        return point
+
+    def _after(self, version: str | None) -> list[SnapshotName]:
+        """The last manifests in the catalogue back to a version, also lone ones."""
+        catalogue = self._contents.catalogue
+        names = (*catalogue.missing, *(stored.name for stored in catalogue.snapshots))
+        own = sorted(name for name in names if name.folder == self.folder)
+        last = reversed(own[-COMPARED:])
+        return list(takewhile(lambda name: name.version != version, last))
 
     def from_snapshot(self, base: SnapshotName, until: int | None = None) -> Point:
         """As far as the log continues a snapshot, but not beyond a revision."""
@@ -473,6 +503,9 @@ class History:
     def require_auth(self, point: Point) -> None:
         """As `with_users`, for a state that no snapshot follows."""
         was_on = self.heartbeat.auth_was_on if self.heartbeat else 0
+        later = (name for name in self._after(None) if name > point.base)
+        for manifest in map(self._manifest_if_valid, later):
+            was_on = max(was_on, manifest.auth_was_on if manifest else 0)
         auth = self.manifest(point.base).auth
         if auth and _lacks(auth, was_on):
             raise NotRestorable(
@@ -492,6 +525,15 @@ class History:
         if isinstance(found, ArchiveError):
             raise found
         return found
+
+    def require_whole(self, name: SnapshotName) -> None:
+        """Check a snapshot by its manifest, and by its size in the catalogue."""
+        manifest = self.manifest(name)
+        size = 0 if manifest.replacement else manifest.stored_bytes
+        for stored in self._contents.catalogue.snapshots:
+            if stored.name == name and stored.stored_bytes < size:
+                problem = f"is truncated: it has {stored.stored_bytes} of {size} bytes"
+                raise bad_snapshot(problem).about(name.version)
 
     def _manifest_if_valid(self, name: SnapshotName) -> Manifest | None:
         found = self._contents.manifests[name]

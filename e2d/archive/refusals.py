@@ -70,13 +70,24 @@ class LogBroken(NotRestorable):
         self.failure = evolve(self.failure, cause=cause)
 
 
-class NotListed(NotRestorable):
+class Incomplete(NotRestorable):
+    """
+    Something in the store shows that it may lack the newest backup.
+
+    :param name: of that backup, or as much of the beginning as is known.
+    """
+
+    def __init__(self, reason: str, name: str) -> None:
+        super().__init__(reason)
+        self.name = name
+
+
+class NotListed(Incomplete):
     """A cluster is known to have had a newer snapshot than any that is listed."""
 
-    def __init__(self, name: SnapshotName, listed: SnapshotName | None) -> None:
+    def __init__(self, name: SnapshotName, witness: str) -> None:
         super().__init__(
-            f"the cluster's newest snapshot was {name.version}, but the snapshot store"
-            " does not list it",
-            [Alternative("the newest listed one", listed.version)] if listed else [],
+            f"the cluster's newest snapshot was {name.version} according to {witness},"
+            " but the snapshot store does not list it",
+            str(name),
         )
-        self.name = name

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import closing, suppress
 from datetime import datetime
 from functools import partial
 from typing import TypeVar
@@ -11,13 +12,13 @@ from typing import TypeVar
 from attrs import define, evolve, field
 
 from e2d.archive.catalogue import Catalogue
-from e2d.archive.change_log import LogName, LogObject
+from e2d.archive.change_log import MAX_PART_BYTES, LogName, LogObject
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError
 from e2d.archive.history import Contents, LogPart, Table, Unread, first_base
 from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.archive.names import SnapshotName
-from e2d.archive.segments import Mark
+from e2d.archive.segments import Mark, Segment
 from e2d.interfaces import ISnapshotStore, ObjectMissing
 from e2d.model import Revision
 from e2d.snapshots.claims import read_restore
@@ -25,6 +26,7 @@ from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogReader, list_log, reaching
 from e2d.snapshots.stores.listing import PAGE, heartbeat_in, listed_as, snapshots_in
 from e2d.snapshots.stores.objects import read_document
+from e2d.snapshots.stores.read_ahead import NARROW, CallsAhead
 
 _T = TypeVar("_T")
 
@@ -90,6 +92,7 @@ def contents_of(
         auth=Table(auth),
         logs=Table(partial(_log_part, store, log)),
         marks=Table(partial(_marks, reader or LogReader(store, SnapshotKeys()))),
+        ends=Table(partial(_end, LogReader(store, SnapshotKeys()))),
     )
 
 
@@ -120,6 +123,23 @@ async def _marks(reader: LogReader, name: LogName) -> list[Mark]:
     return marks
 
 
+async def _end(reader: LogReader, part: LogObject) -> int:
+    """A large object counts as whole, since halted nodes ask every few seconds."""
+    ends = [part.name.first - 1]
+
+    def take(segment: Segment) -> None:
+        deque(segment.payload.pieces, maxlen=0)
+        ends.append(segment.header.end.revision)
+
+    try:
+        if part.stored_bytes <= MAX_PART_BYTES:
+            with suppress(ObjectMissing):  # merged since the listing
+                await reader.read(part.name, take)
+    except ArchiveError:
+        return ends[-1]
+    return part.name.last
+
+
 @define
 class LogRuns:
     """Collects the parts of change logs that have no hole, from a listing in order."""
@@ -142,10 +162,16 @@ class LogRuns:
     ) -> AsyncIterator[tuple[SnapshotName, LogName]]:
         """Each with its first snapshot: a part before that cannot be restored."""
         revisions = Table(revision_of)
-        for run in self.runs:
-            own = [each for each in self.snapshots if each.folder == run.folder]
-            if base := await answer(partial(first_base, run, own, revisions)):
-                yield evolve(base, revision=revisions[base]), run
+
+        async def base_of(run: LogName) -> SnapshotName | None:
+            own = [name for name in self.snapshots if name.folder == run.folder]
+            return await answer(partial(first_base, run, own, revisions))
+
+        plan = [(run, 0) for run in self.runs]
+        with closing(CallsAhead(base_of, plan, NARROW)) as bases:
+            for run in self.runs:
+                if base := await bases.result(run):
+                    yield evolve(base, revision=revisions[base]), run
 
 
 def _touches(before: LogName, run: LogName) -> bool:

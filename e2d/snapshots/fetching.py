@@ -34,6 +34,8 @@ from e2d.archive.names import (
     is_snapshot_file,
 )
 from e2d.archive.packing import OpenedSnapshot, check_stored
+from e2d.archive.refusals import LogBroken, NotRestorable
+from e2d.archive.remains import Remains
 from e2d.archive.replay import Replay
 from e2d.interfaces import (
     ORIGINAL,
@@ -49,7 +51,7 @@ from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogReader, append_checksum
 from e2d.snapshots.protection import Warn, Weakness, examine, log_weakness
 from e2d.snapshots.stores.listing import all_catalogues, catalogue_in, outline_of
-from e2d.snapshots.stores.objects import keys_in, pieces_of, read_document
+from e2d.snapshots.stores.objects import keys_in, pieces_of, read_document, revision_of
 from e2d.support.files import RunInPool, explain_error
 from e2d.support.temporary import new_file
 
@@ -65,6 +67,13 @@ _UNREADABLE_HEARTBEAT = (
     " whether later backups are missing, authentication was switched on, or a clone"
     " also wrote to this change log."
 )
+
+_NO_HEARTBEAT = (
+    "WARNING: the store lacks the cluster's heartbeat (head.json), as an unfinished"
+    " copy does. Later backups may be missing."
+)
+
+_AFTER_ORIGINAL = "WARNING: the store also has parts of backups later than Go e2d's."
 
 _MAX_CANDIDATES = 8
 """How many manifests are read to find that of a file."""
@@ -208,10 +217,35 @@ class SnapshotFetcher:
         """
         catalogue = await catalogue_in(self.store)
         if not (wanted or generation or catalogue.snapshots):
-            return await self.choose(None), None
-        histories = Histories(self.contents(catalogue))
-        point = await answer(partial(histories.to_restore, wanted, generation))
+            warning = _AFTER_ORIGINAL if catalogue.seen else None
+            return evolve(await self.choose(None), warning=warning), None
+        contents = self.contents(catalogue)
+        histories = Histories(contents)
+        try:
+            point = await answer(partial(histories.to_restore, wanted, generation))
+            histories.of(point.base.folder).require_whole(point.base)
+        except ArchiveError as error:
+            has_nearest = wanted and isinstance(error, NotRestorable)
+            if has_nearest or isinstance(wanted, datetime):
+                raise
+            remains = Remains(contents, generation, wanted)
+            raise await answer(partial(remains.offered, error)) from None
         return await self.up_to(point), point
+
+    async def offered(
+        self, error: ArchiveError, source: SnapshotSource
+    ) -> ArchiveError:
+        """The error of a damaged backup, with the nearest state that avoids it."""
+        name = SnapshotName.parse(source.snapshot)
+        if name is not None:
+            with suppress(StoreError):
+                contents = self.contents(await catalogue_in(self.store))
+                until = source.revision or await revision_of(self.store, name)
+                remains = Remains(contents, name.folder.generation, until, name.version)
+                if isinstance(error, LogBroken):
+                    remains = Remains(contents, name.folder.generation, error.reached)
+                return await answer(partial(remains.offered, error))
+        return error
 
     async def up_to(self, point: Point) -> Backup:
         """The backup that has a state."""
@@ -220,16 +254,20 @@ class SnapshotFetcher:
         try:
             content = await read_document(self.store, heartbeat_path(point.base.folder))
             beat = decode_heartbeat(content, point.base.folder, ())
+            warning = SHARED_LOG if beat.is_shared else None
         except ObjectMissing:
-            return backup
+            warning = _NO_HEARTBEAT
         except (ArchiveError, StoreError):
-            return evolve(backup, warning=_UNREADABLE_HEARTBEAT)
-        return evolve(backup, warning=SHARED_LOG) if beat.is_shared else backup
+            warning = _UNREADABLE_HEARTBEAT
+        warnings = " ".join(filter(None, (warning, point.warning)))
+        return evolve(backup, warning=warnings or None)
 
     @property
     def log(self) -> LogReader:
         """A reader of change logs, with the same keys."""
-        return LogReader(self.store, self.keys, self._allow_unsigned, self._warn)
+        return LogReader(
+            self.store, self.keys, self._allow_unsigned, self._warn, self._run_in_pool
+        )
 
     async def choose(self, version: str | None) -> Backup:
         """

@@ -213,13 +213,7 @@ class StoreSurvey:
         source = SnapshotSource(manifest.name)
         if point.revision > manifest.revision:
             source = SnapshotSource.up_to(manifest.name, point.revision)
-        for folder in latest:
-            if heartbeats[folder] is None:  # Note [Part of a store] in `histories`
-                raise Incomplete(
-                    f"the snapshot store lacks the heartbeat {heartbeat_path(folder)},"
-                    " as an unfinished copy does, so later backups may be missing",
-                    max(source.name, f"{folder}/"),
-                )
+        _require_heartbeats(latest, heartbeats, source)
         return NewestBackup(
             warning=point.warning,
             source=source,
@@ -248,6 +242,19 @@ async def _log_part(
         return await contents.logs.read(part)
     own = (found for found in catalogue.log if found.name.folder == part.folder)
     return [found for found in own if found.name.last > part.after]
+
+
+def _require_heartbeats(
+    folders: Iterable[ClusterFolder], heartbeats: Heartbeats, newest: SnapshotSource
+) -> None:
+    """See Note [Part of a store] in `e2d.archive.histories`."""
+    for folder in folders:
+        if heartbeats[folder] is None:
+            raise Incomplete(
+                f"the snapshot store lacks the heartbeat {heartbeat_path(folder)}, as"
+                " an unfinished copy does, so later backups may be missing",
+                max(newest.name, f"{folder}/"),
+            )
 
 
 def _with_clusters(

@@ -22,7 +22,7 @@ from e2d.archive.change_log import LogObject, spans_of
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.history import mark_of
 from e2d.archive.names import ClusterFolder, SnapshotName
-from e2d.archive.refusals import NotRestorable
+from e2d.archive.refusals import Incomplete, LogBroken, NotRestorable
 from e2d.archive.segments import Mark, Segment
 from e2d.etcd.compaction import oldest_revision
 from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
@@ -158,10 +158,21 @@ class HistoryReader:
         if oldest is None:
             newest = max((each.revision for each in self._snapshots), default=_FIRST)
             self._extend_to(newest)
+            await self._note_missing(backups)
         elif not await backups.match_cluster():
             limit = max(oldest, self.span.last - MAX_BACKLOG)
             self._opens = lambda span: span.after < limit
         await self._from_log(backups)
+
+    async def _note_missing(self, backups: Backups) -> None:
+        """Without etcd, only the store can show that there were later changes."""
+        with suppress(ArchiveError):  # other damage is reported when it is read
+            try:
+                point = await backups.ask(lambda found: found.newest(self.generation))
+                warning = (await backups.fetcher.up_to(point)).warning
+            except (Incomplete, LogBroken) as refusal:
+                warning = refusal.reason
+            self.problems += [warning.removeprefix("WARNING: ")] if warning else []
 
     async def _fill(self, backups: Backups) -> None:
         """Read what is still missing, also if etcd has compacted it meanwhile."""

@@ -378,7 +378,7 @@ def _restore(world: World, random: Random) -> str:
         size=1,
         nodes=(
             InitialMember(
-                node_id=NodeID("0" * 32), name=NodeName("n1"), peer_url="http://n1:2380"
+                node_id=NodeID("0" * 16), name=NodeName("n1"), peer_url="http://n1:2380"
             ),
         ),
         replaces=replaced,

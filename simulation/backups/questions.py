@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
 from io import BytesIO
 from typing import Any, TypeVar
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -20,6 +20,7 @@ from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.rows import Selection
 from e2d.interfaces import EtcdRefused, KeyValue
 from e2d.model import SnapshotSource
+from e2d.model.recovery import RestoreOffer
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.stores.listing import all_catalogues
@@ -53,6 +54,7 @@ class Answer:
     revision: int
     state: State
     is_exact: bool = False
+    warning: str | None = None
 
     @property
     def folder(self) -> ClusterFolder:
@@ -67,6 +69,13 @@ class Refusal:
     words: str
     lacks_key: bool = False
     chosen: ClusterFolder | None = None
+    offers: Sequence[RestoreOffer] = ()
+
+    @classmethod
+    def of(cls, error: ArchiveError) -> Refusal:
+        """What an error says."""
+        lacks_key = isinstance(error, KeyMissing)
+        return cls(words=str(error), lacks_key=lacks_key, offers=error.failure.offers)
 
 
 @frozen
@@ -116,10 +125,27 @@ class Questions:
         try:
             backup, point = _result(self._fetcher().choose_point(wanted, generation))
         except ArchiveError as error:
-            return Refusal(words=str(error), lacks_key=isinstance(error, KeyMissing))
+            return Refusal.of(error)
         assert point is not None
         is_exact = isinstance(wanted, datetime) and not point.may_be_early(wanted)
         return self._fetch(backup, point.revision, is_exact=is_exact)
+
+    def paste(self, arguments: Sequence[str]) -> Answer | Refusal:
+        """As ``e2d snapshot fetch`` with the arguments of an offer."""
+        words = list(arguments)
+        version = words.pop(0) if len(words) % 2 else None
+        options = dict(zip(words[::2], map(int, words[1::2]), strict=True))
+        if version is None:
+            return self.restore(options.get("--revision"), options.get("--generation"))
+        try:
+            manifest = _result(self._fetcher().choose(version)).manifest
+            assert manifest is not None
+            revision = options.get("--revision", manifest.revision)
+            source = SnapshotSource.up_to(manifest.name, revision)
+            backup = _result(self._fetcher().named(source.name))
+        except ArchiveError as error:
+            return Refusal.of(error)
+        return self._fetch(backup, revision, is_exact=False)
 
     def restore_without_auth(self) -> Answer | Refusal | None:
         """The newest state by its name, if that is what its refusal offers."""
@@ -138,8 +164,13 @@ class Questions:
         """As a node without data does by itself."""
         answer, _ = _result(self._parts.survey(self._store(), self._keys).run())
         if answer.newest is None:
-            return Refusal(words=str(answer.doubt), lacks_key=bool(answer.advice))
+            return Refusal(
+                words=str(answer.doubt),
+                lacks_key=bool(answer.advice),
+                offers=answer.choices,
+            )
         backup = _result(self._fetcher().named(answer.newest.source.name))
+        backup = evolve(backup, warning=answer.newest.warning)
         return self._fetch(backup, answer.newest.revision or 0, is_exact=False)
 
     def _fetch(
@@ -149,8 +180,8 @@ class Questions:
         try:
             _result(self._fetcher().write(backup, file, lambda _done: None))
         except ArchiveError as error:
-            lacks_key = isinstance(error, KeyMissing)
-            return Refusal(words=str(error), lacks_key=lacks_key, chosen=backup.folder)
+            offered = _result(self._fetcher().offered(error, backup.source))
+            return evolve(Refusal.of(offered), chosen=backup.folder)
         base = SnapshotName.parse(backup.source.snapshot)
         assert base is not None
         return Answer(
@@ -159,6 +190,7 @@ class Questions:
             revision=revision,
             state=state_in(file.getvalue()),
             is_exact=is_exact,
+            warning=backup.warning,
         )
 
     def spans(self) -> list[Span]:

@@ -79,8 +79,7 @@ def with_backup(
             backup = await _with_its_log(fetcher, named, wanted) if wanted else named
         else:
             backup = await fetcher.choose_file(os.path.basename(path))
-        if backup.warning:
-            click.echo(backup.warning, err=True)
+        _print_warning(backup)
         try:
             return backup, await work(pool, fetcher, backup)
         except ArchiveError as error:
@@ -148,8 +147,12 @@ async def warn_of_missing(store: ISnapshotStore) -> None:
     except StoreError as error:
         echo(Advice("warning: cannot check for missing backups: ", error), err=True)
     else:
-        if backup.warning:
-            echo(backup.warning, err=True)
+        _print_warning(backup)
+
+
+def _print_warning(backup: Backup) -> None:
+    if backup.warning:
+        click.echo(backup.warning, err=True)
 
 
 async def make_fetcher(

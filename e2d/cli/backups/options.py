@@ -175,7 +175,9 @@ def point_lines(point: Point, wanted: int | datetime | None) -> list[str]:
         )
     if point.newest > point.revision:
         later = format_count(point.newest - point.revision, "later revision")
-        lines.append(f"It lacks {later} that the store has, up to {point.newest}.")
+        lines.append(
+            f"It lacks {later} that the backups reached, up to {point.newest}."
+        )
     if point.unchecked is not None:
         lines.append(
             "WARNING: this state has no authentication. e2d cannot check whether it was"

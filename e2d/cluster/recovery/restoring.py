@@ -28,7 +28,7 @@ from e2d.cluster.recovery.choosing import (
     Choice,
     choose,
     describe_source,
-    log_advice,
+    failure_advice,
     not_by_itself,
 )
 from e2d.cluster.recovery.countdown import STORE_PATIENCE, countdown
@@ -293,7 +293,7 @@ def _store_missing(situation: Situation) -> Wait | None:
 def _another_restores(situation: Situation, choice: Choice) -> Wait | Halt:
     name, problem = choice.restorer.name, choice.restorer.state.problem
     if problem is not None and not situation.recovery.has_work:
-        return _failed(name, problem, choice.restorer.state.cause)
+        return _failed(situation, name, problem, choice.restorer.state.cause)
     source = describe_source(situation, choice.source)
     return Wait(
         code=Code.RESTORING,
@@ -305,7 +305,7 @@ def _another_restores(situation: Situation, choice: Choice) -> Wait | Halt:
     )
 
 
-def _failed(name: str, problem: str, cause: FailureCause) -> Halt:
+def _failed(situation: Situation, name: str, problem: str, cause: FailureCause) -> Halt:
     other = (
         "run the command above"
         if cause.lacks_key
@@ -320,7 +320,7 @@ def _failed(name: str, problem: str, cause: FailureCause) -> Halt:
     return Halt(
         code=Code.RESTORE_FAILED,
         reason=Advice(f"{name} could not restore the cluster: ", problem),
-        remedy=log_advice(cause)
+        remedy=failure_advice(situation, problem, cause)
         or Advice("fix the cause, and e2d retries; or ", other),
     )
 
@@ -355,7 +355,7 @@ def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
         failure = job.failure if job and job.failure else RestoreFailure(problem)
         return _order_failed(situation, order, failure, problem)
     if problem is not None:
-        halt = _failed(view.local.name, problem, view.local.state.cause)
+        halt = _failed(situation, view.local.name, problem, view.local.state.cause)
         return start_when_due(observation, request) or halt
     reason = f"this node is restoring {describe_source(situation, choice.source)}"
     return (
@@ -465,10 +465,12 @@ def _proposal(
 
 
 def _announce(situation: Situation, proposal: RestoreProposal) -> str:
+    newest = situation.recovery.store.newest
+    warning = newest.warning if newest and newest.source == proposal.source else None
     return (
         f"proposing to restore {describe_source(situation, proposal.source)} as"
         f" generation {proposal.generation}; old voters:"
-        f" {describe_fences(fences(situation))}"
+        f" {describe_fences(fences(situation))}{f'. {warning}' if warning else ''}"
     )
 
 

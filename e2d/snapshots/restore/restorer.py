@@ -264,7 +264,10 @@ class Restorer:
                 progress(JobProgress(stage, done, total and max(done, total)))
 
             await self._threads.run(partial(grown, 0))
-            await fetcher.fetch_unsynced(backup, self._snapshot, grown)
+            try:
+                await fetcher.fetch_unsynced(backup, self._snapshot, grown)
+            except ArchiveError as error:
+                raise await fetcher.offered(error, source) from None
         except ArchiveError as error:
             failure = error.failure
             if isinstance(error, KeyMissing):

@@ -1,0 +1,117 @@
+"""What can still be restored from a store that lacks objects, such as half a copy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
+from math import inf
+
+from attrs import evolve, frozen
+
+from e2d.archive.change_log import chain_from
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.histories import Histories
+from e2d.archive.history import COMPARED, Contents, History, LogPart, Point
+from e2d.archive.names import SnapshotName
+from e2d.archive.refusals import Alternative, NotRestorable
+
+
+@frozen
+class Remains:
+    """
+    Finds offers that work. The methods raise `e2d.archive.history.Unread`.
+
+    :param generation: the last one that may be offered.
+    :param until: the last of its revisions that may be offered.
+    :param damaged: the version of a snapshot whose content has failed its check.
+    """
+
+    _contents: Contents
+    _generation: int | None = None
+    _until: int | None = None
+    _damaged: str | None = None
+
+    def offered(self, error: ArchiveError) -> ArchiveError:
+        """An error with those of its choices that work, and with the newest state."""
+        last = self._contents.catalogue.snapshots[-1:]
+        if not last or error.failure.cause.lacks_key:
+            return error
+        if isinstance(self._contents.manifests[last[0].name], KeyMissing):
+            return error  # no choice can be checked
+        given = list(error.choices) if isinstance(error, NotRestorable) else []
+        points = {choice: self._point_of(choice) for choice in given}
+        choices = [choice for choice in given if points[choice]]
+        known = {(p.base.folder, p.revision) for p in points.values() if p}
+        more = (p for p in self._newest() if (p.base.folder, p.revision) not in known)
+        choices += map(self._choice_of, more)
+        return (
+            error if choices == given else NotRestorable(error.failure.reason, choices)
+        )
+
+    def _newest(self) -> Iterator[Point]:
+        """The newest state that is left, and that of each rival."""
+        histories = Histories(self._contents)
+        if len({history.folder.lineage for history in histories.all}) > 1:
+            return
+        is_found = False
+        for history in reversed(histories.all):
+            number = history.folder.generation
+            is_wanted = not is_found or history.folder in histories.rivals()
+            if is_wanted and number <= (self._generation or number):
+                until = self._until if self._generation in (None, number) else None
+                if bases := list(islice(self._bases(history, until or inf), COMPARED)):
+                    is_found = True
+                    yield self._readable(history.from_snapshot(max(bases)[1], until))
+
+    def _bases(
+        self, history: History, until: float
+    ) -> Iterator[tuple[int, SnapshotName]]:
+        for name in reversed(history.snapshots):
+            if name.version != self._damaged and name.revision <= until:
+                with suppress(ArchiveError):
+                    history.require_whole(name)
+                    if (revision := history.manifest(name).revision) <= until:
+                        yield revision, name
+
+    def _readable(self, point: Point) -> Point:
+        """A state without what its last object of the log lacks."""
+        folder = point.base.folder
+        first = History(folder, self._contents).manifest(point.base).revision
+        log = self._contents.logs[LogPart(folder, first, point.revision)]
+        for part in chain_from(log, first):
+            if part.name.last >= point.revision:
+                end = max(first, self._contents.ends[part])
+                return evolve(point, revision=min(point.revision, end))
+        return point
+
+    def _point_of(self, choice: Alternative) -> Point | None:
+        """The state that a command gives for a choice; None if it fails."""
+        histories = Histories(self._contents)
+        try:
+            if choice.version is None:
+                point = histories.to_restore(choice.revision, choice.generation)
+            else:
+                point = self._named(choice.version, choice.revision)
+            histories.of(point.base.folder).require_whole(point.base)
+        except ArchiveError:
+            return None
+        reached = self._readable(point).revision
+        return point if reached == (choice.revision or point.revision) else None
+
+    def _named(self, version: str, revision: int | None) -> Point:
+        for history in reversed(Histories(self._contents).all):
+            for name in history.snapshots:
+                if name.version == version:
+                    until = revision or history.manifest(name).revision
+                    return history.from_snapshot(name, until)
+        raise NotRestorable(f"there is no snapshot {version}")
+
+    def _choice_of(self, point: Point) -> Alternative:
+        folder = point.base.folder
+        what = f"the nearest state that is left (generation {folder.generation})"
+        try:
+            History(folder, self._contents).require_auth(point)
+        except NotRestorable:
+            what += ", WITHOUT authentication"
+        return Alternative(what, point.base.version, point.revision)
