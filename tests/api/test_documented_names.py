@@ -26,6 +26,7 @@ from e2d.status.performance import Sample
 from e2d.status.report import (
     AgentReport,
     ChangeLogReport,
+    CopyReport,
     Decision,
     DiscoveryReport,
     DrillReport,
@@ -77,6 +78,7 @@ def complete_report() -> Report:
         ring=evolve(report.ring, clashes=(clash,), traffic=traffic),
         snapshots=SnapshotReport(
             changes=ChangeLogReport(revision=9, lag_seconds=0.5),
+            copy=CopyReport(store="s3://copy/", lag_seconds=60.0),
             loss_seconds=2.0,
             restore_seconds=4.0,
             drill=DrillReport(),

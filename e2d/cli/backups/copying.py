@@ -106,14 +106,14 @@ async def _make_run(
     from e2d.snapshots.copy.run import CopyRun
     from e2d.snapshots.copy.transfers import Transfers
     from e2d.snapshots.stores.as_of import store_as_of_time
-    from e2d.tap.backups.stores import at_url, make_store, require_apart
+    from e2d.tap.backups.stores import make_store_at, require_apart
 
     undoes = as_of is not None and from_url == to_url
     if not undoes:
         await pool.run(partial(require_apart, configuration, from_url, to_url))
     pool.threads.adjustPoolsize(maxthreads=3 * _AT_ONCE)
-    source = make_store(at_url(configuration, from_url), pool.run)
-    target = make_store(at_url(configuration, to_url), pool.run)
+    source = make_store_at(configuration, from_url, pool.run)
+    target = make_store_at(configuration, to_url, pool.run)
     read = await store_as_of_time(source, as_of)
     prune = None
     if to_url == configuration.snapshot.copy.file:

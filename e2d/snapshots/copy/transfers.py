@@ -17,7 +17,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.archive.names import SnapshotName
 from e2d.archive.packing import check_stored
-from e2d.interfaces import BlockingReader, ISnapshotStore, StoreError
+from e2d.interfaces import BlockingReader, ISnapshotStore, IUpload, StoreError
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogReader
 from e2d.snapshots.stores.objects import exists, keys_in, pieces_of, read_document
@@ -127,26 +127,36 @@ class Transfers:
         upload = await self.target.upload(name, size)
         if self._streams.limit > 1 and hasattr(upload, "widen"):
             upload.widen()
-        is_aborted = False
+        try:
+            await self._fill(upload, name, check)
+            await upload.complete()
+        except BaseException:
+            # Not awaited here, where the failure of another transfer would cancel it.
+            self._aborts.append(Deferred.fromCoroutine(upload.abort()))
+            raise
+
+    async def _fill(self, upload: IUpload, name: str, check: Check) -> None:
+        has_ended = False
 
         async def write(piece: bytes) -> None:
-            if is_aborted:
+            if has_ended:
                 raise StoreError("the copy was cancelled")
             await upload.write(piece)
             self._count(piece)
 
-        def consume(reader: BlockingReader) -> None:
+        def consume(reader: BlockingReader) -> StoreError | None:
             for piece in check(pieces_of(reader)):
-                blockingCallFromThread(self._reactor, write, piece)
+                try:
+                    _ = blockingCallFromThread(self._reactor, write, piece)
+                except StoreError as error:
+                    return error  # the source must not take it for its own
+            return None
 
         try:
-            await self.source.read(name, consume)
-            await upload.complete()
-        except BaseException:
-            # Not awaited here, where the failure of another transfer would cancel it.
-            is_aborted = True
-            self._aborts.append(Deferred.fromCoroutine(upload.abort()))
-            raise
+            if error := await self.source.read(name, consume):
+                raise error
+        finally:
+            has_ended = True
 
     async def close(self) -> None:
         """Wait until the unfinished uploads are removed."""

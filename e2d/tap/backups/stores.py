@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import os
+import re
+from collections.abc import Callable
 from contextlib import suppress
-from functools import cache
+from copy import copy
+from functools import cache, partial
 from importlib import import_module
+from typing import TypeVar
 
 from attrs import evolve
 
+from e2d.advice import converted
 from e2d.config.configuration import Configuration
 from e2d.config.sections.snapshot import CopyS3Options, other_scheme
 from e2d.interfaces import ISnapshotStore, StoreError
@@ -16,6 +21,8 @@ from e2d.snapshots.plugins import open_plugin
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.stores.wrappers import LazyStore
 from e2d.support.files import RunInPool
+
+_T = TypeVar("_T")
 
 
 def make_store(
@@ -56,12 +63,33 @@ def at_url(configuration: Configuration, url: str) -> Configuration:
     return evolve(configuration, snapshot=evolve(snapshot, file=url))
 
 
+def make_store_at(
+    configuration: Configuration, url: str, run_in_pool: RunInPool
+) -> LazyStore:
+    """Make the store of any URL. Its errors name the keys that apply to it."""
+    if url == configuration.snapshot.file:
+        return make_store(configuration, run_in_pool)
+    has_s3 = configuration.snapshot.copy.s3 != CopyS3Options()
+    keys = "file|retention|s3" if has_s3 else "file|retention"
+    rename = partial(re.sub, rf"(?<=[ (`]snapshot\.)(?={keys})", "copy.")
+
+    async def run(function: Callable[[], _T]) -> _T:
+        try:
+            return await run_in_pool(function)
+        except StoreError as error:
+            renamed = copy(error)
+            renamed.args = (converted(str(error), rename),)
+            raise renamed from None
+
+    return make_store(at_url(configuration, url), run)
+
+
 def make_copy_store(
     configuration: Configuration, run_in_pool: RunInPool
 ) -> LazyStore | None:
     """Make the store of ``snapshot.copy.file``; None if that is not set."""
     url = configuration.snapshot.copy.file
-    return None if url is None else make_store(at_url(configuration, url), run_in_pool)
+    return None if url is None else make_store_at(configuration, url, run_in_pool)
 
 
 def require_apart(configuration: Configuration, source: str, target: str) -> None:

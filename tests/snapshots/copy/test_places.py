@@ -4,8 +4,9 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.archive.retention import NO_ROOM_ADVICE
 from e2d.interfaces import StoreError
-from e2d.tap.backups.stores import at_url, require_apart
+from e2d.tap.backups.stores import at_url, make_store_at, require_apart
 from tests.config.loading import beta, loaded
 
 PLAIN = loaded(beta("snapshot: {file: 's3://a/b/', s3: {profile: own}}"))
@@ -35,3 +36,13 @@ class PlaceTests(SynchronousTestCase):
         root.symlink_to(root.parent)
         urls = f"file://{root}/", f"file://{root.parent}"
         self.assertRaises(StoreError, require_apart, PLAIN, *urls)
+
+    def test_advice(self) -> None:
+        """A full copy does not advise to lower the retention of the first store."""
+
+        async def full(_function):
+            raise StoreError(NO_ROOM_ADVICE)
+
+        store = make_store_at(PLAIN, "s3://c/", full)
+        failure = self.failureResultOf(store.write("name", b""), StoreError)
+        self.assertIn("snapshot.copy.retention", str(failure.value))

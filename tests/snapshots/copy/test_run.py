@@ -113,6 +113,14 @@ class SourceTests(Case):
         spoil(self.source, name)
         self.assert_whole(self.world.copy())
 
+    def test_full_during_stream(self) -> None:
+        """The run fails, and no part of the snapshot appears."""
+        self.patch(transfers, "HELD_BYTES", 4000)
+        self.world.save()
+        self.target.refused["append"] = StoreError("full")
+        self.assertRaises(StoreError, self.world.copy)
+        self.assertEqual(self.target.content, self.before)
+
     def test_late_log(self) -> None:
         """Changes that reach the source after a later snapshot are still copied."""
         self.world.saving.heartbeats._writer._logged = lambda _folder: None
