@@ -81,7 +81,7 @@ def check_signature(document: Mapping[str, object], keys: Sequence[bytes]) -> No
         raise KeyMissing(reason, to_check=True)
     content = {key: value for key, value in document.items() if key != _SIGNATURE}
     given = signature.encode("utf-8", "replace")
-    known = [_signature(content, key).encode() for key in keys]
+    known = (_signature(content, key).encode() for key in keys)
     if any(compare_digest(each, given) for each in known):
         return
     if document.get(_SIGNED_BY) in [_signer_name(each) for each in keys]:

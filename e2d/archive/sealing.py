@@ -66,10 +66,12 @@ class ByteReader:
 
     _source: Iterator[bytes]
     _buffer: bytes = field(default=b"", init=False)
+    _taken: int = field(default=0, init=False)
 
     def peek(self, size: int) -> bytes:
         """Return the next bytes without taking them; fewer only at the end."""
-        self._buffer = self.read(size) + self._buffer
+        self._buffer = self.read(size) + self._buffer[self._taken :]
+        self._taken = 0
         return self._buffer[:size]
 
     def read(self, size: int) -> bytes:
@@ -82,12 +84,13 @@ class ByteReader:
 
     def read_some(self, size: int) -> bytes:
         """Take at most this many bytes, as they come; none only at the end."""
-        piece = self._buffer or next(self._source, b"")
-        if len(piece) <= size:
+        self._buffer = self._buffer or next(self._source, b"")
+        piece = self._buffer[self._taken : self._taken + size]
+        self._taken += size
+        if self._taken >= len(self._buffer):
             self._buffer = b""
-            return piece
-        self._buffer = piece[size:]
-        return piece[:size]
+            self._taken = 0
+        return piece
 
 
 MAGIC = b"e2d sealed 1\n"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
@@ -254,7 +255,9 @@ class LogReader:
         :raises ArchiveError: a key is missing, or the log is `LogBroken`.
         :raises StoreError: the store did not answer.
         """
-        for _ in range(_ATTEMPTS):
+        attempts = Counter[int]()  # at each revision: a backlog has many merges
+        while attempts[replay.revision] < _ATTEMPTS:
+            attempts[replay.revision] += 1
             with suppress(ObjectMissing):
                 await self._follow(replay, folder)
             if replay.revision == replay.target:

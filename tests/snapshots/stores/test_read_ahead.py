@@ -78,6 +78,17 @@ class LogTests(SynchronousTestCase):
         list(iter(self.answer, 0))
         self.assertEqual(self.successResultOf(self.reading), self.names[-1].last)
 
+    def test_merged_often(self) -> None:
+        """A writer that merges a backlog just ahead of the reader is no fault."""
+        for first in range(0, 25, 5):
+            names = self.names[first : first + 5]
+            parts = [self.store.content.pop(str(name)) for name in names]
+            self.store.content[str(LogName.joined(names))] = b"".join(parts)
+            self.answer()  # a part is missing
+            self.answer()  # the merged object
+        list(iter(self.answer, 0))
+        self.assertEqual(self.successResultOf(self.reading), self.names[-1].last)
+
     def test_longer_than_listed(self) -> None:
         """An object that has grown, as by a rekey, is not taken for a damaged one."""
         self.store.delays.clear()
