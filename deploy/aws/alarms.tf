@@ -19,7 +19,7 @@ locals {
       least       = 1
       statistic   = "Minimum"
       minutes     = 15
-      description = "The backups of ${var.name} are late or unusable, or no node reports."
+      description = "The backups of ${var.name} are late, missing or unusable, or no node reports."
     }
     # EC2's check misses a dead e2d. In a refresh, a target is missing only during each handover.
     degraded = {

@@ -17,7 +17,7 @@ from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import RestoreClaim, StoreAnswer, StoreState
 from e2d.model.store import Elsewhere
 from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.lost import lacks_backups, look_elsewhere
+from e2d.snapshots.stores.lost import lacks_backups, look_elsewhere
 from e2d.snapshots.survey import Heartbeats, StoreSurvey, unverified
 from e2d.support.services import start_logged
 

@@ -45,6 +45,20 @@ class StoreCheckTests(SynchronousTestCase):
         self.assertEqual(self.news, [0])
         self.assertEqual(self.inquiry.current_answer(), EMPTY)
 
+    def test_copy(self) -> None:
+        """A copy that hangs is not empty, and does not end the checks."""
+        copy = MemorySnapshotStore()
+        copy.delays = {"objects": Deferred}
+        self.inquiry = evolve(self.inquiry, copy=copy)
+        self.look()
+        self.look()
+        self.assertIn("does not answer", self.look().elsewhere.failure)
+        copy.delays = {}
+        self.look()
+        self.assertEqual(self.look(), EMPTY)
+        copy.content = {f"{NAME}00000001{end}": b"" for end in (".snap", ".json")}
+        self.assertEqual(self.look().elsewhere.places, ("the copy memory://",))
+
     def test_no_news(self) -> None:
         """The same answer again is not reported as a change."""
         self.look()

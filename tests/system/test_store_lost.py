@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import time
+from itertools import repeat
 from typing import Any
 
 from twisted.trial.unittest import SkipTest
@@ -15,6 +16,7 @@ from tests.harness.clusters import FORMING, Cluster
 from tests.harness.manual import Reader, shell_of
 from tests.harness.radosgw import radosgw_missing, shared_radosgw
 from tests.harness.restores import RestoreTestCase, await_code, command, lose, start
+from tests.harness.s3_proxy import FaultyProxy, refuse
 from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import until
 from tests.options import long
@@ -63,6 +65,18 @@ class OneNodeTests(RestoreTestCase):
         self.node.start()
         paste(self.node, await_code(self.node, "E2D-H29")["remedy"])
         self.assert_restored(self.all, self.node)
+
+    @long
+    def test_without_right(self) -> None:
+        """A role that may not list versions creates its first cluster, and is told."""
+        lose(self.node)
+        proxy = FaultyProxy.to(self.server.endpoint)
+        self.addCleanup(proxy.stop)
+        proxy.faults = {"versions": repeat(refuse(403, "AccessDenied"))}
+        s3 = self.server.keys() | {"endpoint": proxy.endpoint}
+        self.node.configure(snapshot={"file": f"s3://{self.name}/new/", "s3": s3})
+        self.node.serve()
+        self.assertEqual(self.node.log().count("s3:ListBucketVersions"), 1)
 
     @long
     def test_partly_deleted(self) -> None:

@@ -217,7 +217,7 @@ async def note_ways_back(
     configuration: Configuration, pool: SnapshotThreads, store: ISnapshotStore
 ) -> None:
     """Say where else there are backups, if the store is empty or lacks some."""
-    from e2d.snapshots.lost import lacks_backups, look_elsewhere
+    from e2d.snapshots.stores.lost import lacks_backups, look_elsewhere
     from e2d.snapshots.survey import StoreSurvey
     from e2d.tap.backups.stores import make_copy_store
 

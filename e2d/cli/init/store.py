@@ -60,7 +60,7 @@ def settings_for(url: str, out_dir: Path) -> dict[str, object]:
 
 async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> None:
     """:raises Failed: the store cannot be listed or written, or is not empty."""
-    from e2d.snapshots.lost import look_elsewhere
+    from e2d.snapshots.stores.lost import look_elsewhere
     from e2d.snapshots.stores.objects import try_upload
     from e2d.tap.backups.stores import make_store
 

@@ -30,7 +30,11 @@ def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
         reason = "waiting to be invited to join: the cluster has just been restored"
         return Wait(code=Code.NOT_INVITED, reason=reason)
     if (halt := store_emptied(view.store, "no empty cluster is created")) is not None:
-        return halt
+        reason = (
+            "waiting for other nodes, since the snapshot store has lost its backups"
+        )
+        waiting = Wait(code=Code.LISTENING, reason=reason)
+        return waiting if _has_just_joined(situation) else halt
     if situation.policy.require_snapshot:
         return Halt(
             code=Code.SNAPSHOT_REQUIRED,

@@ -79,7 +79,12 @@ class BucketVersions:
     ) -> VersionPage:
         """See `IOldVersions.page`."""
         name, version_id = after
-        start = {"KeyMarker": name and self._key(name), "VersionIdMarker": version_id}
+        # Unlike Amazon, Ceph begins with the marker's own key if no version is given.
+        behind = "" if version_id or not name else "!"
+        start = {
+            "KeyMarker": name and self._key(name) + behind,
+            "VersionIdMarker": version_id,
+        }
         answer = await self._answer(
             "list_object_versions",
             Prefix=self._key(prefix),
@@ -98,7 +103,7 @@ class BucketVersions:
             return VersionPage(list(found), None)
         last = self._name(answer.get("NextKeyMarker", ""))
         following = (last, answer.get("NextVersionIdMarker") or None)
-        if not last or last < name or following == after:
+        if not last or last < name + behind or following == after:
             raise _Failed(
                 f"{self._url}: the listing of old versions does not advance: check the"
                 " S3 service"

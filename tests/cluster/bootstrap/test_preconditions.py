@@ -30,6 +30,7 @@ from e2d.model import (
     StoreState,
     UndecodableMeta,
 )
+from e2d.model.store import Elsewhere
 from tests.cluster.builders import (
     ALONE,
     FIVE,
@@ -125,6 +126,19 @@ class ConfigurationTests(PreconditionTests):
         self.assertIn("2 snapshots", self.refused(Code.LISTENING, young, policy))
         self.refused(Code.STORE_HOLDS, stored, policy)
         self.refused(Code.SNAPSHOT_REQUIRED, stored, strict)
+
+    def test_emptied_store(self) -> None:
+        """An empty store is not new if its backups are elsewhere, or may be."""
+        policy = evolve(SEEDED_THREE, store="5d1f0a7b")
+        for code, elsewhere in [
+            (Code.STORE_UNCLEAR, Elsewhere(failure="no answer")),
+            (Code.STORE_EMPTIED, Elsewhere(places=("the copy",), ways=("copy it",))),
+        ]:
+            seen = evolve(
+                PENDING, store=StoreAnswer(StoreState.EMPTY, elsewhere=elsewhere)
+            )
+            self.refused(code, seen, policy)
+        self.refused(Code.LISTENING, evolve(seen, listening_since=NOW - 1.0), policy)
 
     def test_where_a_snapshot_is_required(self) -> None:
         """With ``recovery.requireSnapshot`` no empty cluster is founded."""

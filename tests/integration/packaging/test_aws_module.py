@@ -386,6 +386,12 @@ class HealthTests(ReadsCase, SynchronousTestCase):
         self.daemon.current = evolve(backed_up(), warnings=warnings)
         self.assertEqual(self.reported()["BackedUp"], "0")
 
+    def test_vanished(self):
+        """Nor does it hide that other backups are gone."""
+        warnings = tuple(coded(WarningCode("E2D-W58"), "gone"))
+        self.daemon.current = evolve(backed_up(), warnings=warnings)
+        self.assertEqual(self.reported()["BackedUp"], "0")
+
     def test_failed_drill(self):
         """Nor does it hide a failed drill."""
         record = DrillRecord(generation=1, ended_at=now(), problem="keys differ")

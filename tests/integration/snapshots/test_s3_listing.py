@@ -117,7 +117,7 @@ class MillionTests(BucketCase, test_listing.CrowdedCase):
         """A few requests and a page of names find the newest backup and its log."""
         answer, _ = self.successResultOf(StoreSurvey(self.open(), SnapshotKeys()).run())
         self.assertEqual(answer.newest.source.name, str(self.newest))
-        self.assertEqual((len(self.bucket.requests), self.bucket.listed), (7, 1007))
+        self.assertEqual((len(self.bucket.requests), self.bucket.listed), (8, 1003))
 
     def test_denied(self) -> None:
         """Without the right to remove, retention lists a page and tries three times."""

@@ -13,10 +13,10 @@ from twisted.internet.task import Clock
 from e2d.archive.change_log import LogName
 from e2d.archive.manifest import heartbeat_path
 from e2d.interfaces.snapshot_store import Period
-from e2d.snapshots.lost import look_elsewhere
 from e2d.snapshots.stores import as_of, s3_versions, versions
 from e2d.snapshots.stores.as_of import store_as_of_time
 from e2d.snapshots.stores.listing import outline_of
+from e2d.snapshots.stores.lost import look_elsewhere
 from e2d.snapshots.stores.objects import read_document
 from simulation.contracts.driving import driven
 from tests.archive.test_retention import FOLDER
