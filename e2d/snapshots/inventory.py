@@ -71,6 +71,7 @@ class InventoryCheck:
     _is_command: bool = False
     hole: tuple[int, float] | None = field(default=None, init=False)
     _last_look: dict[Inventory | None, Inventory] = field(factory=dict, init=False)
+    _is_large: bool = field(default=False, init=False)
     _unchecked: str | None = field(default=None, init=False)
 
     async def review(self, state: ClusterState) -> Inventory | None:
@@ -88,6 +89,8 @@ class InventoryCheck:
             old = empty
         rules = tuple(map(min, empty.rules, (recorded or empty).rules))
         old = evolve(old, rules=rules)
+        if self._is_large and is_current:  # only `update` lists such a store
+            return old
         try:
             new = await self._compare(old, is_current=is_current)
         except StoreError as error:
@@ -105,6 +108,7 @@ class InventoryCheck:
         :return: whether a loss has begun or ended, which calls for a snapshot.
         :raises EtcdError: etcd failed.
         """
+        self._is_large = False
         new = await self.review(state)
         old = state.inventory or self._empty(state.folder)
         if new is None:
@@ -171,7 +175,8 @@ class InventoryCheck:
             page, after = await backups_after(self._store, folder, after)
             names += [snapshot.name for snapshot in page.snapshots]
         log = await list_log(self._store, folder, 0, _is_too_long)
-        if after is not None or _is_too_long(log):
+        self._is_large = after is not None or _is_too_long(log)
+        if self._is_large:
             self._log_unchecked(f"{self._store.url} has too many objects to list")
         return names if after is None else None, None if _is_too_long(log) else log
 
@@ -189,7 +194,7 @@ class InventoryCheck:
     def _log_unchecked(self, why: str) -> None:
         if why != self._unchecked:
             self._unchecked = why
-            Logger().warn("Cannot check whether old backups vanish: {why}", why=why)
+            Logger().info("Cannot check whether old backups vanish: {why}", why=why)
 
     def _has_lasted(self, hole: int) -> bool:
         now = self._clock.seconds()

@@ -60,7 +60,7 @@ def _mutant(name: str, caught: tuple[str, str, int], *edits: Edit) -> HistoryMut
 MUTANTS = (
     _mutant(
         "a pruned snapshot counts as vanished",
-        ("false loss", "save, days", 0),
+        ("false loss", "save, days", 2),
         ("snapshots.inventory", "if old.name.version not in bases}", "if False}"),
     ),
     # -- the wrong moment

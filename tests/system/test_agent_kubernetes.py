@@ -144,8 +144,8 @@ class PageTests(Case):
         others = "etcdctl get --prefix '' --keys-only | grep -v ^/registry/"
         self.assertRegex(
             " ".join(self.first.sh(others).split()),
-            r"^/.e2d/agents/\w+ /.e2d/drill /.e2d/lineage /.e2d/snapshot"
-            r"( compact_rev_key)?$",
+            r"^/.e2d/agents/\w+ /.e2d/drill /.e2d/inventory /.e2d/lineage"
+            r" /.e2d/snapshot( compact_rev_key)?$",
         )
         value = self.first.sh("etcdctl get /.e2d/lineage --print-value-only")
         lease = f"{mark_of(json.loads(value)['lineage']):016x}"

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from tests.harness.agents import SECONDS, AgentTestCase
 from tests.harness.clusters import ClusterTestCase
+from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import until
 from tests.options import long
 
@@ -100,6 +101,38 @@ class AgentTests(AgentTestCase):
         agent.start()
         agent.wait_status("all is well", lambda status: status["ready"], SECONDS)
         self.assertNotIn("E2D-W58", agent.log())
+
+
+@long
+class BucketTests(AgentTestCase):
+    """An agent with a real S3 server."""
+
+    def setUp(self) -> None:
+        """Skip without the server."""
+        if why := s3_missing():
+            self.skipTest(why)
+        super().setUp()
+
+    def test_expired_then_denied(self) -> None:
+        """A rule removes the oldest snapshot, and then a policy denies removals."""
+        server = shared_s3()
+        bucket = server.bucket()
+        snapshot = {"file": f"s3://{bucket}/b/", "s3": server.keys(), "interval": "2s"}
+        agent = self.agent(*self.plain(), snapshot=snapshot)
+        agent.start(env=CREDENTIALS)
+
+        def newest():
+            self.stored(self.put("second", "2"), agent)
+            return (agent.status()["snapshots"]["newest"] or {}).get("version")
+
+        oldest = until("there is a snapshot", newest, SECONDS)
+        until("there is another", lambda: newest() != oldest, SECONDS)
+        server.delete_all(bucket, oldest)
+        await_warning([agent], shown=True)
+        server.keep_everything(bucket)
+        newest()
+        newest()
+        await_warning([agent], shown=True, code="E2D-W61")
 
 
 @long
