@@ -66,7 +66,7 @@ from e2d.snapshots.cluster_state import (
 from e2d.snapshots.copying import StreamCopy
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.generations import GenerationCheck
-from e2d.snapshots.inventory import InventoryCheck
+from e2d.snapshots.inventory.check import InventoryCheck
 from e2d.snapshots.key_hash import final_hash, hash_keys
 from e2d.snapshots.pruning import remove_unfinished
 from e2d.snapshots.stores.listing import catalogue_in, listed_as

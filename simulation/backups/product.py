@@ -37,7 +37,7 @@ from e2d.snapshots.contents import LogRuns
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.heartbeats import HeartbeatService, HeartbeatWriter
-from e2d.snapshots.inventory import InventoryCheck
+from e2d.snapshots.inventory.check import InventoryCheck
 from e2d.snapshots.pruning import Pruner
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.survey import StoreSurvey

@@ -61,7 +61,7 @@ MUTANTS = (
     _mutant(
         "a pruned snapshot counts as vanished",
         ("false loss", "save, days", 2),
-        ("snapshots.inventory", "if old.name.version not in bases}", "if False}"),
+        ("snapshots.inventory.check", "if old.name.version not in bases}", "if False}"),
     ),
     # -- the wrong moment
     _mutant(

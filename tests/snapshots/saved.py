@@ -23,7 +23,7 @@ from e2d.interfaces import EtcdUnavailable, IByteSource
 from e2d.model import EtcdStart, EtcdStatus, InitialState, MemberID, NodeName
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.heartbeats import HeartbeatService, HeartbeatWriter
-from e2d.snapshots.inventory import InventoryCheck
+from e2d.snapshots.inventory.check import InventoryCheck
 from e2d.snapshots.pruning import Pruner
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker

@@ -44,7 +44,7 @@ from e2d.snapshots.heartbeats import (
     HeartbeatWriter,
     heartbeat_interval,
 )
-from e2d.snapshots.inventory import InventoryCheck
+from e2d.snapshots.inventory.check import InventoryCheck
 from e2d.snapshots.log_reading import LogWait
 from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.snapshots.service import SnapshotService

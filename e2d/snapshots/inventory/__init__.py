@@ -1,0 +1,1 @@
+"""Compares the store with the backups that the cluster knows it had."""
