@@ -31,17 +31,20 @@ import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from datetime import timedelta
+from functools import cache
 from io import BytesIO
 from itertools import islice
 from pathlib import Path
 
+import yaml
 from attrs import frozen
+from cluster import Ports
 from etcd3.etcdrpc.kv_pb2 import KeyValue
 from maintenance import ROOT
 from recovery import E2D, until, writes
 from snapshot import objects, resident, settings_of
 from start import configuration, scratch, started
-from undo import FIRST, connect
+from undo import connect
 
 from e2d.archive.change_log import LogName
 from e2d.archive.manifest import decode_manifest
@@ -63,6 +66,7 @@ from e2d.snapshots.log_reading import name_of
 
 sys.path.append(str(Path(__file__).parent.parent))
 
+from tests.harness.ports import free_ports
 from tests.harness.s3_server import CREDENTIALS, S3Server, s3_missing, shared_s3
 from tests.harness.slow_link import SlowLink, slow_link
 
@@ -79,15 +83,27 @@ RCLONE = shutil.which("rclone") or str(ROOT / "build/rclone/bin/rclone")
 Figures = dict[str, float]
 
 
+@cache
+def ports() -> Ports:
+    """The node's. SeaweedFS could take the fixed ones of the other benchmarks."""
+    client, peer, gossip, api = free_ports(4)
+    return Ports(client=client, peer=peer, gossip=gossip, api=api)
+
+
 def configure(directory: Path, **snapshot: object) -> str:
     """Write a node's configuration, with a store if one is given."""
     path = configuration(directory)
-    text = path.read_text().replace("api: {", f"api: {{socket: {directory}/api.sock, ")
+    settings = yaml.safe_load(path.read_text()) | {
+        "clientAddr": f"127.0.0.1:{ports().client}",
+        "peerAddr": f"127.0.0.1:{ports().peer}",
+        "gossipAddr": f"127.0.0.1:{ports().gossip}",
+        "api": {"addr": f"127.0.0.1:{ports().api}", "socket": f"{directory}/api.sock"},
+    }
     if snapshot:
         snapshot |= {"compression": "zstd", "encryption": True}
         snapshot["keyFiles"] = str(directory / "secret")
-        text += f"snapshot: {json.dumps(snapshot)}\n"
-    path.write_text(text)
+        settings["snapshot"] = snapshot
+    path.write_text(json.dumps(settings))
     return str(path)
 
 
@@ -97,8 +113,8 @@ def save_snapshot(directory: Path, megabytes: int) -> None:
     (directory / "secret").write_text(secrets.token_hex(KEY_BYTES))
     (directory / "store").mkdir()
     daemon = [*E2D, "run", "-c", configure(directory)]
-    with started(daemon, directory), closing(connect(FIRST)) as client:
-        until(lambda: writes(FIRST), directory)
+    with started(daemon, directory), closing(connect(ports())) as client:
+        until(lambda: writes(ports()), directory)
         for number in range(10 * megabytes):
             client.put(f"/random/{number}", os.urandom(100_000))
     store = f"file://{directory}/store/"
@@ -255,6 +271,8 @@ def main() -> None:
     with slow_link(shared_s3().endpoint, bytes_per_second=BYTES_PER_SECOND) as link:
         for kind in [given.store] if given.store else AIMS:
             rows = [row for row in AIMS[kind] if given.command in (None, row)]
+            if not rows:
+                continue
             with scratch() as directory:
                 fill_store(directory, kind, given.seconds, given.megabytes)
                 for row, ours, theirs in Commands(directory, link).compare(rows):
