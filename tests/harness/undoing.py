@@ -28,7 +28,7 @@ class UndoCase(LogCase):
         """It has its first snapshot."""
         off = {"interval": "1h", "continuous": {"enabled": False}}
         self._serve(etcd, {}, snapshot=self.directory() | off)
-        until("it has a snapshot", lambda: any(self.store.glob("*/*/head.json")))
+        until("it has a snapshot", lambda: any(self.store.glob("*/*/0*.json")))
 
     def begin_without_store(self, etcd, **keys):
         """The keys are of the section ``etcd``."""

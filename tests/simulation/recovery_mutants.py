@@ -50,6 +50,7 @@ _COPIED = (
     "archive.change_log",
     "archive.history",
     "archive.histories",
+    "archive.remains",
     "archive.retention",
     "snapshots.contents",
     "snapshots.fetching",
@@ -139,7 +140,7 @@ MUTANTS = (
     _mutant(
         "a listing is believed against the heartbeat",
         ("lying_store", 2, "older cluster"),
-        ("archive.history", "raise NotListed(named, listed)", "return listed"),
+        ("archive.history", 'raise NotListed(named, "its heartbeat")', "return listed"),
     ),
     _mutant(
         "a founding needs no claim",
@@ -223,6 +224,7 @@ MUTANTS = (
         "without a heartbeat nobody is fenced",
         ("minority_replaced", 1, "unwanted"),
         (_FENCING, "(*found, *_fence_by_snapshot(situation))", "found"),
+        (_SURVEY, "if heartbeats[folder] is None:", "if False:"),
     ),
     _mutant(
         "silence counts without recovery.after",

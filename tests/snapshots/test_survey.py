@@ -188,6 +188,21 @@ class SurveyTests(SynchronousTestCase):
         self.assertIsNone(self.look(100).clusters[0].written_after)
 
 
+class FirstSnapshotTests(SynchronousTestCase):
+    """A cluster that dies after its first snapshot does not look like half a copy."""
+
+    def test_heartbeat_first(self):
+        """The heartbeat precedes it, even if the service of snapshots is quicker."""
+        saving = Saving()
+        saving.founded()
+        for service in (saving.heartbeats, saving.service):
+            saving.appointed = service is saving.service
+            service.startService()
+            self.addCleanup(service.stopService)
+            saving.clock.advance(0)
+        self.assertRegex(" ".join(saving.store.content), r"head\.json .*\.snap")
+
+
 class ClaimTests(SynchronousTestCase):
     """`StoreClaims`."""
 

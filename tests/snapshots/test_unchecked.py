@@ -58,11 +58,11 @@ class AuthenticationTests(PointCase):
         self.assert_damage_is_reported(self.later.snapshot)
 
     def test_damaged_heartbeat(self) -> None:
-        """It causes a warning, unlike one that was never written."""
+        """It causes a warning, and so does a missing one."""
         fetcher = SnapshotFetcher(self.store, self.log.keys)
         path = heartbeat_path(self.later.folder)
         self.store.content.pop(path, None)
-        self.assertIsNone(result(fetcher.choose_point(None))[0].warning)
+        self.assertIn("head.json", str(result(fetcher.choose_point(None))[0].warning))
         self.store.content[path] = b"damaged"
         backup, _ = result(fetcher.choose_point(None))
         self.assertIn("authentication", str(backup.warning))

@@ -99,6 +99,9 @@ class CopyTests(LogCase):
             os.kill(slow.pid, signal.SIGCONT)
         slow.wait()
         lose(node)
+        self.use(completed := shutil.copytree(self.copy, f"{self.copy}.2"))
+        self.rsync("--exclude=head.json", source, completed).wait()
+        self.assertGreater(self.fetch(node)[1], listed)
         self.use(self.copy)
         # A merge may have taken objects from rsync's list.
         names = (path.name for path in self.copy.rglob("0*-*.*"))
