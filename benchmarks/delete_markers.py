@@ -17,6 +17,7 @@ import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from statistics import median
@@ -27,9 +28,11 @@ from twisted.internet import task
 from e2d.archive.change_log import LogName
 from e2d.archive.retention import RetentionPolicy
 from e2d.interfaces import IDaemonReactor
+from e2d.model import Revision
 from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.stores.remembering import RememberingStore
+from e2d.snapshots.stores.s3 import open_s3_store
 from e2d.snapshots.survey import StoreSurvey
-from e2d.tap.backups.stores import make_store
 from e2d.tap.threads import SnapshotThreads
 
 sys.path.append(str(Path(__file__).parent.parent))
@@ -55,7 +58,7 @@ def backups(seconds: int) -> tuple[dict[str, bytes], list[str]]:
     saving.service.startService()
     hours = range(10, seconds + 10, HOUR)
     for revision in hours:
-        node.replica.store.revision = saving.etcd.skipped = revision
+        node.replica.store.revision = saving.etcd.skipped = Revision(revision)
         saving.put()
         saving.pass_seconds(INTERVAL)
     folder = saving.names()[-1].folder
@@ -71,10 +74,13 @@ def backups(seconds: int) -> tuple[dict[str, bytes], list[str]]:
 
 async def surveys(pool: SnapshotThreads, link: SlowLink, bucket: str) -> list[float]:
     """The median seconds of a first and of a repeated survey."""
-    snapshot = {"file": f"s3://{bucket}/", "s3": S3Server(link.endpoint).keys()}
+    url = f"s3://{bucket}/"
+    snapshot = {"file": url, "s3": S3Server(link.endpoint).keys()}
+    options = loaded(json.dumps({"snapshot": snapshot})).snapshot
+    open_store = partial(open_s3_store, url, options, pool.run)
     times: tuple[list[float], ...] = ([], [])
     for _ in range(ROUNDS):
-        store = make_store(loaded(json.dumps({"snapshot": snapshot})), pool.run)
+        store = RememberingStore(url, pool.run, open_store)
         await store.objects_after("~", 4)  # connects
         for taken in times:
             began = time.perf_counter()

@@ -96,7 +96,7 @@ class StoreAsOf:
     async def original(self) -> StoredObject | None:
         """See `ISnapshotStore.original`."""
         version = await self.version_of(ORIGINAL)
-        return version and StoredObject(ORIGINAL, version.size_bytes or 0)
+        return StoredObject(ORIGINAL, version.size_bytes or 0) if version else None
 
     async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
         """See `ISnapshotStore.read`."""

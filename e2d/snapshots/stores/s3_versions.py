@@ -6,7 +6,7 @@ https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectVersions.html
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable, Coroutine
 from heapq import merge
 from typing import Any
 
@@ -52,24 +52,38 @@ class BucketVersions:
     _url: str
     _place: S3Location
     _ask: S3Call
-    read: Callable[..., Awaitable[Any]]
+    read: Callable[..., Coroutine[Any, Any, Any]]
     _plain_searches: int = 0
+    _last_folder: ClusterFolder | None = None
 
     async def landmarks(self) -> AsyncIterator[ClusterFolder | StoredObject]:
         """See Note [Delete markers] in `e2d.snapshots.stores.listing`."""
         self._plain_searches -= 1
         if self._plain_searches >= 0:
             return
+        known = self._last_folder
+        self._last_folder = None
+        if known is not None:
+            yield known  # it is listed while the others are sought
         try:
             first = await self.page("", ("", None), SKIMMED)
-        except (NoOldVersions, _Failed):  # a plain listing may work, or tells why not
-            first = VersionPage((), None)
-        deletions = sum(version.size_bytes is None for version in first.versions)
-        if first.following is None or deletions < _MANY_DELETIONS:
+        except (NoOldVersions, _Failed):
+            if known is not None:
+                raise
+            first = VersionPage((), None)  # a plain listing may work, or tells why not
+        if known is None and not _has_many_deletions(first):
             self._plain_searches = _PLAIN_SEARCHES
             return
+        async for found in self._skim(first):
+            if found != known:
+                yield found
+
+    async def _skim(
+        self, first: VersionPage
+    ) -> AsyncIterator[ClusterFolder | StoredObject]:
         async for found in skim(self, first):
             if isinstance(found, ClusterFolder):
+                self._last_folder = found if _has_many_deletions(first) else None
                 yield found
             elif found.size_bytes is not None:
                 yield StoredObject(found.name, found.size_bytes)
@@ -163,3 +177,8 @@ class BucketVersions:
     def _name(self, key: str) -> str:
         is_original = key == self._place.original
         return ORIGINAL if is_original else key.removeprefix(self._place.prefix)
+
+
+def _has_many_deletions(page: VersionPage) -> bool:
+    deletions = sum(version.size_bytes is None for version in page.versions)
+    return page.following is not None and deletions >= _MANY_DELETIONS

@@ -151,6 +151,11 @@ class VersionTests(ProxiedTestCase):
             await self.store.remove(name)
         outline = await outline_of(self.store)
         self.assertEqual(set(outline.sizes), {*NAMES, log[-1], *others})
+        self.assertEqual((await outline_of(self.store)).sizes, outline.sizes)
+        # The folder that it remembers must not pass for the whole store.
+        self.proxy.faults = {"versions": repeat(DENIED)}
+        await refusal(outline_of(self.store))
+        self.assertTrue((await outline_of(self.store)).is_whole)
 
 
 class CephVersionTests(VersionTests):
