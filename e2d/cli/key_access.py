@@ -41,10 +41,8 @@ def with_etcd(
     async def run(reactor: IDaemonReactor) -> _T:
         from e2d.interfaces import EtcdDenied, EtcdError, EtcdUnavailable
         from e2d.tap.etcd import make_client
-        from e2d.tap.footprint import share_one_arena
         from e2d.tap.threads import SnapshotThreads
 
-        share_one_arena()
         pool = SnapshotThreads(reactor)
         pool.threads.start()
         client = make_client(configuration, pool)

@@ -11,6 +11,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.python.threadpool import ThreadPool
 
 from e2d.interfaces import IDaemonReactor
+from e2d.tap.footprint import share_one_arena
 
 _T = TypeVar("_T")
 
@@ -37,6 +38,11 @@ class DaemonThreadPool(ShrinkingThreadPool):
     """Its threads don't keep the process alive, even while they block."""
 
     threadFactory = staticmethod(partial(Thread, daemon=True))  # type: ignore[assignment]
+
+    def start(self) -> None:
+        """A command needs one arena too: a download by ranges would take 40 MB more."""
+        share_one_arena()
+        super().start()
 
     def stop_without_waiting(self) -> None:
         """Let each thread end when its call returns."""
