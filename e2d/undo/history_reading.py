@@ -7,6 +7,7 @@ has the history since its last compaction, and is fetched only to fill gaps.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
@@ -216,7 +217,9 @@ class HistoryReader:
     async def _from_log(self, backups: Backups, *, only_missing: bool = False) -> None:
         for folder in sorted({each.folder for each in self._snapshots}, reverse=True):
             done: set[LogObject] = set()
-            for _ in range(_ATTEMPTS):
+            attempts = Counter[int]()  # at each place: a backlog has many merges
+            while attempts[len(done)] < _ATTEMPTS:
+                attempts[len(done)] += 1
                 with suppress(ObjectMissing):
                     await self._read_log(
                         backups, folder, done, only_missing=only_missing
