@@ -222,6 +222,7 @@ class SnapshotTaker:
             keys=self._keys,
             run_in_pool=self._run_in_pool,
             observe=self.observe,
+            users=self._users,
         )
 
     @property

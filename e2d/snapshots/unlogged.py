@@ -78,6 +78,7 @@ class UnloggedChanges:
     _keys: Callable[[], SnapshotKeys]
     _run_in_pool: RunInPool
     _observe: Callable[[], Awaitable[ClusterState]]
+    _users: UsersWatch
     sealed: tuple[str, object] = field(default=("", None), init=False, repr=False)
     keys_differ: bool = field(default=False, init=False)
     unrestorable: str | None = field(default=None, init=False)
@@ -96,10 +97,6 @@ class UnloggedChanges:
     _is_unusable: bool = field(default=False, init=False)
     _observed: tuple[ClusterState, str, float] | None = field(default=None, init=False)
     _revision: int = field(default=0, init=False)
-    _users: UsersWatch = field(init=False)
-
-    def __attrs_post_init__(self) -> None:
-        self._users = UsersWatch(self._client)
 
     @property
     def users_unsaved_seconds(self) -> float | None:

@@ -37,6 +37,7 @@ class StopTests(SynchronousTestCase):
             keys=lambda: Fields(identity=1),
             run_in_pool=execute,
             observe=None,
+            users=None,
         )
         check = KeyCheck(
             clock=clock,
