@@ -86,6 +86,12 @@ def _copy(moments: Sequence[Objects], random: Random) -> _Copy:
     return _Copy(whole, {name: content[: random.randrange(len(content) - 2)]})
 
 
+def _small_first(source: Objects) -> _Copy:
+    """The heartbeats are missing, and of the snapshots only the oldest has arrived."""
+    late = sorted(name for name in source if name.endswith((".snap", "head.json")))[1:]
+    return _Copy({name: source[name] for name in source if name not in late})
+
+
 def _position(name: str) -> Position:
     found = re.search(r"/\.?(\d{6})[-.](?:.*[/.@](\d{20}))?", name)
     return (int(found[1]), int(found[2] or 0)) if found else _NOWHERE
@@ -236,6 +242,7 @@ def run_subsets(seed: int, parts: Parts | None = None) -> Outcome:
     oracle = Oracle(world)
     for _ in range(_COPIES):
         _Judge(world, oracle, _copy(moments, random)).check_copy()
+    _Judge(world, oracle, _small_first(moments[-1])).check_copy()
     for moment in [*moments[:6], *random.choices(moments, k=_COPIES // 2)]:
         _Judge(world, oracle, _Copy(moment)).check_crash()
     return Outcome(story, list(oracle.found.values()))

@@ -1,5 +1,6 @@
 """A store is copied by a tool that knows nothing of its order."""
 
+import json
 import os
 import re
 import shutil
@@ -39,12 +40,12 @@ class CopyTests(LogCase):
         keys = {**self.node.keys["snapshot"], "file": f"file://{store}/"}
         self.node.configure(snapshot=keys)
 
-    def paste(self, message, more=""):
+    def paste(self, message, more="", code=0):
         """Run the last command for snapshots that a message offers."""
         node = self.node
         line = re.findall(r"`(e2d snapshot [^`]*)`", message)[-1]
         done = shell_at(node.places.machine, node.root, node.environment())(line + more)
-        self.assertEqual(done.returncode, 0, (message, done.stdout))
+        self.assertEqual(done.returncode, code, (message, done.stdout))
         return done.stdout
 
     def rsync(self, *arguments):
@@ -79,6 +80,21 @@ class CopyTests(LogCase):
         words = "verify", last.stem[-8:], f"--revision={revision}"
         refused = command(self.node, "snapshot", *words, code=1)
         self.assertIn(f"whole, revision {revision}", self.paste(refused.err))
+
+    @long
+    def test_agent(self) -> None:
+        """An agent's steps for a restore fetch the state that was offered."""
+        node = self.node
+        command(node, "snapshot", "save")
+        revision = self.write("last")
+        lose(node)
+        max(self.store.rglob("*.snap")).unlink()
+        shared = ("apiVersion", "dataDir", "clientAddr", "api", "snapshot")
+        keys = {key: node.keys[key] for key in shared}
+        node.config.write_text(json.dumps({**keys, "kind": "BackupAgent"}))
+        refused = command(node, "snapshot", "restore", code=1)
+        fetch = re.search("e2d snapshot fetch .*", self.paste(refused.err, code=2))[0]
+        self.assertIn(f"revision {revision}", self.paste(f"`{fetch}`"))
 
     @long
     def test_slow(self) -> None:
