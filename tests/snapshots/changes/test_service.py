@@ -395,6 +395,9 @@ def disturb(log, random) -> None:
 def violation(seed, directory, **options):
     """Two nodes take turns while things go wrong. Returns what was broken, if any."""
     random, log = Random(seed), Logging(directory, **options)
+    log.saving.heartbeats.startService()  # a restore needs one
+    log.saving.pass_seconds(1)
+    log.saving.heartbeats.stopService()
     log.start(1)
     times = {}
     for _ in range(120):
