@@ -28,6 +28,10 @@ class ArchiveError(Exception):
         )
 
 
+class LaterFormat(ArchiveError):
+    """A document is not known to be damaged, but only a later e2d can read it."""
+
+
 def bad_snapshot(problem: str) -> ArchiveError:
     """The error for a snapshot that cannot be used, such as one that "is truncated"."""
     return ArchiveError(f"the snapshot {problem}; use another snapshot")

@@ -28,7 +28,7 @@ from attrs import asdict, evolve, field, frozen
 from e2d import fields as check
 from e2d.advice import Advice, Command
 from e2d.archive.database import AuthState
-from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.errors import ArchiveError, KeyMissing, LaterFormat
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.passphrase_signatures import (
     PASSPHRASE_SIGNATURE,
@@ -350,7 +350,7 @@ def _check_origin(
     what: str, fields: Fields, known_format: int, signing_keys: Sequence[bytes]
 ) -> None:
     if fields.required("format", _number) > known_format:
-        raise ArchiveError(
+        raise LaterFormat(
             f"its {what} was written by a later version of e2d: upgrade e2d to read it"
         )
     if signing_keys:

@@ -262,7 +262,8 @@ def _check_snapshots(node: Configuration, report: _Report) -> None:
     _check_store("snapshot.copy", snapshot.copy, report)
     if snapshot.copy.file is not None and snapshot.copy.file == snapshot.file:
         message = "`snapshot.copy.file` is the same as `snapshot.file`"
-        report.error("snapshot.copy.file", message, "name another store")
+        hint = "use another bucket or path, even on another server"
+        report.error("snapshot.copy.file", message, hint)
     if snapshot.encryption:
         _check_recipients(node, report)
     elif snapshot.passphrase_file and not report.settings.given("snapshot.encryption"):

@@ -84,10 +84,7 @@ _FORKED = (
     " their snapshots stay: choose one as `e2d explain E2D-H26` describes"
 )
 
-_COPY_UNCHANGED = (
-    "warning: the copy in {} was not changed: keep the old keys until its present"
-    " snapshots have expired"
-)
+_COPY_UNCHANGED = "note: any copy of the store still needs the old keys, so keep them"
 
 _NOT_DRILLED = "; your etcd's certificates, passwords and quota were not tested"
 
@@ -483,8 +480,7 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
         click.echo("warning: some backups had no signature to check first", err=True)
     if found & {Weakness.UNENCRYPTED, Weakness.UNPROTECTED}:
         click.echo("warning: some backups are not encrypted, and stay so", err=True)
-    if url := configuration.snapshot.copy.file:
-        click.echo(_COPY_UNCHANGED.format(url), err=True)
+    click.echo(_COPY_UNCHANGED, err=True)
     text = f"changed {format_count(len(changed), 'snapshot')}"
     print_result({"changed": changed, "problems": problems}, text, as_json=as_json)
     if problems:

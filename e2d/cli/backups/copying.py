@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 from attrs import evolve
 
+from e2d.advice import Advice, Command
 from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import Histories
 from e2d.cli.backups.access import configuration_or_packaged, store_threads
@@ -21,7 +22,7 @@ from e2d.config.sections.snapshot import other_scheme, url_problem
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.plugins import has_plugin, store_problem
 from e2d.snapshots.stores.listing import catalogue_in
-from e2d.status.text import format_count, printable
+from e2d.status.text import format_count
 
 if TYPE_CHECKING:
     from e2d.archive.history import Point
@@ -37,6 +38,7 @@ _NOTHING_NEW = (
     "note: the source has nothing new, not even a heartbeat; if a cluster writes to it,"
     " check its backups, and that the URLs lead to different stores"
 )
+_REPAIRS = "note: with --from, e2d reads all of the target, and applies no retention"
 
 
 def _store_url(_context: object, _option: object, url: str | None) -> str | None:
@@ -83,6 +85,8 @@ def copy(
     if to_url is None:
         raise WrongUsage("snapshot.copy.file is not set: give --to URL")
     is_way_back = source is not None or store_as_of is not None
+    if source and to_url != configuration.snapshot.file:
+        echo(_REPAIRS, err=True)
 
     async def work(reactor: IDaemonReactor) -> tuple[CopyRun, Point | None]:
         with store_threads(reactor) as pool:
@@ -93,6 +97,8 @@ def copy(
             return run, await _newest(run)
 
     run, point = run_with_reactor(work)
+    if not (is_way_back or target or run.advanced):
+        _check_age(run, configuration.snapshot.copy.interval)
     _show(run, point, as_json=as_json)
 
 
@@ -131,17 +137,34 @@ async def _make_run(
     return CopyRun(transfers=transfers, prune=prune, progress=progress)
 
 
+def _check_age(run: CopyRun, interval: float) -> None:
+    """The timer fails if the source stands still, since nothing else would tell."""
+    from e2d.snapshots.copy.service import allowed_lag
+    from e2d.tap.clock import wall_clock
+
+    at = max((own.beat.written_at for own in run.folders if own.beat), default=None)
+    if at and (wall_clock() - at).total_seconds() > allowed_lag(interval):
+        run.problems.append(
+            f"no cluster has written to {run.transfers.source.url} since"
+            f" {local_time(at)}: check the cluster's backups and its snapshot.file"
+        )
+
+
 async def _newest(run: CopyRun) -> Point | None:
     """The state that a restore from the target would give."""
     store = run.transfers.target
     if any(folder.target.harmful() for folder in run.folders):
         return None
+    catalogue = await catalogue_in(store)
     try:
-        return await answer(
-            Histories(contents_of(store, await catalogue_in(store))).newest
-        )
+        return await answer(Histories(contents_of(store, catalogue)).newest)
     except ArchiveError as error:
-        run.warnings.append(f"{store.url} cannot be restored as it is: " + str(error))
+        is_shared = len({folder.lineage for folder in catalogue.folders}) > 1
+        (run.warnings if is_shared else run.problems).append(
+            Advice(f"{store.url} cannot be restored as it is: ", error.failure.reason)
+            + Advice("; with it as snapshot.file, ", Command("e2d snapshot restore"))
+            + " offers what is left"
+        )
         return None
 
 
@@ -150,10 +173,10 @@ def _show(run: CopyRun, point: Point | None, *, as_json: bool) -> None:
     at = None if point is None else point.reached_at
     text = f"copied {format_count(copied, 'object')} to {run.transfers.target.url}"
     if point is not None:
-        run.warnings += (
-            [point.warning.removeprefix("WARNING: ")] if point.warning else []
-        )
-        text += f", which can be restored up to revision {point.revision}"
+        if point.warning:
+            run.warnings.append(point.warning.removeprefix("WARNING: "))
+        state = "can be restored" if run.is_way_back else "lists backups"
+        text += f", which {state} up to revision {point.revision}"
         text += f", as of {local_time(at)}" if at else ""
     document = {
         "objects": copied,
@@ -167,9 +190,9 @@ def _show(run: CopyRun, point: Point | None, *, as_json: bool) -> None:
     if not (copied or run.advanced or run.problems):
         echo(_NOTHING_NEW, err=True)
     for warning in run.warnings:
-        echo("warning: " + printable(warning), err=True)
+        echo("warning: " + warning, err=True)
     print_result(document, text, as_json=as_json)
+    for problem in run.problems[:-1]:
+        echo("Error: " + problem, err=True)
     if run.problems:
-        first, *others = map(printable, run.problems)
-        more = f" (and {len(others)} more, which --json lists)" if others else ""
-        raise Failed(first + more)
+        raise Failed(run.problems[-1])

@@ -21,10 +21,10 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from attrs import define, field
 
 from e2d.archive.change_log import LogName, LogObject, Span, chain_from, spans_of
-from e2d.archive.errors import ArchiveError
+from e2d.archive.errors import ArchiveError, LaterFormat
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder, SnapshotName
-from e2d.interfaces import ISnapshotStore, ObjectMissing
+from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
 from e2d.model.changes import MAX_BACKLOG
 from e2d.snapshots.copy.transfers import (
     HELD_BYTES,
@@ -80,11 +80,18 @@ class Holdings:
             page, position = await backups_after(self.store, folder, position)
             self.sizes |= {found.name: found.stored_bytes for found in page.snapshots}
             self.halves.update(page.unfinished, page.missing)
-        log = await list_log(self.store, folder, after, _is_too_long)
-        if _is_too_long(log):
-            self.is_cut = True
-            newest = max((name.revision for name in self.snapshots), default=after)
-            log = await list_log(self.store, folder, max(0, newest - 1))
+        log = found = await list_log(self.store, folder, after, _is_too_long)
+        while _is_too_long(found):  # old versions include the parts of each merge
+            whole = (part for part in log if part.name not in self.damaged)
+            log = [part for span in spans_of(whole) for part in span]
+            if _is_too_long(log):
+                self.is_cut = True
+                newest = max((name.revision for name in self.snapshots), default=0)
+                log = await list_log(self.store, folder, max(0, newest - 1))
+                break
+            after = max(after + 1, found[-1].name.last - 1)
+            found = await list_log(self.store, folder, after, _is_too_long)
+            log += found
         self.sizes |= {part.name: part.stored_bytes for part in log}
         for name in self.damaged:
             self.sizes.pop(name, None)
@@ -94,6 +101,8 @@ class Holdings:
         """Drop a backup that a block finds to be damaged or gone."""
         try:
             yield
+        except LaterFormat as error:
+            raise StoreError(f"{self.store.url}: {name}: {error}") from None
         except (ArchiveError, ObjectMissing) as error:
             del self.sizes[name]
             if isinstance(error, ArchiveError):
@@ -142,10 +151,15 @@ class FolderCopy:
         start = self.folder, str(since or ""), await self._log_start(since)
         source, target = self.source, self.target
         await for_each([source, target], lambda side: side.look(*start), 2)
+        # A joined object has no size to compare, so the one to be continued is read.
+        last = max((part.name for part in target.log), default=None)
+        goes_on = last and any(part.name.last > last.last for part in source.log)
         suspect = [
             name
             for name, size in target.sizes.items()
-            if verify or source.sizes.get(name, size) != size
+            if verify
+            or source.sizes.get(name, size) != size
+            or (goes_on and name == last)
         ]
         await for_each(suspect, self._verify, self._transfers.at_once)
         for _ in range(_PASSES):
@@ -189,8 +203,8 @@ class FolderCopy:
             if isinstance(name, LogName):
                 await self._transfers.verify(str(name), log_check(store, name))
             else:
-                _content, manifest = await read_manifest(store, name)
                 await self._transfers.verify(name.manifest, iter)
+                _content, manifest = await read_manifest(store, name)
                 await self._transfers.verify(name.snapshot, snapshot_check(manifest))
 
     async def _copy_listed(self) -> None:

@@ -8,8 +8,8 @@ from datetime import datetime
 
 from attrs import define, field
 
-from e2d.archive.catalogue import catalogue_of
-from e2d.archive.errors import ArchiveError
+from e2d.advice import Advice, Command, filled
+from e2d.archive.errors import ArchiveError, LaterFormat
 from e2d.archive.manifest import (
     ClusterHeartbeat,
     decode_heartbeat,
@@ -19,31 +19,25 @@ from e2d.archive.manifest import (
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
 from e2d.snapshots.copy.folder import FolderCopy, Holdings, ProgressBar
-from e2d.snapshots.copy.transfers import Transfers, read_manifest
+from e2d.snapshots.copy.transfers import Transfers
 from e2d.snapshots.stores.listing import heartbeat_in, outline_of
 from e2d.snapshots.stores.objects import read_document
 from e2d.support.services import for_each
 
-_OLD_KEYS = (
-    "the backups in {source} have other keys than their copies, as after `e2d snapshot"
-    " rekey`; a copy is never rewritten, so keep the old keys for as long as either"
-    " store has snapshots from before the change"
-)
+_SEE = Advice("; see ", Command("e2d explain E2D-W62"))
+_NEW = "{target} was empty; unless this is its first copy, it has lost backups" + _SEE
 _CUT = (
     "the change log in {source} was never merged, so only its part after the newest"
     " snapshot was copied"
 )
-_EMPTY = (
-    "{source} has no backups, so {target} was left as it is; if there were backups, see"
-    " `e2d explain E2D-W62`"
-)
+_EMPTY = "{source} has no backups, so {target} was left as it is" + _SEE
 _OTHER_CLUSTER = (
     "{source} and {target} have the backups of different clusters, so nothing was"
-    " copied; copy to an empty location, and see `e2d explain E2D-W62`"
+    " copied; copy to an empty location" + _SEE
 )
 _AHEAD = (
     "{target} has newer backups than {source}, so nothing was copied; if a cluster uses"
-    " it as its snapshot.file, copy to another location; see `e2d explain E2D-W62`"
+    " it as its snapshot.file, copy to another location" + _SEE
 )
 
 
@@ -70,7 +64,10 @@ class _Side:
         with suppress(ObjectMissing, ArchiveError):
             content = await read_document(self.store, heartbeat_path(folder))
             self.documents[folder] = content
-            self.beats[folder] = decode_heartbeat(content, folder, ())
+            try:
+                self.beats[folder] = decode_heartbeat(content, folder, ())
+            except LaterFormat as error:
+                raise StoreError(f"{self.store.url}: {folder}: {error}") from None
 
     def named(self, folder: ClusterFolder) -> SnapshotName | None:
         beat = self.beats.get(folder)
@@ -90,7 +87,7 @@ class CopyRun:
     """
 
     transfers: Transfers
-    _is_way_back: bool = False
+    is_way_back: bool = False
     _prune: Callable[[SnapshotName], Awaitable[None]] | None = None
     _progress: ProgressBar = lambda _total: nullcontext(lambda _done: None)
     problems: list[str] = field(factory=list, init=False)
@@ -111,6 +108,8 @@ class CopyRun:
         for side in sides:  # in this order, a store is never behind itself
             await for_each(side.folders, side.read_heartbeat, self.transfers.at_once)
         self._require_related()
+        if not (self._target.folders or self.is_way_back):
+            self.warnings.append(self._text(_NEW))
         try:
             await self._copy()
         except StoreError:
@@ -131,7 +130,7 @@ class CopyRun:
         for folder, beat in target.beats.items():
             own = source.beats.get(folder, beat)
             is_ahead = folder not in source.folders or own.revision < beat.revision
-            matters = folder.lineage in offered and not self._is_way_back
+            matters = folder.lineage in offered and not self.is_way_back
             if is_ahead and matters and not _is_replaced(folder, source.folders):
                 raise StoreError(self._text(_AHEAD))
 
@@ -146,14 +145,13 @@ class CopyRun:
                 restores and restores[0] < f"{folder.lineage}/{folder.generation:06d}~"
             ):
                 await self._copy_claim(restores.pop(0))
-            is_done = _is_replaced(folder, self._target.beats) and not self._is_way_back
+            is_done = _is_replaced(folder, self._target.beats) and not self.is_way_back
             if not is_done or self._is_behind(folder):
                 await self._copy_folder(folder)
         for name in restores:
             await self._copy_claim(name)
         for copy in self.folders:
             await self._finish(copy)
-        await self._compare_keys()
 
     def _is_behind(self, folder: ClusterFolder) -> bool:
         return _is_later(self._source.beats.get(folder), self._target.beats.get(folder))
@@ -166,7 +164,7 @@ class CopyRun:
             if any((own.lineage, own.generation) < claimed for own in went_on):
                 return False
         is_same = self._source.sizes[name] == self._target.sizes.get(name)
-        return self._is_way_back or not is_same  # a withdrawal changes the size
+        return self.is_way_back or not is_same  # a withdrawal changes the size
 
     def _went_on(self, folder: ClusterFolder) -> bool:
         beat = self._target.beats[folder]
@@ -193,10 +191,10 @@ class CopyRun:
             progress=self._progress,
         )
         self.folders.append(copy)
-        since = None if self._is_way_back else self._target.named(folder)
+        since = None if self.is_way_back else self._target.named(folder)
         if since is not None:  # snapshots may have overlapped
             since = min(since, self._source.named(folder) or since)
-        await copy.run(since, verify=self._is_way_back)
+        await copy.run(since, verify=self.is_way_back)
 
     async def _finish(self, copy: FolderCopy) -> None:
         """Report what is wrong with a cluster's backups, and copy its heartbeat."""
@@ -208,11 +206,12 @@ class CopyRun:
             self.problems.append(f"{url}: {name} was not copied: {why}")
         for name in copy.target.harmful():
             self.problems.append(
-                f"{self._target.store.url}: {name} is damaged, and the source has no"
-                " replacement: delete it, or copy to an empty location"
+                f"{self._target.store.url}: {name}: {copy.target.damaged[name]}; the"
+                " source cannot replace it: delete it, or copy to an empty location"
             )
         if copy.source.is_cut:
-            self.warnings.append(self._text(_CUT))
+            found = self.problems if self.is_way_back else self.warnings
+            found.append(self._text(_CUT))
         # The log of an earlier generation expires, whatever its heartbeat says.
         if (lack := copy.lack()) and not _is_replaced(folder, self._source.folders):
             self.problems.append(f"{url} lacks {lack}, so the copy ends before that")
@@ -225,17 +224,6 @@ class CopyRun:
                 content = self._source.documents[folder]
                 await self.transfers.write(path, content, replace=replace)
                 self.advanced[folder] = copy.beat
-
-    async def _compare_keys(self) -> None:
-        """Look for signs of a rekey in the first and last snapshot that both have."""
-        sizes = self._source.sizes.items()
-        both = catalogue_of(pair for pair in sizes if pair[0] in self._target.sizes)
-        for found in {*both.snapshots[:1], *both.snapshots[-1:]}:
-            with suppress(ArchiveError, ObjectMissing):
-                offered = await _keys_of(self._source.store, found.name)
-                if offered != await _keys_of(self._target.store, found.name):
-                    self.warnings.append(self._text(_OLD_KEYS))
-                    return
 
     async def _apply_retention(self) -> None:
         """
@@ -258,9 +246,8 @@ class CopyRun:
                 found.append("the copy was not pruned: " + str(error))
 
     def _text(self, template: str) -> str:
-        return template.format(
-            source=self._source.store.url, target=self._target.store.url
-        )
+        urls = {"source": self._source.store.url, "target": self._target.store.url}
+        return filled(template, urls)
 
 
 def _is_replaced(folder: ClusterFolder, others: Iterable[ClusterFolder]) -> bool:
@@ -283,8 +270,3 @@ def _claim_in(content: bytes) -> dict[str, object]:
         if "id" in (document := parse_document(content)):
             return document
     return {}
-
-
-async def _keys_of(store: ISnapshotStore, name: SnapshotName) -> object:
-    _content, manifest = await read_manifest(store, name)
-    return manifest.keys, manifest.document.get("signed_by")

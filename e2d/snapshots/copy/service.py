@@ -32,6 +32,18 @@ _LOOK_SECONDS = 60.0
 _RUN_SECONDS = 600.0
 """A run may take so long before the copy counts as late."""
 
+_RETRY_SECONDS = 300.0
+
+_LOST = (
+    "the copy has lost its backups, and is filled anew: check its mount and lifecycle"
+    " rules, then reload e2d to end this warning"
+)
+
+
+def allowed_lag(interval: float) -> float:
+    """The seconds that a copy may be behind."""
+    return 2 * interval + _RUN_SECONDS
+
 
 @define(eq=False, repr=False, kw_only=True)
 class CopyService(RepeatingService):
@@ -54,6 +66,7 @@ class CopyService(RepeatingService):
     _followed_since: float = field(default=inf, init=False)
     _copied_at: datetime | None = field(default=None, init=False)
     _problem: str | None = field(default=None, init=False)
+    _loss: str | None = field(default=None, init=False)
     _notes: tuple[str, ...] = field(default=(), init=False)
     _due: float = field(default=-inf, init=False)
 
@@ -63,9 +76,10 @@ class CopyService(RepeatingService):
         return succeed(None)
 
     def reload(self) -> None:
-        """Try again now, with the present credentials."""
+        """Try again now, with the present credentials, and accept a loss."""
         self._reconnect()
         self._due = -inf
+        self._loss = None
 
     def report(self) -> CopyReport:
         """The state of the copy."""
@@ -75,14 +89,14 @@ class CopyService(RepeatingService):
         return CopyReport(
             store=self._target.url,
             lag_seconds=lag,
-            problem=self._problem or self._lateness(lag),
+            problem=self._problem or self._loss or self._lateness(lag),
             notes=self._notes,
         )
 
     def _lateness(self, lag: float | None) -> str | None:
         waited = self._clock.seconds() - self._followed_since
         behind = waited if lag is None else lag
-        if waited <= _RUN_SECONDS or behind <= 2 * self._interval + _RUN_SECONDS:
+        if waited <= _RUN_SECONDS or behind <= allowed_lag(self._interval):
             return None
         return f"no copy has been completed for {duration_text(behind)}"
 
@@ -94,12 +108,13 @@ class CopyService(RepeatingService):
             self._followed_since = self._due = now
             self._copied_at = None
         if folder is not None and now >= self._due:
-            before = {self._problem, *self._notes}
+            before = {None, self._problem, self._loss, *self._notes}
             try:
                 await self._update(folder)
             except StoreError as error:
                 self._problem = str(error)
-            for text in filter(None, {self._problem, *self._notes} - before):
+                self._due = min(self._due, self._clock.seconds() + _RETRY_SECONDS)
+            for text in {self._problem, self._loss, *self._notes} - before:
                 self._log.warn("snapshot.copy: {text}", text=text)
         return _POLL_SECONDS
 
@@ -107,11 +122,13 @@ class CopyService(RepeatingService):
         copies = self._is_responsible()
         pause = self._interval if copies else min(self._interval, _LOOK_SECONDS)
         self._due = self._clock.seconds() + pause
+        run = await self._make_run()
+        beat = await heartbeat_in(self._target, folder)
+        if beat is None and self._copied_at is not None:
+            self._loss = _LOST
         # The node that copies counts only its own heartbeats. Otherwise the source
         # under another name would look like a perfect copy.
-        run = await self._make_run()
-        if not copies or self._copied_at is None:
-            beat = await heartbeat_in(self._target, folder)
+        if not (copies and beat and self._copied_at):
             self._copied_at = None if beat is None else beat.written_at
         if copies:
             await run.run()

@@ -71,6 +71,7 @@ class Transfers:
     :param at_once: how many objects are read at a time, and how many are written.
     :param is_overwritten: whether an object in the target is a later version of the
         source's, which is to be undone.
+    :param limit: limits the rate of a stream.
     :ivar progress: called with ``read_bytes``.
     """
 
@@ -79,6 +80,7 @@ class Transfers:
     at_once: int
     _reactor: IReactorFromThreads
     is_overwritten: Callable[[str], Awaitable[bool]] | None = None
+    limit: Callable[[IUpload], IUpload] = lambda upload: upload
     progress: Callable[[int], None] = lambda _done: None
     read_bytes: int = field(default=0, init=False)
     _reads: DeferredSemaphore = field(init=False)
@@ -128,7 +130,7 @@ class Transfers:
         if self._streams.limit > 1 and hasattr(upload, "widen"):
             upload.widen()
         try:
-            await self._fill(upload, name, check)
+            await self._fill(self.limit(upload), name, check)
             await upload.complete()
         except BaseException:
             # Not awaited here, where the failure of another transfer would cancel it.

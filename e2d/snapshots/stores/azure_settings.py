@@ -44,6 +44,11 @@ _ALIASES = {
 """Microsoft's ``az`` and obstore have several names for these."""
 
 
+def account_of(url: re.Match[str], environment: Mapping[str, str]) -> str | None:
+    """The storage account of a store, if one is named."""
+    return url["account"] or _known(environment).get("account_name")
+
+
 def settings_for(url: re.Match[str], environment: Mapping[str, str]) -> dict[str, str]:
     """
     The settings of obstore for a store. Blocks.
@@ -54,7 +59,7 @@ def settings_for(url: re.Match[str], environment: Mapping[str, str]) -> dict[str
     :raises ValueError: they are missing or malformed. The message has no secret.
     """
     found = _known(environment)
-    account = url["account"] or found.get("account_name")
+    account = account_of(url, environment)
     if not account:
         raise ValueError(
             "no storage account is named; write the URL as"

@@ -25,6 +25,7 @@ from botocore.exceptions import (
     NoCredentialsError,
     NoRegionError,
     PartialCredentialsError,
+    ProfileNotFound,
     SSLError,
 )
 from botocore.parsers import ResponseParserError
@@ -135,6 +136,7 @@ _BOTO_REMEDIES: tuple[tuple[type[BotoCoreError], str], ...] = (
         " AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY and restart e2d",
     ),
     (PartialCredentialsError, _CREDENTIALS),
+    (ProfileNotFound, "put it in ~/.aws of e2d's user, and run commands as that user"),
     (NoRegionError, "set snapshot.s3.region"),
     (
         SSLError,

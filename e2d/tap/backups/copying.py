@@ -12,6 +12,7 @@ from e2d.snapshots.copy.run import CopyRun
 from e2d.snapshots.copy.service import CopyService
 from e2d.snapshots.copy.transfers import Transfers
 from e2d.snapshots.duties import SnapshotDuties
+from e2d.snapshots.stores.wrappers import RateLimitedUpload
 from e2d.tap.backups.retention import make_copy_retention
 from e2d.tap.backups.stores import (
     load_library,
@@ -44,6 +45,8 @@ def make_copy_service(
         transfers = Transfers(
             source=source, target=target, at_once=_AT_ONCE, reactor=pool.reactor
         )
+        if rate := configuration.snapshot.limit_rate:
+            transfers.limit = partial(RateLimitedUpload, clock=pool.reactor, rate=rate)
         return CopyRun(transfers=transfers, prune=prune if duties.may_prune() else None)
 
     def folder() -> ClusterFolder | None:

@@ -18,6 +18,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.sections.snapshot import CopyS3Options, other_scheme
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.plugins import open_plugin
+from e2d.snapshots.stores.azure_settings import URL, account_of
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.stores.wrappers import LazyStore
 from e2d.support.files import RunInPool
@@ -113,6 +114,8 @@ def _place(configuration: Configuration, url: str) -> str:
             options = at_url(configuration, url).snapshot.s3
             place = S3Location.from_url(url, options)
             return f"{place.endpoint}".rstrip("/") + f"/{place.bucket}/{place.prefix}"
+    if azure := URL.fullmatch(url):
+        url = f"az://{account_of(azure, os.environ)}/{url[azure.start('container') :]}"
     return url.rstrip("/") + "/"
 
 

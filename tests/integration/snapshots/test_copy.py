@@ -5,9 +5,11 @@ import os
 import shutil
 import signal
 import subprocess
+import time
 from itertools import repeat
 
 from tests.harness.agents import AgentTestCase
+from tests.harness.azurite import shared_azurite
 from tests.harness.daemon import DaemonTestCase
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway
@@ -74,6 +76,105 @@ class DirectoryTests(Case):
 
 @long
 @on_newest_line
+class CommandTests(Case):
+    """The cluster does not know of the copy, as with the timer."""
+
+    def stopped(self, etcd):
+        """A node that has backed up a key."""
+        node = self.node(etcd)
+        self.configure(node)
+        node.serve()
+        Gateway(node.client).put("colour", "blue")
+        self.assertEqual(node.e2d("wait", "--for", "backed-up").code, 0)
+        node.stop()
+        (node.root / "copy").mkdir()
+        return node
+
+    def edit_heartbeat(self, node, **fields):
+        """Change the one in the store."""
+        (path,) = node.root.glob("store/*/*/head.json")
+        beat = json.loads(path.read_text())
+        self.assertLessEqual(fields.keys(), beat.keys())
+        path.write_text(json.dumps(beat | fields))
+
+    def test_source_stands_still(self, etcd) -> None:
+        """The timer's run fails, and one by hand does not."""
+        node = self.stopped(etcd)
+        url = f"file://{node.root}/copy/"
+        self.configure(node, copy={"file": url})
+        self.edit_heartbeat(node, written_at="2020-01-01T00:00:00+00:00")
+        self.copy(node)
+        self.assertEqual(node.e2d("snapshot", "copy").code, 1)
+        done = node.e2d("snapshot", "copy", "--to", url)
+        self.assertEqual(done.code, 0)
+        self.assertNotIn("can be restored", done.out)
+        done = node.e2d("snapshot", "copy", f"--from=file://{node.root}/store/")
+        self.assertIn("reads all", done.err)
+
+    def test_store_stays_incomplete(self, etcd) -> None:
+        """The way back fails if the nodes would go on waiting."""
+        node = self.stopped(etcd)
+        url = f"file://{node.root}/copy/"
+        self.copy(node, "--to", url)
+        self.edit_heartbeat(node, revision=999, logged=999)
+        back = f"--from={url}", f"--to=file://{node.root}/store/"
+        done = node.e2d("snapshot", "copy", *back)
+        self.assertEqual(done.code, 1)
+        self.assertIn(f"e2d snapshot restore -c {node.config}", done.err)
+
+    def test_empty_cluster_began(self, etcd) -> None:
+        """The steps of E2D-W62 bring the old cluster back."""
+        node = self.stopped(etcd)
+        url = f"file://{node.root}/copy/"
+        self.copy(node, "--to", url)
+        node.keeps_breadcrumb = False
+        shutil.rmtree(node.root / "store")
+        shutil.rmtree(node.data)
+        for name in ("store", "new"):
+            (node.root / name).mkdir()
+        node.serve()
+        self.assertEqual(node.e2d("wait", "--for", "backed-up").code, 0)
+        self.assertIn("E2D-W62", node.e2d("snapshot", "copy", "--to", url).err)
+        node.stop()
+        self.configure(node, file=f"file://{node.root}/new/")
+        self.copy(node, f"--from={url}", f"--to=file://{node.root}/new/")
+        node.data.rename(node.root / "empty")
+        node.serve()
+        self.assertIn("blue", node.e2d("etcdctl", "get", "colour").out)
+
+    def test_azure(self, etcd) -> None:
+        """The daemon streams a snapshot to Azurite and prunes there; it comes back."""
+        server = shared_azurite()
+        node = self.stopped(etcd)
+        node.variables = server.variables()
+        url = f"az://{server.container()}/etcd/"
+        self.copy(node, "--to", url)
+        retention = {"last": 1, "hourly": 0, "daily": 0}
+        copy = {"file": url, "interval": "1s", "retention": retention}
+        self.configure(node, compression=False, limitRate=50_000_000, copy=copy)
+        node.serve()
+        for number in range(12):
+            Gateway(node.client).put(f"large/{number}", os.urandom(500_000).hex())
+            if number % 4 == 3:
+                self.assertEqual(node.e2d("snapshot", "save").code, 0)
+        saved_at = time.perf_counter()
+
+        def has_all(status):
+            lag = status["snapshots"]["copy"]["lag_seconds"]
+            return is_copied(status) and lag + 1 < time.perf_counter() - saved_at
+
+        node.wait_status("the last snapshot is copied", has_all)
+        node.stop()
+        copied = self.copy(node)["revision"]
+        self.configure(node, file=f"file://{node.root}/copy/")
+        self.copy(node, f"--from={url}", f"--to=file://{node.root}/copy/")
+        self.assertIn(f"revision {copied}", node.e2d("snapshot", "verify").out)
+        kept = len(list(node.root.glob("copy/*/*/*.snap")))
+        self.assertLess(kept, len(list(node.root.glob("store/*/*/*.snap"))))
+
+
+@long
+@on_newest_line
 class BucketTests(Case):
     """The copy is a bucket, for which only a profile has the credentials."""
 
@@ -101,6 +202,7 @@ class BucketTests(Case):
         )
         node.serve()
         node.wait_status("the profile is missed", warns)
+        self.assertIn("as that user", node.e2d("snapshot", "copy").err)
         keys = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
         profiles.write_text(
             "[copy]\n" + "".join(f"{k} = {CREDENTIALS[k]}\n" for k in keys)

@@ -56,11 +56,11 @@ class Copied(Logging):
         Deferred.fromCoroutine(self.saving.service.save())
         self.write(3)
 
-    def copied_revision(self):
+    def copied_revision(self, wanted=None):
         """The revision that the copy gives, once all of it is checked."""
         store = MemorySnapshotStore(content=self.target.content)
         fetcher = SnapshotFetcher(store, KEYS, allow_unsigned=True)
-        backup, _ = result(fetcher.choose_point(None))
+        backup, _ = result(fetcher.choose_point(wanted))
         return result(fetcher.verify(backup, lambda _done: None))
 
     def copied_log(self):

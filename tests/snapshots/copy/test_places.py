@@ -1,5 +1,6 @@
 """Which settings a URL gets, and which URLs are refused as a pair."""
 
+import os
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -29,6 +30,13 @@ class PlaceTests(SynchronousTestCase):
         for url in ("s3://a//b/./", "s3://a/b/copy/", "s3://a/"):
             self.assertRaises(StoreError, require_apart, PLAIN, "s3://a/b/", url)
         require_apart(PLAIN, "s3://a/b/", "s3://a/b2/")
+
+    def test_azure(self) -> None:
+        """The account may be named in the URL or in the environment."""
+        self.patch(os, "environ", {"AZURE_STORAGE_ACCOUNT": "first"})
+        for url in ("az://first.invalid/box/p", "az://first.invalid/box/p/copy/"):
+            self.assertRaises(StoreError, require_apart, PLAIN, "az://box/p/", url)
+        require_apart(PLAIN, "az://box/p/", "az://second.invalid/box/p/")
 
     def test_link(self) -> None:
         """A symbolic link to the source is refused."""

@@ -6,12 +6,17 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice import commands_of
 from e2d.archive.change_log import LogObject, spans_of
 from e2d.archive.manifest import mark_drilled
 from e2d.interfaces import RemovalDenied, StoreError
-from e2d.snapshots.copy import transfers
+from e2d.snapshots import log_reading
+from e2d.snapshots.copy import folder, transfers
+from e2d.tap.backups import retention
 from e2d.tap.backups.retention import make_copy_retention
 from tests.config.loading import beta, loaded
+from tests.options import long
+from tests.snapshots.changes.logged import result
 from tests.snapshots.copy.copied import Copied, ending
 from tests.snapshots.saved import NOON, OURS, at_once
 
@@ -52,6 +57,7 @@ class Case(SynchronousTestCase):
         before = dict(self.target.content)
         error = self.assertRaises(StoreError, self.world.copy, prune=self.fail)
         self.assertIn(word, str(error))
+        self.assertTrue(commands_of(error))
         self.assertEqual(self.target.content, before)
 
 
@@ -133,13 +139,13 @@ class SourceTests(Case):
         self.assertEqual(len(spans_of(log)), 1)
 
     def test_rewritten_manifest(self) -> None:
-        """A drill goes unmentioned, and a rekey does not. Neither is passed on."""
+        """Neither a drill nor a rekey is passed on."""
         name = self.world.saving.names()[0].manifest
         self.source.content[name] = mark_drilled(self.before[name], NOON, ())
         self.assertEqual(self.world.copy().warnings, [])
         rekeyed = json.loads(self.before[name]) | {"keys": [{"kind": "other"}]}
         self.source.content[name] = json.dumps(rekeyed).encode()
-        self.assertIn("old keys", self.world.copy().warnings[0])
+        self.world.copy()
         self.assertEqual(self.target.content[name], self.before[name])
 
     def test_withdrawn_claim(self) -> None:
@@ -154,6 +160,57 @@ class SourceTests(Case):
         self.source.content[CLAIM] = claim(withdrawn=False)
         self.world.copy()
         self.assertEqual(list(self.target.content)[-1], CLAIM)
+
+
+class TargetTests(Case):
+    """What happens to the copy is noticed."""
+
+    def test_truncated_end(self) -> None:
+        """The log is not continued behind damage, although its names differ."""
+        (name,) = ending(self.target, ".log")
+        self.target.content[name] = self.before[name][:100]
+        self.assert_whole(self.world.copy())
+
+    def test_emptied(self) -> None:
+        """Even a run that remembers nothing says that it begins anew."""
+        self.target.content.clear()
+        self.assertEqual(len(self.world.copy().warnings), 1)
+        self.assertEqual(self.world.copy().warnings, [])
+
+    def test_limited_rate(self) -> None:
+        """A stream passes the limit."""
+        self.patch(transfers, "HELD_BYTES", 4000)
+        self.world.save()
+        limited = []
+        run = self.world.make_run()
+        run.transfers = evolve(run.transfers, limit=lambda to: limited.append(to) or to)
+        result(run.run())
+        self.assertTrue(limited)
+
+
+@long
+class DaysTests(Case):
+    """The cluster writes and takes a snapshot in each hour, and keeps a day of log."""
+
+    def test_expiry(self) -> None:
+        """The copy stops growing, and always has each revision of the last day."""
+        world = self.world
+        self.patch(retention, "wall_clock", world.saving.wall_clock)
+        keys = "snapshot: {continuous: {keep: 24h}, copy: {retention: {daily: 3}}}"
+        prune = make_copy_retention(loaded(beta(keys)), self.target, at_once)
+        revisions = []
+        counts = []
+        for _ in range(7 * 24):
+            world.saving.off += 3600
+            world.save()
+            world.saving.pass_seconds(10)
+            self.assert_whole(world.copy(prune=prune))
+            revisions.append(world.restorable() - 1)
+            day_ago = revisions[-24:][0]
+            self.assertEqual(world.copied_revision(day_ago), day_ago)
+            counts.append(len(self.target.content))
+        self.assertLessEqual(max(counts[-24:]), max(counts[-72:-24]))
+        self.assertGreater(world.copied_log()[0].first, revisions[-51])
 
 
 class RetentionTests(Case):
@@ -238,3 +295,37 @@ class WayBackTests(Case):
         self.assertLessEqual(written.items(), self.source.content.items())
         self.assertNotIn(CLAIM, self.source.content)
         self.assertEqual(self.world.restorable(old), old)
+
+    def test_later_format(self) -> None:
+        """What a later e2d wrote is neither replaced nor called damaged."""
+        manifest = self.world.saving.names()[0].manifest
+        for name in (manifest, *ending(self.source, "head.json")):
+            content = self.source.content[name]
+            later = json.dumps(json.loads(content) | {"format": 9}).encode()
+            self.source.content[name] = later
+            error = self.assertRaises(StoreError, self.world.copy_back)
+            self.assertIn("upgrade e2d", str(error))
+            self.assertEqual(self.source.content[name], later)
+            self.source.content[name] = content
+
+    def undo(self, pause):
+        """Copy all objects that ever existed, which are too many for one listing."""
+        ever = {}
+        for _ in range(3):
+            self.world.write(10)
+            ever |= self.source.content
+            self.world.saving.pass_seconds(pause)
+        self.world.save()
+        self.patch(folder, "MAX_LISTED", 40)
+        self.patch(log_reading, "PAGE", 7)
+        past = evolve(self.source, content=ever | self.source.content)
+        return self.world.copy(past, is_way_back=True)
+
+    def test_long_period(self) -> None:
+        """The parts of merged objects do not count towards the limit."""
+        self.assert_whole(self.undo(130))
+        self.assertEqual(self.world.copied_revision(20), 20)
+
+    def test_never_merged(self) -> None:
+        """It is a failure if a part of the log stays behind."""
+        self.assertIn("never merged", self.undo(0).problems[0])

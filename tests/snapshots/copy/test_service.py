@@ -20,7 +20,7 @@ class ServiceTests(SynchronousTestCase):
         self.other = self.start(lambda: False)
         self.clock.advance(0)
 
-    def start(self, is_responsible):
+    def start(self, is_responsible, interval=300.0):
         """Start a node's service."""
         world = self.world
 
@@ -35,7 +35,7 @@ class ServiceTests(SynchronousTestCase):
             folder=lambda: world.names()[0].folder,
             is_responsible=is_responsible,
             reconnect=world.target.refused.clear,
-            interval=300.0,
+            interval=interval,
         )
         service.startService()
         return service
@@ -80,3 +80,25 @@ class ServiceTests(SynchronousTestCase):
         self.world.target.content = self.world.store.content
         self.pass_minutes(21)
         self.assertIsNotNone(self.copier.report().problem)
+
+    def test_emptied(self) -> None:
+        """The copy is filled again, and the warning stays until a reload."""
+        self.world.target.content.clear()
+        self.pass_minutes(11)
+        self.assertTrue(self.world.copied_revision())
+        for service in (self.copier, self.other):
+            self.assertIn("lost", service.report().problem or "")
+            service.reload()
+            self.clock.advance(1)
+            self.assertIsNone(service.report().problem)
+
+    def test_long_interval(self) -> None:
+        """A failed run is repeated before the alert fires."""
+        self.copier.stopService()
+        self.world.target.refused["create"] = StoreError("503")
+        copier = self.start(lambda: True, 21600.0)
+        self.pass_minutes(1)
+        self.assertEqual(copier.report().problem, "503")
+        self.world.target.refused.clear()
+        self.pass_minutes(6)
+        self.assertIsNone(copier.report().problem)
