@@ -16,6 +16,9 @@ from e2d.archive.history import COMPARED, Contents, History, LogPart, Point
 from e2d.archive.names import SnapshotName
 from e2d.archive.refusals import Alternative, NotRestorable
 
+_TRIED = 32
+"""At most so many manifests of a cluster are read to find a whole snapshot."""
+
 
 @frozen
 class Remains:
@@ -67,8 +70,9 @@ class Remains:
     def _bases(
         self, history: History, until: float
     ) -> Iterator[tuple[int, SnapshotName]]:
-        for name in reversed(history.snapshots):
-            if name.version != self._damaged and name.revision <= until:
+        earlier = (n for n in reversed(history.snapshots) if n.revision <= until)
+        for name in islice(earlier, _TRIED):
+            if name.version != self._damaged:
                 with suppress(ArchiveError):
                     history.require_whole(name)
                     if (revision := history.manifest(name).revision) <= until:

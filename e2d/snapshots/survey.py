@@ -48,6 +48,9 @@ from e2d.snapshots.stores.objects import read_document
 Heartbeats = Mapping[ClusterFolder, bytes | None]
 """Each cluster's heartbeat as it is stored; None if it has none."""
 
+_CROWDED = 200
+"""A folder with more snapshots is not listed in full to find an offer."""
+
 _LOG_LAG = timedelta(seconds=5)
 """A change log that is no further behind counts as up to date."""
 
@@ -93,6 +96,9 @@ class StoreSurvey:
         contents = evolve(contents, logs=logs)
         for folder, content in heartbeats.items():
             contents.heartbeats[folder] = unverified(folder, content)
+            names = [s.name for s in catalogue.snapshots if s.name.folder == folder]
+            if outline.is_whole or len(names) > _CROWDED:
+                contents.snapshots[folder] = names
         with suppress(ArchiveError):
             try:
                 await answer(Histories(contents).newest)

@@ -162,6 +162,7 @@ class SearchTests(CrowdedCase):
         survey = StoreSurvey(self.store, SnapshotKeys())
         answer, _ = self.successResultOf(survey.run())
         self.assertEqual((answer.newest, answer.unlisted), (None, str(self.newest)))
+        self.assertLess(len(self.store.calls), 200)
 
     def test_others(self):
         """Other objects, in any of the folders, are skipped."""
