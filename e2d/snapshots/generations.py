@@ -3,8 +3,8 @@ Keeps a cluster from writing into the backups of another history.
 
 See Note [Successors and forks] in `e2d.archive.histories`. A cluster that was restored
 by hand, set back or cloned has the folder of its origin. So before its first write to
-a folder a node compares the store with its etcd, and again before each heartbeat. If
-they do not fit, it gives the cluster the next generation.
+a folder a node compares the store with its etcd, and again before each heartbeat (but
+see `_QUIET_BEATS`). If they do not fit, it gives the cluster the next generation.
 """
 
 from __future__ import annotations

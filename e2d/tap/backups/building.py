@@ -179,7 +179,7 @@ def backup_parts(
     copy_pool = StoreThreads(reactor)
     store_check = StoreCheck(
         clock=reactor,
-        store=_remembering(searched, store_pool),
+        store=searched,
         on_change=loop.wake,
         keys=known_keys,
         copy=make_copy_store(configuration, copy_pool.run),
