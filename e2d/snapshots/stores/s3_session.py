@@ -6,6 +6,8 @@ import gzip
 import json
 import os
 import re
+from contextlib import suppress
+from datetime import datetime
 from functools import cache, partial
 from typing import Any, TypeAlias
 
@@ -21,7 +23,7 @@ from botocore.credentials import (
 )
 from botocore.exceptions import BotoCoreError, NoCredentialsError
 from botocore.loaders import JSONFileLoader, Loader
-from botocore.utils import BadIMDSRequestError, IMDSRegionProvider
+from botocore.utils import BadIMDSRequestError, IMDSRegionProvider, parse_timestamp
 
 from e2d.config.sections.snapshot import Snapshots
 from e2d.support.aws_cas import trust_host_cas
@@ -80,8 +82,7 @@ def open_session(
     core = botocore.session.Session(profile=options.s3.profile)
     keys = {} if options.s3.profile else _spaces_keys(url)
     session = boto3.session.Session(botocore_session=core, **keys)
-    core.register_component("data_loader", models)
-    trust_host_cas(core)
+    _prepare(core, models)
     chain = core.get_component("credential_provider")
     place = chain.providers.index(chain.get_provider(ProcessProvider.METHOD))
     chain.providers[place] = ProcessProvider(
@@ -131,10 +132,24 @@ def _session_with(role: _Role, region: str | None, models: Loader) -> Session:
     """Make a second session, because a session keeps its first credentials."""
     core = botocore.session.Session()
     session = boto3.session.Session(botocore_session=core, region_name=region)
-    core.register_component("data_loader", models)
     core.register_component("credential_provider", CredentialResolver([role]))
-    trust_host_cas(core)
+    _prepare(core, models)
     return session
+
+
+def _prepare(core: Session, models: Loader) -> None:
+    core.register_component("data_loader", models)
+    parsers = core.get_component("response_parser_factory")
+    parsers.set_parser_defaults(timestamp_parser=_parse_timestamp)
+    trust_host_cas(core)
+
+
+def _parse_timestamp(value: object) -> object:
+    """Parse the usual form quickly: botocore spends half of a listing on its times."""
+    if isinstance(value, str) and value.endswith("Z"):
+        with suppress(ValueError):
+            return datetime.fromisoformat(value)
+    return parse_timestamp(value)
 
 
 def _spaces_keys(url: str) -> dict[str, str]:
