@@ -11,14 +11,14 @@ from attrs import evolve
 from e2d.advice import Advice, Command
 from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import Histories
-from e2d.cli.backups.access import configuration_or_packaged, store_threads
+from e2d.cli.backups import access
 from e2d.cli.backups.options import local_time, store_as_of_option
 from e2d.cli.backups.output import progress_bar
 from e2d.cli.config import json_option
 from e2d.cli.options import config_option
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_result, run_with_reactor
 from e2d.config import needs
-from e2d.config.sections.snapshot import other_scheme, url_problem
+from e2d.config.sections.snapshot import Copy, other_scheme, url_problem
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.plugins import has_plugin, store_problem
 from e2d.snapshots.stores.listing import catalogue_in
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from e2d.interfaces import IDaemonReactor
     from e2d.interfaces.snapshot_store import Period
     from e2d.snapshots.copy.run import CopyRun
-    from e2d.tap.threads import SnapshotThreads
 
 _AT_ONCE = 16
 
@@ -39,6 +38,10 @@ _NOTHING_NEW = (
     " check its backups, and that the URLs lead to different stores"
 )
 _REPAIRS = "note: with --from, e2d reads all of the target, and applies no retention"
+_OVERWRITTEN = (
+    "if the backups were overwritten, delete nothing yet: give --store-as-of the last"
+    " time before the damage, without ..now"
+)
 
 
 def _store_url(_context: object, _option: object, url: str | None) -> str | None:
@@ -77,64 +80,70 @@ def copy(
     snapshot.copy.retention; any other copy deletes nothing. With --from or
     --store-as-of, the target is read as well, and its damaged objects are replaced.
     """
-    configuration = configuration_or_packaged(config, needs.COPY)
-    from_url = source or configuration.snapshot.file
-    to_url = target or configuration.snapshot.copy.file
+    configuration = access.configuration_or_packaged(config, needs.COPY)
+    snapshot = configuration.snapshot
+    from_url = source or snapshot.file
+    to_url = target or snapshot.copy.file
     if from_url is None:
         raise WrongUsage("snapshot.file is not set: give -c FILE or --from URL")
     if to_url is None:
         raise WrongUsage("snapshot.copy.file is not set: give --to URL")
     is_way_back = source is not None or store_as_of is not None
-    if source and to_url != configuration.snapshot.file:
+    if source and to_url != snapshot.file:
         echo(_REPAIRS, err=True)
-
-    async def work(reactor: IDaemonReactor) -> tuple[CopyRun, Point | None]:
-        with store_threads(reactor) as pool:
-            run = await _make_run(configuration, pool, from_url, to_url, store_as_of)
-            if is_way_back:
-                run = evolve(run, is_way_back=True, prune=None)
-            await run.run()
-            return run, await _newest(run)
-
-    run, point = run_with_reactor(work)
+    for url in (from_url, to_url):
+        if not url.endswith("/") and url not in (snapshot.file, snapshot.copy.file):
+            echo(f"note: without a final slash, {url} may mean {url}.e2d/", err=True)
+    run, point = run_with_reactor(
+        partial(_run, configuration, (from_url, to_url), store_as_of, back=is_way_back)
+    )
     if not (is_way_back or target or run.advanced):
-        _check_age(run, configuration.snapshot.copy.interval)
+        _check_age(run, snapshot.copy.interval)
+    if store_as_of and any(own.source.harmful() for own in run.folders):
+        run.problems.append(_OVERWRITTEN)
     _show(run, point, as_json=as_json)
 
 
-async def _make_run(
+async def _run(
     configuration: Configuration,
-    pool: SnapshotThreads,
-    from_url: str,
-    to_url: str,
+    urls: tuple[str, str],
     as_of: Period | None,
-) -> CopyRun:
+    reactor: IDaemonReactor,
+    *,
+    back: bool,
+) -> tuple[CopyRun, Point | None]:
     from e2d.snapshots.copy.run import CopyRun
     from e2d.snapshots.copy.transfers import Transfers
     from e2d.snapshots.stores.as_of import store_as_of_time
     from e2d.tap.backups.stores import make_store_at, require_apart
 
-    undoes = as_of is not None and from_url == to_url
-    if not undoes:
-        await pool.run(partial(require_apart, configuration, from_url, to_url))
-    pool.threads.adjustPoolsize(maxthreads=3 * _AT_ONCE)
-    source = make_store_at(configuration, from_url, pool.run)
-    target = make_store_at(configuration, to_url, pool.run)
-    read = await store_as_of_time(source, as_of)
-    prune = None
-    if to_url == configuration.snapshot.copy.file:
-        from e2d.tap.backups.retention import make_copy_retention
+    with access.store_threads(reactor) as pool:
+        pool.threads.adjustPoolsize(maxthreads=3 * _AT_ONCE)
+        source, target = (make_store_at(configuration, url, pool.run) for url in urls)
+        undoes = as_of is not None and source.url == target.url
+        if not undoes:
+            await pool.run(partial(require_apart, configuration, *urls))
+        if target.url == configuration.snapshot.file and as_of is None:
+            # Its old versions may have later writes than the source.
+            own = evolve(configuration.snapshot, copy=Copy())
+            without_copy = evolve(configuration, snapshot=own)
+            await access.note_ways_back(without_copy, pool, target)
+        read = await store_as_of_time(source, as_of)
+        transfers = Transfers(
+            source=read,
+            target=target,
+            at_once=_AT_ONCE,
+            reactor=reactor,
+            is_overwritten=getattr(read, "is_replaced", None) if undoes else None,
+        )
+        progress = partial(progress_bar, "copying")
+        run = CopyRun(transfers=transfers, is_way_back=back, progress=progress)
+        if target.url == configuration.snapshot.copy.file and not back:
+            from e2d.tap.backups.retention import make_copy_retention
 
-        prune = make_copy_retention(configuration, target, pool.run)
-    transfers = Transfers(
-        source=read,
-        target=target,
-        at_once=_AT_ONCE,
-        reactor=pool.reactor,
-        is_overwritten=getattr(read, "is_replaced", None) if undoes else None,
-    )
-    progress = partial(progress_bar, "copying")
-    return CopyRun(transfers=transfers, prune=prune, progress=progress)
+            run.prune = make_copy_retention(configuration, target, pool.run)
+        await run.run()
+        return run, await _newest(run)
 
 
 def _check_age(run: CopyRun, interval: float) -> None:

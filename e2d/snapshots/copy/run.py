@@ -88,7 +88,7 @@ class CopyRun:
 
     transfers: Transfers
     is_way_back: bool = False
-    _prune: Callable[[SnapshotName], Awaitable[None]] | None = None
+    prune: Callable[[SnapshotName], Awaitable[None]] | None = None
     _progress: ProgressBar = lambda _total: nullcontext(lambda _done: None)
     problems: list[str] = field(factory=list, init=False)
     warnings: list[str] = field(factory=list, init=False)
@@ -232,14 +232,14 @@ class CopyRun:
         That also proves that the target is not the source under another name.
         """
         moved = list(filter(self._is_behind, self._source.folders))
-        if self._prune is None or self.problems or len(moved) != 1:
+        if self.prune is None or self.problems or len(moved) != 1:
             return
         (folder,) = moved
         side = self._source if folder in self.advanced else self._target
         newest = side.named(folder)
         if newest and not _is_replaced(folder, self._source.folders):
             try:
-                await self._prune(newest)
+                await self.prune(newest)
             except StoreError as error:
                 may_be_meant = isinstance(error, RemovalDenied)
                 found = self.warnings if may_be_meant else self.problems

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from copy import copy
-from functools import cache, partial
+from functools import cache
 from importlib import import_module
 from typing import TypeVar
 
@@ -72,7 +72,11 @@ def make_store_at(
         return make_store(configuration, run_in_pool)
     has_s3 = configuration.snapshot.copy.s3 != CopyS3Options()
     keys = "file|retention|s3" if has_s3 else "file|retention"
-    rename = partial(re.sub, rf"(?<=[ (`]snapshot\.)(?={keys})", "copy.")
+
+    def rename(text: str) -> str:
+        if url != configuration.snapshot.copy.file:
+            text = text.replace(" snapshot.file", " the URL")
+        return re.sub(rf"(?<=[ (`]snapshot\.)(?={keys})", "copy.", text)
 
     async def run(function: Callable[[], _T]) -> _T:
         try:

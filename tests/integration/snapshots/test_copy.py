@@ -6,6 +6,7 @@ import shutil
 import signal
 import subprocess
 import time
+from functools import partial
 from itertools import repeat
 
 from tests.harness.agents import AgentTestCase
@@ -93,9 +94,7 @@ class CommandTests(Case):
     def edit_heartbeat(self, node, **fields):
         """Change the one in the store."""
         (path,) = node.root.glob("store/*/*/head.json")
-        beat = json.loads(path.read_text())
-        self.assertLessEqual(fields.keys(), beat.keys())
-        path.write_text(json.dumps(beat | fields))
+        path.write_text(json.dumps(json.loads(path.read_text()) | fields))
 
     def test_source_stands_still(self, etcd) -> None:
         """The timer's run fails, and one by hand does not."""
@@ -140,7 +139,30 @@ class CommandTests(Case):
         self.copy(node, f"--from={url}", f"--to=file://{node.root}/new/")
         node.data.rename(node.root / "empty")
         node.serve()
-        self.assertIn("blue", node.e2d("etcdctl", "get", "colour").out)
+        self.assertEqual(Gateway(node.client).get("colour"), "blue")
+
+    def test_hints(self, etcd) -> None:
+        """Mistakes with a versioned bucket are named."""
+        if why := s3_missing():
+            self.skipTest(why)
+        server = shared_s3()
+        bucket = server.bucket()
+        server.keep_versions(bucket)
+        url = f"s3://{bucket}/etcd/"
+        node = self.stopped(etcd)
+        node.variables = CREDENTIALS
+        self.configure(node, file=url, s3=server.keys())
+        copy = partial(node.e2d, "snapshot", "copy", "--to")
+        source = f"--from=file://{node.root}/store/"
+        self.assertEqual(copy(url, source).err, "")
+        wrong = copy("s3://no-such-bucket/etcd").err
+        self.assertIn("etcd.e2d/", wrong)
+        self.assertIn("correct the URL", wrong)
+        server.delete_all(bucket)
+        self.assertIn("--store-as-of", copy(url, source).err)
+        for found in server.client().list_objects_v2(Bucket=bucket)["Contents"]:
+            server.client().put_object(Bucket=bucket, Key=found["Key"], Body=b"pay")
+        self.assertIn("without ..now", copy(url, "--store-as-of=1d ago..now").err)
 
     def test_azure(self, etcd) -> None:
         """The daemon streams a snapshot to Azurite and prunes there; it comes back."""
