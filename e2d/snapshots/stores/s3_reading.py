@@ -6,7 +6,7 @@ https://docs.aws.amazon.com/AmazonS3/latest/userguide/optimizing-performance-gui
 
 The first request asks for the whole object, and stays open meanwhile. It supplies the
 rest if a range is refused, because the server has no ranges, or because the object was
-removed or replaced since.
+removed or replaced since. After any other failure, one new request asks for the rest.
 """
 
 from __future__ import annotations
@@ -37,6 +37,9 @@ _RANGES = 16
 _LARGE_BYTES = 8 * 1024 * 1024
 """A smaller object has arrived before more connections would pay."""
 
+_TEMPORARY = (429, 500, 502, 503, 504)
+"""Too many requests (RFC 6585), and the statuses that botocore's retries repeat."""
+
 
 class _RangeIgnored(Exception):
     """The server sends other bytes, such as the whole object (RFC 9110, 14.2)."""
@@ -61,16 +64,27 @@ def download(get: Callable[..., Any], ranging: Lock) -> Generator[bytes, None, N
         if size > _LARGE_BYTES and ranging.acquire(blocking=False):
             ranges = _in_ranges(get, done, size)
             try:
-                with suppress(ClientError, _RangeIgnored), closing(ranges):
+                with suppress(_RangeIgnored), closing(ranges):
                     for piece in ranges:
                         done += len(piece)
                         yield piece
                     return
+            except (BotoCoreError, ClientError) as error:
+                if not _is_refusal(error):
+                    whole.close()  # it resumes at `done`, and need not skip up to there
             finally:
                 ranging.release()
         while piece := whole.piece_at(done):
             done += len(piece)
             yield piece
+
+
+def _is_refusal(error: Exception) -> bool:
+    """Whether the server would refuse any further range of the object, too."""
+    if not isinstance(error, ClientError):
+        return False
+    status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode")
+    return status not in _TEMPORARY
 
 
 def _in_ranges(

@@ -10,7 +10,7 @@ from e2d.interfaces import StoreError
 from e2d.snapshots.stores.objects import exists, pieces_of
 from e2d.snapshots.stores.s3_client import S3Timeouts
 from simulation.contracts.driving import driven
-from tests.harness.s3_proxy import FaultyProxy, cut, forward, lose_answer, spoil
+from tests.harness.s3_proxy import FaultyProxy, answer, cut, forward, lose_answer, spoil
 from tests.harness.watching import until
 from tests.integration.snapshots.test_s3 import S3TestCase
 from tests.options import scaled
@@ -66,6 +66,12 @@ class RangeTests(S3TestCase):
         await self.assert_whole(forward, [cut] * 3)
         await self.assert_whole(forward, [forward, forward, ignore_range])
         await self.assert_whole(cut, repeat(ignore_range))
+
+    @driven
+    async def test_failed_range(self) -> None:
+        """The rest is then read by one connection."""
+        await self.assert_whole(forward, [lose_answer])
+        await self.assert_whole(forward, [answer(503, b"")])
 
     @driven
     async def test_changed(self) -> None:
