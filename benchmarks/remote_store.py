@@ -7,6 +7,8 @@ first. The backups are compressed and encrypted. Commands are timed from start t
 
 unmerged
     A small snapshot and an hour of log, of 30 writes a second, in 3,600 objects.
+minutes
+    The same log in one object for each minute, as during the present hour.
 merged
     The same log in one object.
 large
@@ -47,7 +49,7 @@ from start import configuration, scratch, started
 from undo import connect
 
 from e2d.archive.change_log import LogName
-from e2d.archive.manifest import decode_manifest
+from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.archive.names import SnapshotName
 from e2d.archive.sealing import KEY_BYTES
 from e2d.archive.segments import (
@@ -72,12 +74,14 @@ from tests.harness.slow_link import SlowLink, slow_link
 
 AIMS = {
     "unmerged": {"fetch": 1.5, "history": 1.5, "copy": 1.2},
+    "minutes": {"fetch": 1.5, "history": 1.5},
     "merged": {"fetch": 1.5, "history": 1.5},
     "large": {"fetch": 1.2, "copy": 1.2},
 }
 BYTES_PER_SECOND = 50e6
 WRITES_PER_SECOND = 30
 VALUE_BYTES = 1000
+PREFIX = "/registry/pods/default/0"
 RCLONE = shutil.which("rclone") or str(ROOT / "build/rclone/bin/rclone")
 
 Figures = dict[str, float]
@@ -129,13 +133,17 @@ def save_snapshot(directory: Path, megabytes: int) -> None:
     shutil.rmtree(directory / "data")
 
 
+def newest_manifest(directory: Path) -> Manifest:
+    """The manifest of the last snapshot in ``store``."""
+    return decode_manifest(max(directory.glob("store/*/*/0*.json")).read_bytes(), ())
+
+
 def segments(directory: Path, seconds: int) -> Iterator[tuple[LogName, bytes]]:
     """The log that a node would write after that snapshot, without the wait."""
     keys = load_keys(settings_of(str(directory / "e2d.yaml")))
     secret = secrets.token_bytes(KEY_BYTES)
     data_key = DataKey(secret, keys.wrap(secret))
-    newest = max(directory.glob("store/*/*/0*.json"))
-    manifest = decode_manifest(newest.read_bytes(), ())
+    manifest = newest_manifest(directory)
     base = SnapshotName.parse(manifest.name)
     assert base is not None
     mark = Mark(manifest.taken_at, manifest.taken_at, manifest.revision)
@@ -165,16 +173,18 @@ def put(revision: int, key: str, value: str) -> Change:
     return Change(revision, is_delete=False, row=row.SerializeToString())
 
 
-def fill_store(directory: Path, kind: str, seconds: int, megabytes: int) -> None:
-    """Make the backups of one kind in ``store``."""
+def fill_store(directory: Path, kind: str, seconds: int, megabytes: int) -> int:
+    """Make the backups of one kind in ``store``, and return their last revision."""
     save_snapshot(directory, megabytes if kind == "large" else 1)
     log = {} if kind == "large" else dict(segments(directory, seconds))
-    if kind == "merged":
-        log = {LogName.joined(list(log)): b"".join(log.values())}
-    for name, content in log.items():
-        path = directory / "store" / str(name)
+    names = list(log)
+    step = {"minutes": 60, "merged": seconds}.get(kind, 1)
+    for start in range(0, len(names), step):
+        parts = names[start : start + step]
+        path = directory / "store" / str(LogName.joined(parts))
         path.parent.mkdir(exist_ok=True)
-        path.write_bytes(content)
+        path.write_bytes(b"".join(log[part] for part in parts))
+    return names[-1].last if names else newest_manifest(directory).revision
 
 
 @frozen
@@ -183,6 +193,7 @@ class Commands:
 
     directory: Path
     link: SlowLink
+    revision: int
 
     def timed(self, *command: str) -> Figures:
         """Run a command, and delete what it has written to ``out``."""
@@ -195,6 +206,7 @@ class Commands:
             for name, value in {**settings, "ENDPOINT": server.endpoint}.items():
                 environment[f"RCLONE_CONFIG_{remote}_{name}"] = value
         (self.directory / "out").mkdir()
+        (self.directory / "log").write_bytes(b"")
         os.sync()
         requests = self.link.requests
         processor = sum(os.times()[2:4])
@@ -228,7 +240,7 @@ class Commands:
         config = configure(self.directory, file=f"s3://{bucket}/", s3=far)
         words = {
             "fetch": ["snapshot", "fetch", "--output=out/db"],
-            "history": ["keys", "history", "--prefix=/registry/pods/default/0"],
+            "history": ["keys", "history", f"--prefix={PREFIX}"],
             "copy": ["snapshot", "copy", f"--to=s3://{second}/"],
         }
         theirs: dict[str, Figures] = {}
@@ -236,7 +248,12 @@ class Commands:
             target = f"other:{third}" if row == "copy" else "out"
             if target not in theirs:
                 theirs[target] = self.rclone(f"far:{bucket}", target)
-            yield row, self.timed(*E2D, *words[row], "-c", config), theirs[target]
+            ours = self.timed(*E2D, *words[row], "-c", config)
+            printed = (self.directory / "log").read_text()
+            expected = PREFIX if row == "history" else f"revision {self.revision}"
+            if expected not in printed:
+                raise SystemExit(f"{row} did not print {expected!r}: {printed}")
+            yield row, ours, theirs[target]
 
 
 def report(title: str, aim: float, ours: Figures, theirs: Figures) -> dict[str, object]:
@@ -274,8 +291,8 @@ def main() -> None:
             if not rows:
                 continue
             with scratch() as directory:
-                fill_store(directory, kind, given.seconds, given.megabytes)
-                for row, ours, theirs in Commands(directory, link).compare(rows):
+                last = fill_store(directory, kind, given.seconds, given.megabytes)
+                for row, ours, theirs in Commands(directory, link, last).compare(rows):
                     title = f"{row}, {kind}"
                     results[title] = report(title, AIMS[kind][row], ours, theirs)
     met = all(result["aim_met"] for result in results.values())

@@ -68,6 +68,7 @@ class SlowLink:
                 time.sleep(self._delay)
 
         with client, socket.socket() as server:
+            time.sleep(self._delay)  # the handshake
             server.connect(self._server)
             answers = Thread(target=self._pump, args=(server, client, on_answer))
             answers.start()
