@@ -191,6 +191,7 @@ docs: $(VENV)/.installed-check  ## build/docs and build/apidocs; warnings are er
 
 bench: $(VENV)/.installed-test  ## each promise about speed, measured side by side
 	@scripts/fetch-rclone
+	@scripts/fetch-radosgw
 	@$(with_etcd) && export PATH && for script in $(benchmarks); do \
 		echo "== $$script"; $(bin)/python $$script || exit 1; done
 
