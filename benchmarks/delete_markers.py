@@ -6,7 +6,8 @@ The store is Ceph's gateway behind a proxy that delays each answer by 50 ms. Run
 log. Then it gets a marker for each second of that log, as merging leaves them.
 
 The first survey is that of a command or of a node that starts. A daemon repeats it.
-Aim: twice the time without markers. The last line is JSON.
+Aim: twice the time of a repeated survey without markers, which lists no versions.
+The last line is JSON.
 """
 
 from __future__ import annotations
@@ -30,8 +31,8 @@ from e2d.archive.retention import RetentionPolicy
 from e2d.interfaces import IDaemonReactor
 from e2d.model import Revision
 from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.stores.remembering import RememberingStore
 from e2d.snapshots.stores.s3 import open_s3_store
+from e2d.snapshots.stores.wrappers import LazyStore
 from e2d.snapshots.survey import StoreSurvey
 from e2d.tap.threads import SnapshotThreads
 
@@ -80,7 +81,7 @@ async def surveys(pool: SnapshotThreads, link: SlowLink, bucket: str) -> list[fl
     open_store = partial(open_s3_store, url, options, pool.run)
     times: tuple[list[float], ...] = ([], [])
     for _ in range(ROUNDS):
-        store = RememberingStore(url, pool.run, open_store)
+        store = LazyStore(url, pool.run, open_store)
         await store.objects_after("~", 4)  # connects
         for taken in times:
             began = time.perf_counter()
@@ -102,7 +103,7 @@ async def compare(reactor: IDaemonReactor, link: SlowLink, markers: int) -> None
     objects, merged = backups(markers)
     for name, content in objects.items():
         client.put_object(Bucket=bucket, Key=name, Body=content)
-    without = await surveys(pool, link, bucket)
+    _, fast = await surveys(pool, link, bucket)
 
     def delete(start: int) -> None:
         keys = [{"Key": name} for name in merged[start : start + 100]]
@@ -112,7 +113,7 @@ async def compare(reactor: IDaemonReactor, link: SlowLink, markers: int) -> None
         list(threads.map(delete, range(0, markers, 100)))
     behind = await surveys(pool, link, bucket)
     ratios = {}
-    for row, slow, fast in zip(("first", "repeated"), behind, without, strict=True):
+    for row, slow in zip(("first", "repeated"), behind, strict=True):
         ratio = ratios[row] = round(slow / fast, 2)
         verdict = "met" if ratio <= AIM else "MISSED"
         print(f"{row} survey: {slow:.3f} s, without {fast:.3f} s: {ratio}, {verdict}")
@@ -134,7 +135,7 @@ def main() -> None:
         parser.error("--markers is at least 1")
     if not (PROGRAMS / "radosgw").exists():
         raise SystemExit("no radosgw: run scripts/fetch-radosgw")
-    os.environ.update(CREDENTIALS)
+    os.environ.update(CREDENTIALS, AWS_EC2_METADATA_DISABLED="true")
     with slow_link(shared_radosgw().endpoint) as link:
         task.react(compare, (link, markers))
 

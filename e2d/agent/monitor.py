@@ -143,6 +143,8 @@ class EtcdMonitor(PeriodicService):
             return seen, verdicts.unread_store(store)
         stored = store.clusters if store else ()
         if store and not stored and not self._identity.known:
+            if store.elsewhere.failure and not store.elsewhere.folders:
+                return seen, verdicts.unread_store(store)
             stored = store.elsewhere.clusters
         keys = await self._identity.recognize(page, stored)
         if keys is None:

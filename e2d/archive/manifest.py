@@ -371,7 +371,7 @@ class ClusterHeartbeat:
     :param folder: where the cluster's snapshots are. It is signed, so the heartbeat
         can't be used for another cluster.
     :param revision: etcd's revision when the heartbeat was written.
-    :param written_at: only for people who read the file.
+    :param written_at: by the writer's clock, so it never permits a restore.
     :param beat: a random string that differs in each heartbeat.
     :param members: all members of the cluster; only the voters are written.
     :param size: the size in force; None if the heartbeat does not say.

@@ -73,6 +73,7 @@ class StoredCluster:
         the store in between.
     :param written_after: when the store was last asked and still had the heartbeat
         before this one; None if that was not seen, or the store has failed since.
+    :param alive_after: the same, but only of a change that no copy or damage explains.
     :param last_write_at: the latest time at which its keys can have changed, by its own
         clock, so it never permits anything; None if it is not known.
     """
@@ -95,6 +96,7 @@ class StoredCluster:
     moved: bool = False
     still_for: float = field(default=0.0, eq=False)
     written_after: float | None = field(default=None, eq=False)
+    alive_after: float | None = field(default=None, eq=False)
     last_write_at: datetime | None = field(default=None, eq=False)
 
 
@@ -179,7 +181,7 @@ class StoreAnswer:
     :param asked_at: when the store was asked, in seconds of the reactor's clock.
     :param watched_for: for how many seconds it has answered without a failure.
     :param is_partial: the first look has not ended, and has only read these claims.
-    :param elsewhere: only looked for if the store is empty or lacks something.
+    :param elsewhere: where there are backups that the store lacks.
     """
 
     state: StoreState

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from datetime import datetime
 
 from attrs import define, evolve, field
 
@@ -11,13 +12,15 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from e2d.archive.errors import ArchiveError
-from e2d.archive.names import ClusterFolder
+from e2d.archive.manifest import ClusterHeartbeat
+from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.refusals import Alternative
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import RestoreClaim, StoreAnswer, StoreState
 from e2d.model.store import Elsewhere
 from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.stores.lost import lacks_backups, look_elsewhere
+from e2d.snapshots.stores.lost import deleted_after, lacks_backups, look_elsewhere
 from e2d.snapshots.survey import Heartbeats, StoreSurvey, unverified
 from e2d.support.services import start_logged
 
@@ -34,6 +37,8 @@ EMPTY_VALID_SECONDS = 30.0
 _STALLED_SECONDS = 5.0
 """The most that one check adds to the time for which a heartbeat has stood still."""
 
+_Times = Mapping[ClusterFolder, datetime]
+
 
 def _without_keys() -> Callable[[], Awaitable[SnapshotKeys]]:
     warn_deprecated("StoreCheck without keys", "pass keys", stacklevel=4)
@@ -47,13 +52,15 @@ class _Watch:
 
     :ivar since: since when the store answers; None if it has just failed.
     :ivar changed_at: when each was first seen as it is now.
-    :ivar written_after: as of `StoredCluster`.
+    :ivar written_after: as of `StoredCluster`; so is ``alive_after``.
     """
 
     since: float | None = None
     changed_at: dict[ClusterFolder, float] = field(factory=dict)
     moved: set[ClusterFolder] = field(factory=set)
     written_after: dict[ClusterFolder, float | None] = field(factory=dict)
+    alive_after: dict[ClusterFolder, float | None] = field(factory=dict)
+    _advanced_after: dict[ClusterFolder, float | None] = field(factory=dict)
     _last: Mapping[ClusterFolder, object] = field(factory=dict)
     _last_asked_at: float | None = None
 
@@ -74,12 +81,31 @@ class _Watch:
             # The old cluster may not have reached the store either.
             self.since, self._last_asked_at = now, None
             same = set()
+            self.alive_after.clear()
         self.changed_at = {f: self.changed_at[f] if f in same else now for f in beats}
         self.written_after = {
             f: self.written_after.get(f) if f in same else self._last_asked_at
             for f in known
         }
+        self._note_life(_times(self._last), _times(beats))
         self._last, self._last_asked_at = beats, asked_at
+
+    def _note_life(self, before: _Times, times: _Times) -> None:
+        """A heartbeat that looks old may be a copy: it counts once another follows."""
+        for folder, written_at in times.items():
+            if written_at > before.get(folder, written_at):
+                is_new = written_at > max(before.values())
+                earlier = self._advanced_after.get(folder)
+                self.alive_after[folder] = self._last_asked_at if is_new else earlier
+                self._advanced_after[folder] = self._last_asked_at
+
+
+def _times(beats: Mapping[ClusterFolder, object]) -> _Times:
+    return {
+        folder: beat.written_at
+        for folder, beat in beats.items()
+        if isinstance(beat, ClusterHeartbeat)
+    }
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -138,16 +164,36 @@ class StoreCheck:
 
     async def _with_elsewhere(self, answer: StoreAnswer) -> StoreAnswer:
         if not lacks_backups(answer):
-            return answer
+            return await self._unless_superseded(answer)
         is_empty = answer.state is StoreState.EMPTY
         # Only for an empty store does a decision depend on it.
         if is_empty or self._clock.seconds() >= self._elsewhere_until:
-            found = await look_elsewhere(self._store, self._copy, self._clock)
+            found = await look_elsewhere(self._store, self._copy, self._clock, answer)
             if found.unchecked not in (None, self._elsewhere.unchecked):
                 self._log.warn("e2d {unchecked}", unchecked=found.unchecked)
             self._elsewhere = found
             self._elsewhere_until = self._clock.seconds() + NOT_EMPTY_CHECK_SECONDS
         return evolve(answer, elsewhere=self._elsewhere)
+
+    async def _unless_superseded(self, answer: StoreAnswer) -> StoreAnswer:
+        """Look for a deleted later generation, when a folder becomes the newest."""
+        newest = answer.newest
+        name = SnapshotName.parse(newest.source.snapshot) if newest else None
+        last = self._answer
+        checked = last.newest.source.name if last and last.newest else ""
+        if not newest or not name or checked.startswith(f"{name.folder}/"):
+            return answer
+        doubt, found = await deleted_after(self._store, name, newest.taken_at)
+        if doubt is None:
+            if found.unchecked not in (None, self._elsewhere.unchecked):
+                self._log.info("e2d {unchecked}", unchecked=found.unchecked)
+            self._elsewhere = found
+            self._elsewhere_until = 0.0
+            return answer
+        left = Alternative("what is left", generation=name.folder.generation).offer
+        return evolve(
+            answer, newest=None, doubt=doubt, choices=(left,), elsewhere=found
+        )
 
     def _take_early(self, claim: RestoreClaim) -> None:
         """Let a claim count at once, since the rest of the look may hang."""
@@ -182,6 +228,7 @@ class StoreCheck:
                 moved=folder in watch.moved,
                 still_for=max(0.0, asked_at - watch.changed_at[folder]),
                 written_after=watch.written_after.get(folder),
+                alive_after=watch.alive_after.get(folder),
             )
             for folder, each in zip(beats, answer.clusters, strict=True)
         )

@@ -148,7 +148,7 @@ class StoreSurvey:
         if not number and has_original:
             return f"{self._store.url} is a snapshot written by Go e2d"
         if not number:
-            number, noun = len(outline.sizes), "other object"
+            number, noun = len(outline.sizes), "object"
         count = f"{number} {noun}{'' if number == 1 else 's'}"
         at_least = "" if outline.is_whole else "at least "
         return f"{self._store.url} holds {at_least}{count}"

@@ -14,6 +14,7 @@ from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.cluster.policy import Policy
 from e2d.interfaces import EtcdError
 from e2d.model import StoreAnswer, StoredCluster, StoreState
+from e2d.model.store import Elsewhere
 from e2d.support.loop_state import LoopState
 from simulation.etcd.changes import FakeChangeSource
 from simulation.etcd.world import EtcdWorld
@@ -68,9 +69,9 @@ class Agent:
 class Run:
     """Each move is followed by the time of a takeover, and then by a check."""
 
-    def __init__(self, parts, seed) -> None:
+    def __init__(self, parts, seed, store=None) -> None:
         self.parts, self.dice, self.clock = parts, Random(seed), Clock()
-        self.store, self.is_full = StoreAnswer(StoreState.EMPTY), False
+        self.store, self.is_full = store or StoreAnswer(StoreState.EMPTY), False
         self.world = EtcdWorld(self.clock, self.dice)
         for name in NAMES:
             self.world.add(name)
@@ -211,3 +212,16 @@ class AgentTests(SynchronousTestCase):
     def test_prunes_when_full(self) -> None:
         """Alarms are ignored."""
         self.assert_caught("pruning", "agent.duties", "not seen.alarms and ", "")
+
+
+class EmptiedStoreTests(SynchronousTestCase):
+    """New agents find an empty etcd and an empty store."""
+
+    def test_unchecked(self) -> None:
+        """They wait until the old versions and the copy have answered."""
+        parts = {name: import_module(f"e2d.{name}") for name in MODULES}
+        unchecked = StoreAnswer(StoreState.EMPTY, elsewhere=Elsewhere(failure="503"))
+        run = Run(parts, 0, unchecked)
+        self.assertEqual(run.writers(), [])
+        run.store = StoreAnswer(StoreState.EMPTY)
+        run.check()

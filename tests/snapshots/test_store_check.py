@@ -68,9 +68,9 @@ class StoreCheckTests(SynchronousTestCase):
     def test_holds(self) -> None:
         """Any object makes the store count as not empty."""
         for names, words in [
-            (["holiday.jpg"], "memory:// holds 1 other object"),
-            (["a", "b"], "memory:// holds 2 other objects"),
-            ([f"{NAME}00000001.snap"], "memory:// holds 1 other object"),
+            (["holiday.jpg"], "memory:// holds 1 object"),
+            (["a", "b"], "memory:// holds 2 objects"),
+            ([f"{NAME}00000001.snap"], "memory:// holds 1 object"),
             ([f"{NAME}00000001{end}" for end in (".snap", ".json")], "1 snapshot"),
         ]:
             self.store.content = dict.fromkeys(names, b"")

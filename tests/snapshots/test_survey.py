@@ -12,6 +12,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.manifest import encode_heartbeat, heartbeat_path
 from e2d.archive.names import SnapshotName
+from e2d.cluster.recovery.two_clusters import other_generation
+from e2d.cluster.situation import Situation
 from e2d.interfaces import JobFailed, StoredObject, StoreError
 from e2d.model import FoundingClaim, RestoreClaim, StoreState
 from e2d.snapshots.claims import (
@@ -24,6 +26,7 @@ from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.survey import unverified
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.cluster.builders import LINEAGE
+from tests.cluster.recovery.test_two_clusters import POLICY, newer
 from tests.cluster.restores import PROPOSAL
 from tests.snapshots.saved import INTERVAL, Saving
 
@@ -186,6 +189,45 @@ class SurveyTests(SynchronousTestCase):
         self.look(100)
         self.saving.store.refusal = None
         self.assertIsNone(self.look(100).clusters[0].written_after)
+
+    def rivals_after(self, *heartbeats):
+        """Whether E2D-H26 follows each of another's heartbeats: bytes, or an age."""
+        own = SnapshotName.parse(self.newest).folder
+        other = evolve(own, cluster_id=1)
+        found = []
+        for given in heartbeats:
+            self.saving.pass_seconds(30)
+            content = given
+            if isinstance(given, int):
+                beat = unverified(own, self.content[heartbeat_path(own)])
+                at = self.saving.wall_clock() - timedelta(seconds=given)
+                beat = evolve(beat, folder=other, snapshot=None, written_at=at)
+                content = encode_heartbeat(beat, None)
+            self.content[heartbeat_path(other)] = content
+            answer = self.look()
+            old = evolve(answer.clusters[0], lineage=LINEAGE)
+            seen = newer(None)
+            clusters = (old, seen.store.clusters[1])
+            store = evolve(seen.store, clusters=clusters, asked_at=answer.asked_at)
+            seen = evolve(seen, store=store, child=evolve(seen.child, since=0))
+            found.append(other_generation(Situation(seen, POLICY)) is not None)
+        return found
+
+    def test_overwritten_predecessor(self):
+        """Neither damage to its heartbeat nor the repair is a sign of life."""
+        self.assertEqual(self.rivals_after(600, b"x", b"y", 690), [False] * 4)
+
+    def test_predecessor_copied_back(self):
+        """Nor is an earlier heartbeat from a copy, or its last from old versions."""
+        self.assertEqual(self.rivals_after(600, 900, 600), [False] * 3)
+
+    def test_live_predecessor(self):
+        """One new heartbeat shows it."""
+        self.assertEqual(self.rivals_after(60, 0), [False, True])
+
+    def test_live_with_slow_clock(self):
+        """Two heartbeats that look old show it too."""
+        self.assertEqual(self.rivals_after(900, 800, 700), [False, False, True])
 
 
 class FirstSnapshotTests(SynchronousTestCase):

@@ -67,6 +67,27 @@ class OneNodeTests(RestoreTestCase):
         self.assert_restored(self.all, self.node)
 
     @long
+    def test_generation_deleted(self) -> None:
+        """The generation before it is not restored in its place."""
+        node = self.node
+        lose(node)
+        node.serve()
+        back_up(self.all, node)
+        lose(node)
+        client: Any = self.server.client()
+        for found in client.list_objects_v2(Bucket=self.name)["Contents"]:
+            if re.search("/000002[-.]", found["Key"]):
+                client.delete_object(Bucket=self.name, Key=found["Key"])
+        for words in (["list"], ["fetch", "--output", str(node.root / "fetched")]):
+            self.assertIn("generation 2", command(node, "snapshot", *words).err)
+        node.start()
+        remedy = await_code(node, "E2D-H23")["remedy"]
+        self.assertIn("restore --generation 1", remedy)
+        command(node, "snapshot", "restore", "--generation", "1", "--dry-run")
+        paste(node, remedy)
+        self.assert_restored(self.all, node)
+
+    @long
     def test_without_right(self) -> None:
         """A role that may not list versions creates its first cluster, and is told."""
         lose(self.node)
@@ -96,7 +117,9 @@ class OneNodeTests(RestoreTestCase):
             done = command(node, "snapshot", "list", "--store-as-of", text, code=2)
             self.assertIn(words, done.err)
         node.start()
-        paste(node, await_code(node, "E2D-H23")["remedy"])
+        remedy = await_code(node, "E2D-H23")["remedy"]
+        self.assertNotIn("e2d snapshot list", remedy)
+        paste(node, remedy)
         self.assert_restored(self.all, node)
 
     @long

@@ -15,7 +15,7 @@ from attrs import evolve
 from e2d.advice import Advice, Command, Place, joined
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.history import History
+from e2d.archive.history import History, Point
 from e2d.archive.names import SnapshotName
 from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.options import KeyOptions, Wanted, point_lines
@@ -72,6 +72,7 @@ def with_backup(
             click.echo(f"warning: {printable(missing)}", err=True)
         if version is None and wanted is not None:
             backup, point = await fetcher.choose_point(wanted.at, wanted.generation)
+            await _warn_of_deleted(store, point)
             if point is not None and (wanted.at or wanted.generation or backup.up_to):
                 click.echo("\n".join(point_lines(point, wanted.at)), err=True)
         elif path is None:
@@ -135,7 +136,8 @@ async def warn_of_missing(store: ISnapshotStore) -> None:
     """Add to ``e2d snapshot list`` what shows that the store is incomplete."""
     fetcher = SnapshotFetcher(store, SnapshotKeys(), warn=lambda *_weakness: None)
     try:
-        backup, _ = await fetcher.choose_point(None)
+        backup, point = await fetcher.choose_point(None)
+        await _warn_of_deleted(store, point)
     except ArchiveError as error:
         options = sys.argv[sys.argv.index("list") + 1 :] if "list" in sys.argv else []
         fetch = Command("e2d snapshot fetch", *options, where=Place.AS_TYPED)
@@ -148,6 +150,15 @@ async def warn_of_missing(store: ISnapshotStore) -> None:
         echo(Advice("warning: cannot check for missing backups: ", error), err=True)
     else:
         _print_warning(backup)
+
+
+async def _warn_of_deleted(store: ISnapshotStore, point: Point | None) -> None:
+    from e2d.snapshots.stores.lost import deleted_after
+
+    if point is not None and not point.is_replaced:
+        doubt, found = await deleted_after(store, point.base, point.reached_at)
+        if doubt is not None:
+            echo("WARNING: " + joined("; ", [doubt, *found.ways]), err=True)
 
 
 def _print_warning(backup: Backup) -> None:
@@ -225,8 +236,9 @@ async def note_ways_back(
     with suppress(ArchiveError, StoreError):
         if copy is None and await versions_of(store) is None:
             return
-        if lacks_backups((await StoreSurvey(store, SnapshotKeys()).run())[0]):
-            found = await look_elsewhere(store, copy, pool.reactor)
+        seen, _ = await StoreSurvey(store, SnapshotKeys()).run()
+        if lacks_backups(seen):
+            found = await look_elsewhere(store, copy, pool.reactor, seen)
             for place, way in zip(found.places, found.ways, strict=True):
                 print_note(f"there are backups in {place}; " + way)
             for problem in filter(None, (found.unchecked, found.failure)):

@@ -30,10 +30,8 @@ def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
         reason = "waiting to be invited to join: the cluster has just been restored"
         return Wait(code=Code.NOT_INVITED, reason=reason)
     if (halt := store_emptied(view.store, "no empty cluster is created")) is not None:
-        reason = (
-            "waiting for other nodes, since the snapshot store has lost its backups"
-        )
-        waiting = Wait(code=Code.LISTENING, reason=reason)
+        reason = "listening for a node that still has data: " + halt.reason
+        waiting = Wait(code=Code.LISTENING, reason=reason, remedy=halt.remedy)
         return waiting if _has_just_joined(situation) else halt
     if situation.policy.require_snapshot:
         return Halt(
@@ -59,7 +57,7 @@ def store_emptied(store: StoreAnswer, consequence: str) -> Halt | None:
         code=Code.STORE_EMPTIED,
         reason="the snapshot store is empty, but there are backups in"
         f" {' and in '.join(store.elsewhere.places)}, so {consequence}",
-        remedy=joined("; ", store.elsewhere.ways)
+        remedy=joined("; or, ", store.elsewhere.ways)
         + "; to go on without the old data instead, point snapshot.file and any"
         " snapshot.copy.file to new locations, and restart e2d",
     )

@@ -94,7 +94,7 @@ def _unreachable_voters(situation: Situation, stored: StoredCluster) -> list[str
 
 def _beats(situation: Situation, stored: StoredCluster, since: float) -> bool:
     """Whether the heartbeat was written after that time, and the next is not late."""
-    if stored.written_after is None or stored.written_after < since:
+    if stored.alive_after is None or stored.alive_after < since:
         return False
     unasked = situation.observation.now - situation.recovery.store.asked_at
     still_for = stored.still_for + max(0.0, unasked - _ANSWER_SECONDS)

@@ -81,7 +81,7 @@ def _is_rival(situation: Situation, other: StoredCluster, number: int) -> bool:
 
 def _goes_on(situation: Situation, other: StoredCluster) -> bool:
     """Whether it has written heartbeats while this node's etcd served, and lately."""
-    child, after = situation.observation.child, other.written_after
+    child, after = situation.observation.child, other.alive_after
     if after is None or not isinstance(child, Serving):
         return False
     interval = long_interval(situation.policy, other)

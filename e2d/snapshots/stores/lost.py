@@ -11,6 +11,7 @@ takes all that the bucket has held since before its newest snapshot was written.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
@@ -22,16 +23,24 @@ from twisted.internet.interfaces import IReactorTime
 
 from e2d.advice import Advice, Command
 from e2d.archive.histories import MAX_WATCHED
-from e2d.archive.names import SNAPSHOT_SUFFIX, ClusterFolder
+from e2d.archive.names import SNAPSHOT_SUFFIX, ClusterFolder, SnapshotName
 from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.interfaces.snapshot_store import IOldVersions, NoOldVersions, Period
+from e2d.interfaces.snapshot_store import (
+    IOldVersions,
+    NoOldVersions,
+    ObjectVersion,
+    Period,
+)
 from e2d.model.store import Elsewhere, FoundingClaim, StoreAnswer, StoreState
 from e2d.snapshots.stores.as_of import StoreAsOf
 from e2d.snapshots.stores.listing import catalogue_in, named_by_heartbeat
-from e2d.snapshots.stores.versions import folders_in, versions_of
+from e2d.snapshots.stores.versions import folders_in, skim, versions_of
 
 _MARGIN = timedelta(hours=1)
 """For the upload of that snapshot, and for a delete that began before it."""
+
+_CLOCK_SKEW = timedelta(minutes=15)
+"""S3 refuses a client whose clock is further off (``RequestTimeTooSkewed``)."""
 
 _ALWAYS = Period(datetime.min.replace(tzinfo=UTC), None)
 _FIRST_CLAIM = FoundingClaim(number=1, proposal_id="").name
@@ -44,19 +53,28 @@ def lacks_backups(answer: StoreAnswer) -> bool:
     """Whether a store is empty, or shows that some of it is missing."""
     has_none = not any(cluster.has_snapshot for cluster in answer.clusters)
     lacks = has_none or answer.has_lost or answer.unlisted is not None
-    return lacks and answer.newest is None and answer.state is not StoreState.UNCLEAR
+    is_doubted = answer.newest is None and answer.state is not StoreState.UNCLEAR
+    return is_doubted and (lacks or _looks_overwritten(answer))
+
+
+def _looks_overwritten(answer: StoreAnswer) -> bool:
+    """Whether all is listed, but the last cluster's heartbeat cannot be understood."""
+    is_garbled = any(c.has_snapshot and not c.voters for c in answer.clusters[-1:])
+    return is_garbled and not (answer.has_lost or answer.unlisted or answer.advice)
 
 
 async def look_elsewhere(
-    store: ISnapshotStore, copy: ISnapshotStore | None, clock: IReactorTime
+    store: ISnapshotStore,
+    copy: ISnapshotStore | None,
+    clock: IReactorTime,
+    answer: StoreAnswer | None = None,
 ) -> Elsewhere:
     """Look for the backups of a store. Errors are part of the answer."""
-    try:
-        found = await _in_old_versions(store)
-    except NoOldVersions as error:
-        found = Elsewhere(unchecked=f"cannot check for deleted backups: {error}")
-    except StoreError as error:
-        found = Elsewhere(failure=str(error))
+    found = await _with_errors(_in_old_versions(store))
+    if found.folders and answer and _looks_overwritten(answer):
+        back = Command("e2d snapshot copy --store-as-of TIME --to", store.url)
+        way = Advice("to undo damage, run ", back, " with the last time before it")
+        found = evolve(found, ways=(way,))
     if copy is None:
         return found
     search = Deferred.fromCoroutine(catalogue_in(copy))
@@ -69,12 +87,48 @@ async def look_elsewhere(
     if not folders:
         return found
     back = Command("e2d snapshot copy --from", copy.url, "--to", store.url)
+    lacks = ", which may lack the last writes" if found.folders else ""
     return evolve(
         found,
         places=(*found.places, f"the copy {copy.url}"),
-        ways=(*found.ways, Advice("to use the copy, run ", back)),
+        ways=(*found.ways, Advice(f"to use the copy{lacks}, run ", back)),
         folders=(*found.folders, *folders),
     )
+
+
+async def deleted_after(
+    store: ISnapshotStore, newest: SnapshotName, reached_at: datetime | None = None
+) -> tuple[str | None, Elsewhere]:
+    """Why old versions cast doubt on the newest listed backup, and the way back."""
+    since = (reached_at or newest.taken_at) - _CLOCK_SKEW
+    found = await _with_errors(_in_later_folders(store, newest.folder, since))
+    if not found.folders:
+        return found.failure, found
+    return f"the later generation {found.folders[-1].generation} was deleted", found
+
+
+async def _with_errors(search: Awaitable[Elsewhere]) -> Elsewhere:
+    try:
+        return await search
+    except NoOldVersions as error:
+        return Elsewhere(unchecked=f"cannot check for deleted backups: {error}")
+    except StoreError as error:
+        return Elsewhere(failure=str(error))
+
+
+async def _in_later_folders(
+    store: ISnapshotStore, own: ClusterFolder, since: datetime
+) -> Elsewhere:
+    """A folder that ended before ``since`` was a rival's, and no successor's."""
+    if (versions := await versions_of(store)) is None:
+        return Elsewhere()
+    saved = {}
+    async for later in skim(versions, f"{own.lineage}/", f"{own}/~"):
+        if isinstance(later, ClusterFolder) and later.generation > own.generation:
+            last = await _last_snapshot(store.url, versions, later)
+            if last and not last.is_latest and last.made_at > since:
+                saved[later] = last
+    return _way_back(store, saved)
 
 
 async def _in_old_versions(store: ISnapshotStore) -> Elsewhere:
@@ -88,13 +142,19 @@ async def _in_old_versions(store: ISnapshotStore) -> Elsewhere:
         place = f"old versions, to judge by the deleted {_FIRST_CLAIM}"
         return Elsewhere(places=(place,), ways=(str(error),))
     saved = {
-        folder: saved_at
+        folder: last
         for folder in folders[-MAX_WATCHED:]
-        if (saved_at := await _last_saved_at(store.url, versions, folder))
+        if (last := await _last_snapshot(store.url, versions, folder))
     }
+    return _way_back(store, saved)
+
+
+def _way_back(
+    store: ISnapshotStore, saved: Mapping[ClusterFolder, ObjectVersion]
+) -> Elsewhere:
     if not saved:
         return Elsewhere()
-    since = max(saved.values()).astimezone(UTC) - _MARGIN
+    since = max(last.made_at for last in saved.values()).astimezone(UTC) - _MARGIN
     period = f"{since:%Y-%m-%dT%H:%M:%SZ}..now"
     back = Command("e2d snapshot copy --store-as-of", period, "--to", store.url)
     return Elsewhere(
@@ -104,18 +164,18 @@ async def _in_old_versions(store: ISnapshotStore) -> Elsewhere:
     )
 
 
-async def _last_saved_at(
+async def _last_snapshot(
     url: str, versions: IOldVersions, folder: ClusterFolder
-) -> datetime | None:
-    """When a cluster's newest snapshot was written, whether it is deleted or not."""
+) -> ObjectVersion | None:
+    """A cluster's newest snapshot, whether it is deleted or not."""
     past = StoreAsOf(url, versions, _ALWAYS)
-    named = saved_at = None
+    named = last = None
     with suppress(StoreError):  # the heartbeat only shortens the listing
         named = await named_by_heartbeat(past, folder)
     for after in dict.fromkeys((named or "", "")):
         async for version in past.existing(f"{folder}/0", after):
             if version.name.endswith(SNAPSHOT_SUFFIX):
-                saved_at = version.made_at
-        if saved_at is not None:
+                last = version
+        if last is not None:
             break
-    return saved_at
+    return last

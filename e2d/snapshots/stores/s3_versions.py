@@ -27,7 +27,7 @@ from e2d.interfaces.snapshot_store import (
     VersionPage,
 )
 from e2d.snapshots.stores.s3_client import Client, S3Call, S3Location
-from e2d.snapshots.stores.versions import SKIMMED, skim
+from e2d.snapshots.stores.versions import SKIMMED, shows_versioning, skim
 
 _NO_SUCH_CALL = {200, 400, 404, 405, 501}
 """Statuses of an answer that is no listing: 501 is usual, see minio/minio#10407."""
@@ -54,6 +54,7 @@ class BucketVersions:
     _ask: S3Call
     read: Callable[..., Coroutine[Any, Any, Any]]
     _plain_searches: int = 0
+    _marked_pages: int = 0
     _last_folder: ClusterFolder | None = None
 
     async def landmarks(self) -> AsyncIterator[ClusterFolder | StoredObject]:
@@ -63,6 +64,7 @@ class BucketVersions:
             return
         known = self._last_folder
         self._last_folder = None
+        before = self._marked_pages
         if known is not None:
             yield known  # it is listed while the others are sought
         try:
@@ -71,19 +73,18 @@ class BucketVersions:
             if known is not None:
                 raise
             first = VersionPage((), None)  # a plain listing may work, or tells why not
-        if known is None and not _has_many_deletions(first):
-            self._plain_searches = _PLAIN_SEARCHES
-            return
-        async for found in self._skim(first):
-            if found != known:
-                yield found
+        if known or (first.following and shows_versioning(first)):
+            async for found in self._skim(first):
+                if found != known:
+                    yield found
+        self._plain_searches = _PLAIN_SEARCHES if self._marked_pages == before else 0
 
     async def _skim(
         self, first: VersionPage
     ) -> AsyncIterator[ClusterFolder | StoredObject]:
-        async for found in skim(self, first):
+        async for found in skim(self, first=first):
             if isinstance(found, ClusterFolder):
-                self._last_folder = found if _has_many_deletions(first) else None
+                self._last_folder = found
                 yield found
             elif found.size_bytes is not None:
                 yield StoredObject(found.name, found.size_bytes)
@@ -122,6 +123,9 @@ class BucketVersions:
                 f"{self._url}: the listing of old versions does not advance: check the"
                 " S3 service"
             )
+        has_many = len(answer.get("DeleteMarkers", ())) >= _MANY_DELETIONS
+        if has_many and not last.endswith("/head.json"):  # that follows the whole log
+            self._marked_pages += 1
         return VersionPage(list(found), following)
 
     async def is_deleted(self, name: str) -> bool:
@@ -177,8 +181,3 @@ class BucketVersions:
     def _name(self, key: str) -> str:
         is_original = key == self._place.original
         return ORIGINAL if is_original else key.removeprefix(self._place.prefix)
-
-
-def _has_many_deletions(page: VersionPage) -> bool:
-    deletions = sum(version.size_bytes is None for version in page.versions)
-    return page.following is not None and deletions >= _MANY_DELETIONS

@@ -23,10 +23,13 @@ async def versions_of(store: ISnapshotStore) -> IOldVersions | None:
 
 
 async def skim(
-    versions: IOldVersions, first: VersionPage | None = None
+    versions: IOldVersions,
+    below: str = "",
+    start: str = "",
+    first: VersionPage | None = None,
 ) -> AsyncIterator[ClusterFolder | ObjectVersion]:
     """Each folder, and the latest version of each claim, for one request a folder."""
-    page = first or await versions.page("", ("", None), SKIMMED)
+    page = first or await versions.page(below, (start, None), SKIMMED)
     last = None
     while True:
         for version in page.versions:
@@ -41,15 +44,18 @@ async def skim(
             return
         if last and after[0] < f"{last}~":
             after = (f"{last}~", None)
-        page = await versions.page("", after, SKIMMED)
+        page = await versions.page(below, after, SKIMMED)
 
 
 async def folders_in(versions: IOldVersions) -> list[ClusterFolder]:
     """All folders, also deleted ones; none if the store shows no versioning."""
     folders = [f async for f in skim(versions) if isinstance(f, ClusterFolder)]
     for prefix in ("", *map(heartbeat_path, folders)) if folders else ():
-        page = await versions.page(prefix, ("", None), 2)
-        # Without versioning, each object has only the version "null".
-        if any(v.version_id != "null" or not v.is_latest for v in page.versions):
+        if shows_versioning(await versions.page(prefix, ("", None), 2)):
             return folders
     return []
+
+
+def shows_versioning(page: VersionPage) -> bool:
+    """Whether a page has more than the one version "null" of each object."""
+    return any(v.version_id != "null" or not v.is_latest for v in page.versions)

@@ -138,7 +138,8 @@ class ConfigurationTests(PreconditionTests):
                 PENDING, store=StoreAnswer(StoreState.EMPTY, elsewhere=elsewhere)
             )
             self.refused(code, seen, policy)
-        self.refused(Code.LISTENING, evolve(seen, listening_since=NOW - 1.0), policy)
+        young = evolve(seen, listening_since=NOW - 1.0)
+        self.assertIn("in the copy", self.refused(Code.LISTENING, young, policy))
 
     def test_where_a_snapshot_is_required(self) -> None:
         """With ``recovery.requireSnapshot`` no empty cluster is founded."""

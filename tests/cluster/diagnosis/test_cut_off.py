@@ -28,7 +28,7 @@ from tests.cluster.restores import (
 )
 
 SERVES = "the cluster still serves, but this node is cut off from n2, n3"
-BEATING = store(1, 2, 3, moved=True, written_after=NOW - 10.0)
+BEATING = store(1, 2, 3, moved=True, written_after=NOW - 10.0, alive_after=NOW - 10.0)
 
 
 def cut_off(answer=BEATING, seconds=60.0):
@@ -59,7 +59,9 @@ class StatusTests(SynchronousTestCase):
 
     def test_empty_node(self):
         """A new machine beyond a partition is not told to name the voters as gone."""
-        answer = store(2, 3, 4, moved=True, written_after=NOW - 10.0)
+        answer = store(
+            2, 3, 4, moved=True, written_after=NOW - 10.0, alive_after=NOW - 10.0
+        )
         seen = lasting(evolve(PENDING, store=answer), 60.0, POLICY)
         self.assert_serves(seen, Code.STORE_HOLDS, "the cluster still serves")
         report = recovery_report(Situation(seen, POLICY), 0)
@@ -68,7 +70,15 @@ class StatusTests(SynchronousTestCase):
 
     def test_frequent_heartbeats(self):
         """Their writer may change in between, but three that are missing count."""
-        beat = partial(store, 1, 2, 3, interval=10.0, written_after=NOW - 35.0)
+        beat = partial(
+            store,
+            1,
+            2,
+            3,
+            interval=10.0,
+            written_after=NOW - 35.0,
+            alive_after=NOW - 35.0,
+        )
         self.assert_serves(cut_off(beat(still_for=29.0)), Code.NO_QUORUM)
         self.assert_lost(cut_off(beat(still_for=30.0)))
 
@@ -76,9 +86,21 @@ class StatusTests(SynchronousTestCase):
         """One that may have been written before the quorum was lost proves nothing."""
         self.assert_lost(cut_off(seconds=9.0))
 
+    def test_repaired_heartbeat(self):
+        """One that was only copied back proves nothing."""
+        self.assert_lost(cut_off(store(1, 2, 3, moved=True, written_after=NOW - 10.0)))
+
     def test_lost_since(self):
         """Neither does one whose successor is late, or a store that has gone silent."""
-        late = store(1, 2, 3, still_for=90.0, moved=True, written_after=NOW - 95.0)
+        late = store(
+            1,
+            2,
+            3,
+            still_for=90.0,
+            moved=True,
+            written_after=NOW - 95.0,
+            alive_after=NOW - 95.0,
+        )
         self.assert_lost(cut_off(late, 200.0))
         self.assert_lost(cut_off(evolve(BEATING, asked_at=NOW - 120.0)))
 

@@ -83,9 +83,9 @@ def of_generation(number):
     return evolve(HEALTHY, keys=evolve(HEALTHY.keys, generation=number))
 
 
-def newer(written_after):
+def newer(alive_after):
     """This node's cluster is the later one, and the other's heartbeat has changed."""
-    other = evolve(OTHER, generation=1, written_after=written_after)
+    other = evolve(OTHER, generation=1, alive_after=alive_after)
     return beside(other, evolve(OWN, generation=2), seen=of_generation(2))
 
 
@@ -199,11 +199,11 @@ class ReportTests(SynchronousTestCase):
     def test_other_lineage(self):
         """A restore of a plain file without the store has a lineage of its own."""
         other = evolve(OTHER, lineage="e" * 16, cluster_name=POLICY.cluster_name)
-        seen = beside(OWN, evolve(other, written_after=NOW - 70))
+        seen = beside(OWN, evolve(other, alive_after=NOW - 70))
         self.assert_reported(seen)
         self.assertNotIn("--keep", step(seen, POLICY).remedy)
         for unrelated in ({"cluster_name": "staging"}, {"generation": 1}):
-            seen = beside(OWN, evolve(other, written_after=NOW - 70, **unrelated))
+            seen = beside(OWN, evolve(other, alive_after=NOW - 70, **unrelated))
             self.assertTrue(may_prune(Situation(seen, POLICY)))
 
     def test_other_trouble(self):

@@ -8,23 +8,28 @@ from typing import Any
 
 from attrs import evolve
 
+from twisted.internet.defer import DeferredQueue, succeed
 from twisted.internet.task import Clock
 
 from e2d.archive.change_log import LogName
 from e2d.archive.manifest import heartbeat_path
 from e2d.interfaces.snapshot_store import Period
-from e2d.snapshots.stores import as_of, s3_versions, versions
+from e2d.model import StoreAnswer
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.store_check import StoreCheck
+from e2d.snapshots.stores import as_of, lost, s3_versions, versions
 from e2d.snapshots.stores.as_of import store_as_of_time
 from e2d.snapshots.stores.listing import outline_of
 from e2d.snapshots.stores.lost import look_elsewhere
 from e2d.snapshots.stores.objects import read_document
+from e2d.snapshots.survey import StoreSurvey
 from simulation.contracts.driving import driven
 from tests.archive.test_retention import FOLDER
 from tests.harness.radosgw import radosgw_missing, shared_radosgw
 from tests.harness.s3_proxy import answer, refuse
 from tests.integration.snapshots.test_s3_clouds import ProxiedTestCase, refusal
 from tests.snapshots.crowded import old_backup
-from tests.snapshots.saved import NOON
+from tests.snapshots.saved import NOON, Saving
 
 BACKUP = old_backup(FOLDER, 3, 4)
 HEAD = heartbeat_path(FOLDER)
@@ -133,6 +138,60 @@ class VersionTests(ProxiedTestCase):
         self.assertIn("s3:ListBucketVersions", way)
 
     @driven
+    async def test_overwritten(self) -> None:
+        """The way back names a time, since a period would include the damage."""
+        self.server.keep_versions(self.bucket)
+        self.put(HEAD)
+        found, _ = await StoreSurvey(self.store, SnapshotKeys()).run()
+        self.assertTrue(lost.lacks_backups(found))
+        (way,) = (await look_elsewhere(self.store, None, Clock(), found)).ways
+        self.assertIn("--store-as-of TIME --to", way)
+
+    @driven
+    async def test_generation_deleted(self) -> None:
+        """The one before it is only offered, unless that has gone on since."""
+        self.server.delete_all(self.bucket)
+        self.server.keep_versions(self.bucket)
+        saving = Saving()
+        saving.founded()
+        for service in (saving.heartbeats, saving.service):
+            service.startService()
+            self.addCleanup(service.stopService)
+        saving.pass_seconds(1)
+        for name, content in saving.store.content.items():
+            self.put(name, content)
+        (older,) = saving.names()
+        later = old_backup(evolve(older.folder, generation=2), 3, 4)
+        self.put(later.snapshot)
+        changes: DeferredQueue[None] = DeferredQueue()
+        check = StoreCheck(
+            clock=Clock(),
+            store=self.store,
+            keys=lambda: succeed(SnapshotKeys()),
+            on_change=lambda: changes.put(None),
+        )
+
+        async def look() -> StoreAnswer | None:
+            check.current_answer(0)
+            await changes.get()
+            return check.current_answer()
+
+        self.put(heartbeat_path(later.folder))
+        await look()
+        self.server.delete_all(self.bucket, later.snapshot)
+        await self.store.remove(heartbeat_path(later.folder))
+        self.proxy.faults = {"versions": repeat(refuse(400, "ExpiredToken"))}
+        self.assertIsNone((await look()).newest)
+        self.proxy.faults = {}
+        found = await look()
+        self.assertIsNone(found.newest)
+        self.assertIn("generation 2", found.doubt)
+        self.assertIn("--store-as-of", found.elsewhere.ways[0])
+        self.assertEqual(found.choices[0].arguments, ("--generation", "1"))
+        doubt, _ = await lost.deleted_after(self.store, older, NOON.replace(year=2200))
+        self.assertIsNone(doubt)
+
+    @driven
     async def test_search_among_markers(self) -> None:
         """It finds all but the log before each newest snapshot."""
         self.patch(s3_versions, "SKIMMED", 6)
@@ -156,6 +215,30 @@ class VersionTests(ProxiedTestCase):
         self.proxy.faults = {"versions": repeat(DENIED)}
         await refusal(outline_of(self.store))
         self.assertTrue((await outline_of(self.store)).is_whole)
+
+    @driven
+    async def test_where_markers_are(self) -> None:
+        """A small folder's markers cost no more requests. A later folder's count."""
+        self.patch(s3_versions, "SKIMMED", 6)
+        self.patch(s3_versions, "_MANY_DELETIONS", 1)
+        self.patch(s3_versions, "_PLAIN_SEARCHES", 1)
+        self.server.keep_versions(self.bucket)
+        for _ in range(6):
+            self.put(HEAD)
+        for generation, count in ((2, 3), (1, 1)):
+            folder = evolve(FOLDER, generation=generation)
+            for number in range(count):
+                self.put(f"{folder}/changes/{number}")
+                await self.store.remove(f"{folder}/changes/{number}")
+            await outline_of(self.store)
+            self.assertEqual((await outline_of(self.store)).is_whole, count == 1)
+            found = self.client.list_object_versions(
+                Bucket=self.bucket, Prefix=f"etcd/{folder}/changes/"
+            )
+            for old in found["Versions"] + found["DeleteMarkers"]:
+                self.client.delete_object(
+                    Bucket=self.bucket, Key=old["Key"], VersionId=old["VersionId"]
+                )
 
 
 class CephVersionTests(VersionTests):
