@@ -61,7 +61,6 @@ class AgentReporter(BaseReporter):
         if report.cluster.raised(Alarm.CORRUPT):
             yield "etcd has the alarm CORRUPT, so backups may hold damaged data"
         yield backup_risk(backups)
-        yield from (w.text for w in report.warnings if w.code is WarningCode.VANISHED)
         if backups.loss_seconds is None:
             yield "the age of the newest backup is not known: check the clocks"
         if backups.drill and backups.drill.record and backups.drill.record.problem:

@@ -37,7 +37,7 @@ class SnapshotDuties:
     _loop: ILoop
     _ring: IGossipRing | None = None
     _folder: ClusterFolder | None = field(default=None, init=False)
-    _loss: tuple[object, str | None] = field(default=(None, None), init=False)
+    _loss: tuple[object, Inventory | None] = field(default=(None, None), init=False)
 
     def takes_snapshots(self) -> bool:
         """Whether this node takes the cluster's snapshots."""
@@ -119,8 +119,8 @@ class SnapshotDuties:
         store = None if last is None else last.observation.store
         return store is not None and store.state is StoreState.UNCLEAR
 
-    def loss(self, unrecorded: bytes | None = None) -> str | None:
-        """The warning of vanished backups, as of the last turn with a quorum."""
+    def loss(self, unrecorded: bytes | None = None) -> Inventory | None:
+        """The inventory if backups have vanished, as of the last turn with a quorum."""
         if unrecorded and not self.takes_snapshots():
             unrecorded = None  # only the writer keeps it up to date
         last = self._loop.last_situation()
@@ -131,8 +131,8 @@ class SnapshotDuties:
         ):
             source = (unrecorded or keys.inventory, folder)
             if source != self._loss[0]:
-                inventory = Inventory.decode(*source)
-                self._loss = (source, inventory.loss if inventory else None)
+                found = Inventory.decode(*source)
+                self._loss = (source, found if found and found.loss else None)
         return self._loss[1]
 
     def may_prune(self) -> bool:

@@ -196,7 +196,8 @@ class GenerationCheck:
             return None
         with suppress(StoreError):  # a wrong note would show two clusters for good
             found = Histories(contents_of(self._store, await catalogue_in(self._store)))
-            return await answer(partial(found.follows, folder))
+            # An emptied store may get the earlier generations back.
+            return await answer(partial(found.follows, folder)) or None
         return None
 
     async def _histories(self, catalogue: Catalogue | None = None) -> Histories:

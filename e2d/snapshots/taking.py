@@ -382,12 +382,9 @@ class SnapshotTaker:
         """
         if self._is_exclusive:
             await self._check_lineages(state)
-        found = None
-        if self.inventory is not None:
-            found = await self.stalls.time(self.inventory.review(state))
         with as_failure(EtcdError, StoreError, ArchiveError):
             taken = await self._take(state, progress)
-        inventory = found.with_snapshots([taken.name]).encode() if found else None
+        inventory = self.inventory and self.inventory.value_with(state, taken.name)
         own = self._unrecorded = _Unrecorded(taken, state.recorded_at, inventory)
         try:
             await self._record(own)

@@ -217,6 +217,9 @@ def doubt_rows(status: Status) -> Iterator[str]:
         writer = backups.changes.writer if backups.changes else None
         command = Command("e2d status", where=writer or ELSEWHERE)
         yield Advice(f"{backups.late}: run ", command, f" on {writer or 'the leader'}")
+    codes = {warning.code for warning in status.warning_details}
+    if WarningCode.VANISHED.value in codes and backups.store.startswith("file://"):
+        yield "if the store is not mounted, new backups are lost with a node's disk"
     has_figure = backups.loss_seconds is not None or backups.no_promise
     if status.ready and backups.newest and not has_figure:
         yield (

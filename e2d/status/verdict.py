@@ -219,6 +219,8 @@ def _agent(status: Status, notices: Sequence[Notice]) -> Verdict:
     state = "current"
     if status.snapshots and status.snapshots.users_unknown:
         state += ", except perhaps for users and roles"
+    if any(notice.code == WarningCode.VANISHED.value for notice in notices):
+        state = "AT RISK"  # yet ready, or a rolling update could not mend the cause
     is_well = all(notice.code in STANDING for notice in notices)
     return Verdict(
         tone=Tone.GOOD if is_well else Tone.CAUTION,

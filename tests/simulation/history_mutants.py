@@ -61,7 +61,11 @@ MUTANTS = (
     _mutant(
         "a pruned snapshot counts as vanished",
         ("false loss", "save, days", 2),
-        ("snapshots.inventory.check", "if old.name.version not in bases}", "if False}"),
+        (
+            "snapshots.inventory.comparison",
+            "if old.name.version not in bases}",
+            "if False}",
+        ),
     ),
     # -- the wrong moment
     _mutant(

@@ -2,11 +2,13 @@
 
 from datetime import timedelta
 from functools import partial
+from itertools import pairwise
 from types import SimpleNamespace
 
 from attrs import evolve
 
 from twisted.internet.defer import succeed
+from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.names import ClusterFolder
@@ -26,7 +28,8 @@ HOUR = 3600.0
 FIVE = RetentionPolicy(last=5, hourly=0, daily=0, weekly=0)
 ONE = evolve(FIVE, last=1)
 STORED = (
-    b'{"bases": ["0a0b0c0d"], "folder": "11ea9e0000000000/000001-00000000000000c1",'
+    b'{"accepted_at": 0, "bases": ["0a0b0c0d"],'
+    b' "folder": "11ea9e0000000000/000001-00000000000000c1",'
     b' "lost": ["0a0b0c0d"], "lost_revision": 9, "rules": [10, 24, 7, 4, 26],'
     b' "snapshots": ["00000000000000000002-20260101T120000Z-0a0b0c0d"],'
     b' "spans": [[3, 9]], "store": "0123456789abcdef"}'
@@ -44,7 +47,9 @@ class Case(SynchronousTestCase):
         self.saving.pruner.policy = FIVE
         self.saving.pruner._bases = partial(log_bases, self.store)
         self.restart(log_hours=kept_hours(HOUR))
-        self.take(3)
+        self.take(2)
+        self.review()
+        self.take(1)
 
     def restart(self, **changes) -> None:
         """Let a writer take over that remembers nothing of the store."""
@@ -75,6 +80,35 @@ class Case(SynchronousTestCase):
         doomed = [key for key in content if key.startswith(tuple(map(str, names)))]
         return {key: content.pop(key) for key in doomed}
 
+    def log_of(self, action) -> str:
+        """What is logged during an action."""
+        with capturedLogs() as events:
+            action()
+        return "\n".join(map(formatEvent, events))
+
+    def overwrite(self):
+        """Replace all objects by others of the same size, and return them."""
+        real = dict(self.store.content)
+        self.store.content |= {key: b"x" * len(real[key]) for key in real}
+        return real
+
+    def accept(self):
+        """Do as ``save --accept-loss``, and return the loss."""
+        state = result(self.saving.taker.observe())
+        taken = result(self.saving.service.save())
+        return result(self.saving.taker.inventory.accept_loss(state, taken.name))
+
+    def warnings(self, url="file:///b/", copy_url=None):
+        """The writer's warnings about the store."""
+        taker = self.saving.taker
+        inventory = result(taker.observe()).inventory
+        duties = SimpleNamespace(
+            loss=lambda _own: inventory.loss and inventory, takes_snapshots=lambda: True
+        )
+        settings = SimpleNamespace(file=url, copy=SimpleNamespace(file=copy_url))
+        upkeep = self.logging.nodes[0]._upkeep
+        return store_warnings(settings, duties, taker, self.saving.service, upkeep)
+
     def assert_quiet(self) -> None:
         """No loss is found, now or a minute later."""
         self.review()
@@ -93,7 +127,7 @@ class LossTests(Case):
         self.logging.write(3)
         self.assertEqual(self.logging.restorable(), self.logging.history.store.revision)
         self.store.content = real
-        self.restart()
+        self.assertIn("e2d snapshot copy --from", self.log_of(self.restart))
         self.logging.write(3)
         self.assertEqual(self.logging.restorable(), self.logging.history.store.revision)
         self.assert_quiet()
@@ -111,13 +145,84 @@ class LossTests(Case):
     def test_lasts_until_accepted(self) -> None:
         """A loss outlives the retention, restarts and a writer with e2d 1.1."""
         self.remove("")
+        self.review()
         self.take(7, apart=HOUR)
         old = evolve(self.saving.taker, inventory=None)
         result(old.take(result(old.read_state())))
         self.restart()
         self.assertIsNotNone(self.loss())
-        result(self.saving.taker.inventory.accept_loss(self.saving.names()[-1]))
+        self.assertIn("has lost", self.accept())
         self.assert_quiet()
+        self.assertIsNone(self.accept())
+
+    def test_new_generation(self) -> None:
+        """A loss outlives a recovery, until the backups are back."""
+        real = self.remove("")
+        self.review()
+        self.saving.put(LINEAGE, encode_lineage(OURS, 2))
+        self.take(1)
+        self.review()
+        self.assertIn("4 snapshots", self.loss())
+        self.store.content |= real
+        self.assertNotIn("snapshot copy", self.log_of(self.assert_quiet))
+
+    def test_predecessor_returns(self) -> None:
+        """A heartbeat in an emptied store does not deny earlier generations."""
+        self.saving.put(LINEAGE, encode_lineage(OURS, 2))
+        self.remove("")
+        folder = result(self.saving.taker.observe()).folder
+        self.assertIsNone(result(self.saving.taker.generations.follows(folder)))
+
+    def test_other_address(self) -> None:
+        """Writers with other URLs for the store find a loss, keep it and accept it."""
+        self.remove(self.saving.names()[1])
+        self.restart(store_id="second")
+        self.assertIsNotNone(self.loss())
+        self.remove("")
+        self.restart(store_id="third")
+        self.assertIsNotNone(self.accept())
+        self.assert_quiet()
+
+    def test_foreign_record(self) -> None:
+        """A snapshot that came without an inventory excuses nothing."""
+        old = evolve(self.saving.taker, inventory=None)
+        result(old.take(result(old.read_state())))
+        self.remove(*self.saving.names()[1:3])
+        self.review()
+        self.assertIn("2 snapshots", self.loss())
+
+    def test_overwritten(self) -> None:
+        """Objects with other content are lost, also while they cannot be read."""
+        real = self.overwrite()
+        self.review()
+        self.store.refused = {"read": StoreError("503")}
+        self.review()
+        self.store.refused = {}
+        self.assertIn("4 snapshots", self.loss())
+        self.store.content |= real
+        self.assert_quiet()
+
+    def test_overwritten_for_good(self) -> None:
+        """They may stay in the store once that is accepted. The next time counts."""
+        for _ in range(2):
+            self.overwrite()
+            self.review()
+            self.assertIsNotNone(self.accept())
+            self.assert_quiet()
+            self.assert_quiet()
+
+    def test_ways_back(self) -> None:
+        """The advice fits the store, and giving up comes last."""
+        self.remove("")
+        self.review()
+        (bucket,) = self.warnings("s3://b/", "s3://c/")
+        self.assertRegex(
+            bucket.remedy,
+            r"as-of \S+Z\.\.now --to s3://b/`.*--from s3://c/ --to s3://b/`.*accept-l",
+        )
+        self.assertNotIn("mount", bucket.remedy)
+        (directory,) = self.warnings()
+        self.assertRegex(directory.remedy, "^[^`]*mount[^`]*`e2d snapshot save")
 
     def test_idle(self) -> None:
         """An idle cluster notices one old snapshot's loss, and is idle again."""
@@ -140,6 +245,7 @@ class LossTests(Case):
         copy = dict(self.store.content)
         self.remove(self.logging.names()[0])
         self.take(1)
+        self.review()
         self.saving.pass_seconds(125)
         self.assertIn("logged changes", self.loss())
         self.store.content |= copy
@@ -168,7 +274,9 @@ class LossTests(Case):
         self.review()
         check = evolve(self.saving.taker.inventory, store_id="usb", is_command=True)
         command = evolve(self.saving.taker, inventory=check)
-        result(command.take(result(command.read_state())))
+        state = result(command.read_state())
+        taken = result(command.take(state))
+        self.failureResultOf(check.accept_loss(state, taken.name), StoreError)
         self.assertIsNotNone(self.loss())
 
     def test_etcd_is_full(self) -> None:
@@ -218,10 +326,11 @@ class QuietTests(Case):
         self.assert_quiet()
 
     def test_older_writer(self) -> None:
-        """A writer with e2d 1.1 has a shorter retention."""
+        """A writer with e2d 1.1 prunes with the same retention."""
         old = evolve(self.saving.taker, inventory=None)
-        result(old.take(result(old.read_state())))
-        self.remove(*self.saving.names()[1:-1])
+        for _ in range(4):
+            taken = result(old.take(result(old.read_state())))
+        self.assertTrue(result(self.saving.pruner.prune(taken.name)).removed)
         self.assert_quiet()
 
     def test_other_store(self) -> None:
@@ -253,12 +362,19 @@ class QuietTests(Case):
         self.assert_quiet()
 
     def test_requests(self) -> None:
-        """A look costs two listings, and no write to etcd."""
+        """A look costs two listings, one manifest, and no write to etcd."""
         state = result(self.saving.taker.observe())
         self.store.calls.clear()
         result(self.saving.taker.inventory.update(state))
-        self.assertEqual(self.store.calls, ["objects", "objects"])
+        self.assertEqual(self.store.calls, ["objects", "objects", "read"])
         self.assertEqual(self.logging.history.store.revision, state.revision)
+
+    def test_snapshot_does_not_wait(self) -> None:
+        """No listing comes before the upload."""
+        state = result(self.saving.taker.observe())
+        self.store.calls.clear()
+        result(self.saving.taker.take(state))
+        self.assertEqual(self.store.calls[0], "upload")
 
 
 class RemovalTests(Case):
@@ -266,10 +382,7 @@ class RemovalTests(Case):
 
     def codes(self):
         """The writer's warnings about the store, and whether each is a choice."""
-        duties = SimpleNamespace(loss=lambda _own: None, takes_snapshots=lambda: True)
-        upkeep = self.logging.nodes[0]._upkeep
-        found = store_warnings(duties, self.saving.taker, self.saving.service, upkeep)
-        return [(warning.code.value, warning.is_choice) for warning in found]
+        return [(warning.code.value, warning.is_choice) for warning in self.warnings()]
 
     def test_log_denied(self) -> None:
         """The first merge shows it, and the warning ends once the right is given."""
@@ -308,11 +421,14 @@ class FormatTests(Case):
         self.assertIsNone(Inventory.decode(STORED.replace(b"3, ", b""), self.folder))
 
     def test_largest(self) -> None:
-        """The loss of any number of snapshots fits into a value."""
+        """The loss of any number of snapshots fits into a value, as an even sample."""
         whole = evolve(Inventory.decode(STORED, self.folder), lost=(), lost_revision=0)
         (name,) = whole.snapshots
         times = (name.taken_at + timedelta(days) for days in range(900))
         whole = whole.with_snapshots(evolve(name, taken_at=at) for at in times)
+        days = [(kept.taken_at - name.taken_at).days for kept in whole.snapshots]
+        self.assertEqual((days[0], days[-1]), (0, 899))
+        self.assertLessEqual(max(b - a for a, b in pairwise(days)), 20)
         lost = tuple(name.version for name in whole.snapshots)
         whole = evolve(whole, lost=lost, bases=lost[:3], spans=((2**62, 2**62),) * 3)
         self.assertEqual(Inventory.decode(whole.encode(), self.folder), whole)

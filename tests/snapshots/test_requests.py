@@ -73,7 +73,7 @@ class IdleTests(RequestCase):
                 survey(self.store)
         calls = Counter(self.store.calls)
         del calls["original"]  # no request if the URL ends with a slash
-        self.assertEqual(calls, {"write": 60, "read": 180, "objects": 72})
+        self.assertEqual(calls, {"write": 60, "read": 181, "objects": 72})
 
     def assert_clone_is_noticed(self, seconds) -> None:
         """It has logged revisions that this etcd lacks."""

@@ -350,14 +350,14 @@ class ListingTests(SavingCase):
         self.hiding = self.patch(type(self.store), "objects_after", nothing)
 
     def test_seldom(self) -> None:
-        """Two listings precede a snapshot and two follow it; else there is one."""
+        """Two listings follow a snapshot; else there is one."""
         self.start()
         for changes in [False, True, True, False, False]:
             self.store.calls.clear()
             if changes:
                 self.saving.put()
             self.saving.pass_seconds(INTERVAL)
-            self.assertEqual(self.store.calls.count("objects"), 4 if changes else 1)
+            self.assertEqual(self.store.calls.count("objects"), 2 if changes else 1)
 
     def test_not_listed(self) -> None:
         """A snapshot that a restore would not find is a failure, until it is found."""

@@ -49,7 +49,10 @@ class AgentTests(AgentTestCase):
         await_warning([agent], shown=True)
         self.stored(self.put("third", "3"), agent)
         self.assertRegex(agent.command("status"), "(?s)^backups AT RISK.*--accept-loss")
-        agent.command("snapshot", "save", "--accept-loss")
+        agent.wait_status("it is ready", lambda status: status["ready"], SECONDS)
+        self.assertIn("not mounted", agent.command("status"))
+        done = agent.e2d("snapshot", "save", "--accept-loss")
+        self.assertIn("accepted that the snapshot store has lost", str(done))
         await_warning([agent], shown=False)
 
     @long
@@ -68,7 +71,21 @@ class AgentTests(AgentTestCase):
         until("a snapshot", lambda: set(self.real.rglob("0*.json")) - before, SECONDS)
         self.stored(self.put("fourth", "4"), agent)
         agent.wait_status("all is well", lambda status: status["ready"], SECONDS)
+        self.assertIn("e2d snapshot copy --from", agent.log())
+        back = ("--from", f"file://{local}/", "--to", f"file://{self.store}/")
+        agent.command("snapshot", "copy", *back)
+        listed = agent.command("snapshot", "list")
+        for hidden in local.rglob("0*.json"):
+            self.assertIn(hidden.stem[-8:], listed)
         self.assertEqual(len(self.fetched(agent)), 4)
+
+    @long
+    def test_overwritten(self) -> None:
+        """Files with other content are a loss too."""
+        (agent,) = self.begin()
+        for path in sorted(self.real.rglob("*.json")):
+            path.write_bytes(b"x" * path.stat().st_size)
+        await_warning([agent], shown=True)
 
     @long
     def test_standby_without_mount(self) -> None:
@@ -94,6 +111,9 @@ class AgentTests(AgentTestCase):
         self.assertTrue(json.loads(pruned)["removed"])
         agent.command("snapshot", "save")
         self.assertNotIn("pruned.json", str(agent.e2d("snapshot", "list")))
+        agent.kill()
+        agent.start()  # it looks at once
+        agent.wait_status("all is well", lambda status: status["ready"], SECONDS)
         self.assertIn('"lost": []', self.etcds.etcdctl("get", "/.e2d/inventory"))
         agent.kill()
         (other := self.store.with_name("other")).mkdir()
@@ -129,6 +149,7 @@ class BucketTests(AgentTestCase):
         until("there is another", lambda: newest() != oldest, SECONDS)
         server.delete_all(bucket, oldest)
         await_warning([agent], shown=True)
+        self.assertRegex(agent.command("status"), r"--store-as-of \S+now --to \S+ -c ")
         server.keep_everything(bucket)
         newest()
         newest()

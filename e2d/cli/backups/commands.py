@@ -53,6 +53,7 @@ from e2d.cli.terminal import (
     confirm_with_reactor,
     print_json,
     print_lines,
+    print_note,
     print_result,
     require_terminal,
 )
@@ -140,7 +141,9 @@ def save(config: str | None, *, accept_loss: bool, as_json: bool) -> None:
                 taken = await taker.take(state, progress)
             if accept_loss and taker.inventory is not None:
                 with as_failure(EtcdError):
-                    await taker.inventory.accept_loss(taken.name)
+                    loss = await taker.inventory.accept_loss(state, taken.name)
+                accepted = f"accepted that {loss}; the warning ends shortly"
+                print_note(accepted if loss else "no loss is recorded")
             return taken
         finally:
             await client.close()

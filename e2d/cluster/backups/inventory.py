@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from attrs import asdict, evolve, frozen
 
@@ -12,11 +13,32 @@ from e2d.cluster.etcd_keys import fields_in, printable_text
 from e2d.fields import InvalidDocument
 from e2d.model.store import ClusterFolder, SnapshotName
 
-_AT_EACH_END = 24
-"""Of more snapshots, so many old and new ones are named: a value has 4096 bytes."""
+_MAX_NAMED = 48
+"""Of more snapshots, an even sample is named: a value has 4096 bytes."""
 
 _number = check.number(2**63)
 _texts = check.list_of(printable_text)
+
+
+class Rules(NamedTuple):
+    """The counts of a retention, and the hours of log that it keeps: 0 without one."""
+
+    last: int
+    hourly: int
+    daily: int
+    weekly: int
+    log_hours: int
+
+    def within(self, other: Rules) -> Rules:
+        """The rules that keep only what both keep."""
+        return Rules(*map(min, self, other))
+
+
+class Revisions(NamedTuple):
+    """An unbroken part of the log."""
+
+    first: int
+    last: int
 
 
 @frozen(kw_only=True)
@@ -25,28 +47,35 @@ class Inventory:
     The backups that a store had, and those of them that have vanished.
 
     :param store: a digest of the store's address.
-    :param rules: the four counts of the retention, and the hours of log that are kept.
     :param snapshots: oldest first.
-    :param spans: the first and last revision of the newest unbroken parts of the log.
+    :param spans: the newest parts of the log.
     :param bases: the versions of the snapshots that these parts begin with.
     :param lost: the versions of the snapshots that have vanished.
     :param lost_revision: the last revision that has vanished from the log; 0 if none.
+    :param accepted_at: the revision at which a loss was last accepted. Older snapshots
+        may be overwritten.
     """
 
     store: str
     folder: ClusterFolder
-    rules: tuple[int, ...]
+    rules: Rules
     snapshots: tuple[SnapshotName, ...] = ()
-    spans: tuple[tuple[int, ...], ...] = ()
+    spans: tuple[Revisions, ...] = ()
     bases: tuple[str, ...] = ()
     lost: tuple[str, ...] = ()
     lost_revision: int = 0
+    accepted_at: int = 0
+
+    @property
+    def lost_snapshots(self) -> list[SnapshotName]:
+        """The snapshots that have vanished, oldest first."""
+        return [name for name in self.snapshots if name.version in self.lost]
 
     @property
     def loss(self) -> str | None:
         """A warning that names the backups that have vanished; None if none have."""
         parts = []
-        if lost := [name for name in self.snapshots if name.version in self.lost]:
+        if lost := self.lost_snapshots:
             count = f"{len(lost)} snapshots, the oldest" if lost[1:] else "the snapshot"
             parts.append(f"{count} of {lost[0].taken_at:%Y-%m-%d %H:%M:%S} UTC")
         if self.lost_revision:
@@ -54,10 +83,17 @@ class Inventory:
         what = ", and ".join(parts)
         return f"the snapshot store has lost at least {what}" if parts else None
 
+    def with_loss(self, names: Iterable[SnapshotName], revision: int) -> Inventory:
+        """Add snapshots to the loss, and a revision unless that is 0."""
+        lost = tuple(sorted({*self.lost, *(name.version for name in names)}))
+        return evolve(self, lost=lost, lost_revision=revision or self.lost_revision)
+
     def with_snapshots(self, more: Iterable[SnapshotName]) -> Inventory:
         """Add snapshots, but not during a loss: they may be on the wrong disk."""
         names = sorted({*self.snapshots, *more})
-        del names[_AT_EACH_END:-_AT_EACH_END]
+        if len(names) > _MAX_NAMED:
+            step = (len(names) - 1) / (_MAX_NAMED - 1)
+            names = [names[round(index * step)] for index in range(_MAX_NAMED)]
         return self if self.loss else evolve(self, snapshots=tuple(names))
 
     def encode(self) -> bytes:
@@ -68,22 +104,25 @@ class Inventory:
 
     @classmethod
     def decode(cls, value: bytes | None, folder: ClusterFolder) -> Inventory | None:
-        """Decode a value; None if it is invalid, or was inherited by a restore."""
+        """Decode a value; None if invalid. A later generation inherits only a loss."""
         record = fields_in(value)
-        if record.document.get("folder") != str(folder):
+        own = ClusterFolder.parse(str(record.document.get("folder")))
+        if own is None or own.lineage != folder.lineage:
             return None
-        span = check.list_of(_number, 2, 2)
+        spans = check.list_of(check.list_of(_number, 2, 2))
         try:
-            paths = (f"{folder}/{end}" for end in record.required("snapshots", _texts))
-            return cls(
+            paths = (f"{own}/{end}" for end in record.required("snapshots", _texts))
+            found = cls(
                 store=record.required("store", printable_text),
-                folder=folder,
-                rules=record.required("rules", check.list_of(_number, 5, 5)),
+                folder=own,
+                rules=Rules(*record.required("rules", check.list_of(_number, 5, 5))),
                 snapshots=tuple(filter(None, map(SnapshotName.parse, paths))),
-                spans=record.required("spans", check.list_of(span)),
+                spans=tuple(map(Revisions._make, record.required("spans", spans))),
                 bases=record.required("bases", _texts),
                 lost=record.required("lost", _texts),
                 lost_revision=record.required("lost_revision", _number),
+                accepted_at=record.get("accepted_at", _number, 0),
             )
         except InvalidDocument:
             return None
+        return found if own == folder or found.loss else None

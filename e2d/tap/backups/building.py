@@ -237,7 +237,9 @@ def backup_parts(
         drills,
         changes,
         configuration.snapshot.continuous.interval,
-        store_warnings=partial(store_warnings, duties, taker, snapshots, upkeep),
+        store_warnings=partial(
+            store_warnings, configuration.snapshot, duties, taker, snapshots, upkeep
+        ),
     )
     return _with_copy(parts, configuration, copy_pool, loop, duties)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from attrs import asdict, define, evolve, frozen
@@ -19,9 +19,11 @@ from e2d.cluster.backups.change_log import (
     total_loss,
 )
 from e2d.cluster.backups.drills import drill_warnings
+from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.backups.snapshots import own_snapshot, snapshots_are_late, unsaved_for
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
+from e2d.config.sections.snapshot import Snapshots
 from e2d.interfaces import Command, ILoop
 from e2d.model import ChangeLogState, StoreState
 from e2d.model.warning_codes import WarningCode
@@ -61,22 +63,41 @@ _SAVE = advice.Advice(
     " on the node with this warning, and check whether something else deletes files in"
     " the store",
 )
-_BRING_BACK = advice.Advice(
-    "check the store's mount and lifecycle rules, and bring the backups back; if they"
-    " are gone for good, run ",
-    advice.Command("e2d snapshot save --accept-loss"),
-)
+_NOTICED_WITHIN = timedelta(hours=1)
+"""A loss began at most so long before the newest snapshot of its inventory."""
+
+
+def _ways_back(settings: Snapshots, inventory: Inventory) -> Iterator[str]:
+    """What helps against a loss, the best first: see Note [The way back]."""
+    url = settings.file or ""
+    if url.startswith("file://"):
+        yield "check the store's mount"
+    else:
+        yield "check what deletes or overwrites objects"
+    if url.startswith("s3://") and inventory.snapshots:
+        since = inventory.snapshots[-1].taken_at - _NOTICED_WITHIN
+        period = f"{since:%Y-%m-%dT%H:%M:%SZ}..now"
+        back = advice.Command("e2d snapshot copy --store-as-of", period, "--to", url)
+        note = " (after an overwrite, give only the last time before it)"
+        yield Advice("if the bucket keeps old versions, run ", back, note)
+    if copy := settings.copy.file:
+        back = advice.Command("e2d snapshot copy --from", copy, "--to", url)
+        yield Advice("or use the copy: ", back)
+    accept = advice.Command("e2d snapshot save --accept-loss")
+    yield Advice("only if the backups are gone for good, run ", accept)
 
 
 def store_warnings(
+    settings: Snapshots,
     duties: SnapshotDuties,
     taker: SnapshotTaker,
     snapshots: SnapshotService,
     upkeep: LogUpkeep,
 ) -> Iterator[StatusWarning]:
     """Warn of a store that loses backups, or that lets none be removed."""
-    if loss := duties.loss(taker.unrecorded_inventory):
-        yield StatusWarning(WarningCode.VANISHED, loss, remedy=_BRING_BACK)
+    if (inventory := duties.loss(taker.unrecorded_inventory)) and inventory.loss:
+        remedy = advice.joined("; ", _ways_back(settings, inventory))
+        yield StatusWarning(WarningCode.VANISHED, inventory.loss, remedy=remedy)
     denied = snapshots.removal_denied or upkeep.denied
     if denied and duties.takes_snapshots():
         text = (

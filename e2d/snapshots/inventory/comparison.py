@@ -1,0 +1,88 @@
+"""
+Compares an inventory with a listing of the store. Pure.
+
+Note [Vanished or pruned]
+-------------------------
+The record of each snapshot in etcd comes with an `Inventory` of the store. A backup of
+that list has vanished if it is gone although the retention still keeps it: both the
+retention of this node, and that of the node which wrote the list. ``e2d snapshot
+prune`` may have any retention and no etcd, so it names in the store what it removes.
+
+A loss does not expire, not even with a new generation or URL. The list stays as it is
+until a lost backup has returned, and none that the retention keeps is missing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from attrs import evolve, frozen
+
+from e2d.archive.catalogue import Catalogue, StoredSnapshot
+from e2d.archive.change_log import LogObject, spans_of
+from e2d.archive.names import SnapshotName
+from e2d.archive.retention import KEPT_SPANS, RetentionPolicy, expired_snapshots
+from e2d.cluster.backups.inventory import Inventory, Revisions
+
+
+@frozen(kw_only=True)
+class Listing:
+    """The backups in a folder. A field is None if there are too many to list."""
+
+    snapshots: set[SnapshotName] | None
+    log: Sequence[LogObject] | None
+
+    @property
+    def spans(self) -> tuple[Revisions, ...]:
+        """The unbroken parts of the log."""
+        spans = spans_of(self.log or ())
+        return tuple(Revisions(s[0].name.first, s[-1].name.last) for s in spans)
+
+    def span_with(self, revision: int) -> Revisions | None:
+        """The part of the log that has a revision."""
+        return next((s for s in self.spans if s.first <= revision <= s.last), None)
+
+    def bases(self, old: Inventory) -> tuple[str, ...]:
+        """An inventory's bases, unless the parts of the log begin elsewhere by now."""
+        starts = [span.first for span in self.spans[-KEPT_SPANS:]]
+        return old.bases if starts == [span.first for span in old.spans] else ()
+
+    def unlisted(self, old: Inventory) -> set[SnapshotName]:
+        """The snapshots of an inventory that should be listed, and are not."""
+        if self.snapshots is None:
+            return set(old.lost_snapshots)
+        return kept(evolve(old, bases=self.bases(old)), self.snapshots) - self.snapshots
+
+    def hole(self, old: Inventory) -> int:
+        """The last revision that the log has lost before its time; 0 if none."""
+        if self.log is None:
+            return 0
+        for span in reversed(old.spans):
+            rest = self.span_with(span.last)
+            begin = rest.first if rest else span.last + 1
+            if begin > span.first:
+                later = (part.name for part in self.log if part.name.last >= begin)
+                hours = {(name.ended_at.date(), name.ended_at.hour) for name in later}
+                # Expiry leaves all kept hours. One is spared, for a listing that lags.
+                return begin - 1 if len(hours) < old.rules.log_hours - 1 else 0
+        return 0
+
+    def still_lost(self, old: Inventory, present: set[SnapshotName]) -> Inventory:
+        """An inventory without the part of its loss that has returned."""
+        lost = set(old.lost) - {name.version for name in present}
+        revision = 0 if self.span_with(old.lost_revision) else old.lost_revision
+        return evolve(old, lost=tuple(sorted(lost)), lost_revision=revision)
+
+
+def kept(inventory: Inventory, more: Iterable[SnapshotName]) -> set[SnapshotName]:
+    """The snapshots that an inventory's rules keep, of its own and some more."""
+    names = {*inventory.snapshots, *more}
+    stored = tuple(StoredSnapshot(name=name, stored_bytes=0) for name in names)
+    catalogue = Catalogue(snapshots=stored, unfinished=(), unknown=())
+    rules = inventory.rules
+    policy = RetentionPolicy(
+        last=rules.last, hourly=rules.hourly, daily=rules.daily, weekly=rules.weekly
+    )
+    expired = expired_snapshots(catalogue, inventory.folder, policy)
+    bases = inventory.bases if rules.log_hours else ()
+    return names - {old.name for old in expired if old.name.version not in bases}
