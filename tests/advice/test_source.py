@@ -174,13 +174,19 @@ _TEMPLATES = {
 }
 """The words that can follow, for each command that is given a list of them."""
 
+_SAMPLES = {"--from": "s3://a/", "--to": "s3://b/", "--store-as-of": "1d ago..now"}
+
 
 def _arguments(fixed, nodes):
     if any(isinstance(node, ast.Starred) for node in nodes):
         return _TEMPLATES[fixed]
     if fixed == "e2d certs rotate" and nodes:
         return [["trust"], ["issue"], ["drop"]]
-    return [[node.value if isinstance(node, ast.Constant) else "1" for node in nodes]]
+    words = fixed.split()[-1:]
+    for node in nodes:
+        sample = _SAMPLES.get(words[-1], "1") if "snapshot copy" in fixed else "1"
+        words.append(node.value if isinstance(node, ast.Constant) else sample)
+    return [words[1:]]
 
 
 def commands_in(source):
@@ -223,9 +229,8 @@ _MENTIONS = {
 
 def _pasted(command, target):
     (completed,) = commands_of(target.complete(Advice(command)))
-    return parsed(
-        ["3" if word == "N" else word for word in shlex.split(completed.line)]
-    )
+    blanks = {"N": "3", "TIME": "1d ago"}
+    return parsed([blanks.get(word, word) for word in shlex.split(completed.line)])
 
 
 def _takes(command, option):

@@ -91,16 +91,17 @@ def copy(
     is_way_back = source is not None or store_as_of is not None
     if source and to_url != snapshot.file:
         echo(_REPAIRS, err=True)
-    for url in (from_url, to_url):
-        if not url.endswith("/") and url not in (snapshot.file, snapshot.copy.file):
+    for url in {from_url, to_url} - {snapshot.file, snapshot.copy.file}:
+        if not url.endswith("/"):
             echo(f"note: without a final slash, {url} may mean {url}.e2d/", err=True)
-    run, point = run_with_reactor(
-        partial(_run, configuration, (from_url, to_url), store_as_of, back=is_way_back)
-    )
+    work = partial(_run, configuration, (from_url, to_url), store_as_of)
+    try:
+        run, point = run_with_reactor(partial(work, back=is_way_back))
+    except click.Abort:
+        echo("the copy is not complete: run the same command again", err=True)
+        raise
     if not (is_way_back or target or run.advanced):
         _check_age(run, snapshot.copy.interval)
-    if store_as_of and any(own.source.harmful() for own in run.folders):
-        run.problems.append(_OVERWRITTEN)
     _show(run, point, as_json=as_json)
 
 
@@ -143,7 +144,10 @@ async def _run(
 
             run.prune = make_copy_retention(configuration, target, pool.run)
         await run.run()
-        return run, await _newest(run)
+        point = await _newest(run)
+    if as_of and any(own.source.harmful() for own in run.folders):
+        run.problems.append(_OVERWRITTEN)
+    return run, point
 
 
 def _check_age(run: CopyRun, interval: float) -> None:

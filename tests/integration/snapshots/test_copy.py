@@ -275,7 +275,9 @@ class BucketTests(Case):
         ) as process:
             until("an upload hangs", lambda: "complete" in proxy.seen)
             process.send_signal(signal.SIGINT)
-            self.assertNotIn(b"Traceback", process.communicate(timeout=PATIENCE)[1])
+            said = process.communicate(timeout=PATIENCE)[1]
+        self.assertNotIn(b"Traceback", said)
+        self.assertIn(b"again", said)
         proxy.faults = {}
 
 

@@ -6,6 +6,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.catalogue import catalogue_of
+from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.options import ROUNDS, examples, long
@@ -128,3 +129,8 @@ def disturb(world, random):
         world.saving.pass_seconds(60)
     elif chance < 0.15:
         world.write(1)
+    elif chance < 0.17 and len(names := world.names()) > 2:
+        # A merge that leaves later objects, as at the end of a minute.
+        parts = names[: random.randrange(2, len(names))]
+        content = b"".join(world.store.content.pop(str(part)) for part in parts)
+        world.store.content[str(LogName.joined(parts))] = content
