@@ -265,7 +265,8 @@ class Histories:
                     Command("e2d snapshot list"),
                     " shows them; ",
                     Command("e2d snapshot show VERSION"),
-                    " shows the cluster's name)",
+                    " shows the cluster's name). If the newer cluster was created"
+                    " empty by mistake, restore a snapshot of the older one",
                 )
             )
         if generation is not None:

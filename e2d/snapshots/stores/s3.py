@@ -72,10 +72,7 @@ _MISSING_RIGHTS = {
     "AssumeRole": (
         "allow the user of e2d's credentials to assume the role in snapshot.s3.role"
     ),
-    "DeleteObject": (
-        "grant s3:DeleteObject to e2d's user or role, or remove old snapshots with a"
-        " lifecycle rule"
-    ),
+    "DeleteObject": "grant s3:DeleteObject to e2d's user or role",
     "GetObject": (
         "grant s3:GetObject to e2d's user or role, and s3:GetObjectVersion to read old"
         " versions"
