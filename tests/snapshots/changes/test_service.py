@@ -84,7 +84,8 @@ class RecordingTests(LogCase):
         self.saving.pass_seconds(130)
         self.store.calls.clear()
         self.saving.pass_seconds(3600)
-        self.assertEqual((self.store.calls, self.lag()), (["objects"] * 12, 0))
+        look = ["objects", "objects", "read"]
+        self.assertEqual((self.store.calls, self.lag()), (look * 6, 0))
 
     def test_lag_while_busy(self) -> None:
         """A change after the last segment is not stored, so the lag is not zero."""
