@@ -181,6 +181,7 @@ class S3StoreTests(S3TestCase, StoreContract):
             except StoreError as error:
                 said.add(str(error))
         (line,) = said
+        self.assertIn("s3:DeleteObject", line)
         self.assertNotIn("lifecycle", line)  # a rule would also remove needed backups
         self.assertEqual(len(await self.store.objects()), 2)
 
