@@ -69,6 +69,13 @@ class Catalogue:
         places = (ClusterFolder.parse(name.rpartition("/")[0]) for name in self.unknown)
         return named.union(self.with_heartbeat, filter(None, places))
 
+    def is_stray(self, folder: ClusterFolder) -> bool:
+        """Whether a folder has no trace of a backup, or of a heartbeat in transit."""
+        used = {name.folder for name in (*self.unfinished, *self.missing)}
+        used.update(self.folders, (trace[0] for trace in self.traces()))
+        others = (name for name in self.unknown if name.startswith(f"{folder}/"))
+        return folder not in used and not any(".json" in name for name in others)
+
     def newest_in(self, folder: ClusterFolder) -> SnapshotName | None:
         """The newest backup of one cluster; None if it has none."""
         own = (each.name for each in self.snapshots if each.name.folder == folder)

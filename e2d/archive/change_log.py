@@ -107,6 +107,22 @@ def chain_from(objects: Iterable[LogObject], revision: int) -> Span:
     return spans[0] if spans and spans[0][0].name.first <= revision + 1 else ()
 
 
+def replaceable(objects: Sequence[LogObject], after: int, until: int) -> Span:
+    """The objects of a chain whose revisions in this range others hold, too."""
+    chain = chain_from(objects, after)
+    spare = spans_of(set(objects).difference(chain))
+    return [
+        part
+        for part in chain
+        if part.name.first <= until
+        and any(
+            span[0].name.first <= max(part.name.first, after + 1)
+            and span[-1].name.last >= min(part.name.last, until)
+            for span in spare
+        )
+    ]
+
+
 def merges(span: Span, now_at: datetime) -> Iterator[Span]:
     """The objects of each hour that has ended, and of each such minute of this hour."""
 

@@ -341,6 +341,8 @@ class Histories:
         if generation is None:
             for each in self._without_snapshots():
                 each.newest_snapshot()  # raises if the store has lost one
+            if not self.all:
+                self.require_no_traces()
         history = self._meant(generation)[-1]
         point = history.newest()
         self._require_nothing_later(point, generation)
@@ -348,6 +350,19 @@ class Histories:
         if generation is None and (restore := self._last_restore(history.folder)):
             self._require_same_source(restore, point)
         return self._with_warning(self._placed(point), generation)
+
+    def require_no_traces(self) -> None:
+        """In a store without a whole snapshot, name what shows that it had one."""
+        catalogue = self._contents.catalogue
+        if catalogue.missing:
+            raise NotListed(catalogue.missing[-1], "its manifest")
+        if trace := max(catalogue.traces(), default=None):
+            folder, _revision, witness = trace
+            raise Incomplete(
+                "there are no snapshots, but the snapshot store is incomplete"
+                f" according to {witness}",
+                f"{folder}/",
+            )
 
     def _require_nothing_later(self, point: Point, generation: int | None) -> None:
         """See Note [Part of a store]."""

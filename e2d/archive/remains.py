@@ -9,7 +9,7 @@ from math import inf
 
 from attrs import evolve, frozen
 
-from e2d.archive.change_log import chain_from
+from e2d.archive.change_log import chain_from, replaceable
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import Histories
 from e2d.archive.history import COMPARED, Contents, History, LogPart, Point
@@ -83,6 +83,9 @@ class Remains:
         folder = point.base.folder
         first = History(folder, self._contents).manifest(point.base).revision
         log = self._contents.logs[LogPart(folder, first, point.revision)]
+        for part in replaceable(log, first, point.revision)[-1:]:
+            if self._contents.ends[part] < part.name.last:
+                log = [other for other in log if other != part]
         for part in chain_from(log, first):
             if part.name.last >= point.revision:
                 end = max(first, self._contents.ends[part])

@@ -217,6 +217,8 @@ class SnapshotFetcher:
         """
         catalogue = await catalogue_in(self.store)
         if not (wanted or generation or catalogue.snapshots):
+            if catalogue.seen and await self.store.original() is None:
+                await answer(Histories(self.contents(catalogue)).newest)  # it raises
             warning = _AFTER_ORIGINAL if catalogue.seen else None
             return evolve(await self.choose(None), warning=warning), None
         contents = self.contents(catalogue)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
@@ -21,7 +21,13 @@ from twisted.internet.task import deferLater
 
 from e2d.advice import Advice, Command
 from e2d.archive.bbolt.reader import BboltError
-from e2d.archive.change_log import LogName, LogObject, chain_from, log_prefix
+from e2d.archive.change_log import (
+    LogName,
+    LogObject,
+    chain_from,
+    log_prefix,
+    replaceable,
+)
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import check_signature
 from e2d.archive.names import ClusterFolder
@@ -270,6 +276,15 @@ class LogReader:
         listed = await list_log(
             self._store, folder, replay.revision, reaching(replay.target)
         )
+        for part in replaceable(listed, replay.revision, replay.target):
+            try:  # beforehand, since half a segment cannot be taken back
+                await self.read(
+                    part.name,
+                    lambda segment: deque(segment.payload.pieces, maxlen=0),
+                    replay.needs,
+                )
+            except ArchiveError:
+                listed.remove(part)
         chain = chain_from(listed, replay.revision)
         with self.ahead(part for part in chain if part.name.first <= replay.target):
             for part in chain:

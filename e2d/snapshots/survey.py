@@ -212,6 +212,7 @@ class StoreSurvey:
                 histories.of(name.folder).manifest(name)
             raise ArchiveError(error.reason) from None
         if name is None:
+            histories.require_no_traces()
             return None
         point = histories.newest()
         history = histories.of(name.folder)
@@ -219,7 +220,8 @@ class StoreSurvey:
         source = SnapshotSource(manifest.name)
         if point.revision > manifest.revision:
             source = SnapshotSource.up_to(manifest.name, point.revision)
-        _require_heartbeats(latest, heartbeats, source)
+        begun = [folder for folder in latest if not contents.catalogue.is_stray(folder)]
+        _require_heartbeats(begun, heartbeats, source)
         return NewestBackup(
             warning=point.warning,
             source=source,
@@ -258,7 +260,8 @@ def _require_heartbeats(
         if heartbeats[folder] is None:
             raise Incomplete(
                 f"the snapshot store lacks the heartbeat {heartbeat_path(folder)}, as"
-                " an unfinished copy does, so later backups may be missing",
+                " an unfinished copy does, so later backups may be missing (snapshots"
+                " that were copied by hand, or saved by an older e2d, may have none)",
                 max(newest.name, f"{folder}/"),
             )
 

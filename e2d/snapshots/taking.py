@@ -30,7 +30,13 @@ from twisted.logger import Logger
 
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import Manifest, encode_manifest
+from e2d.archive.manifest import (
+    ClusterHeartbeat,
+    Manifest,
+    encode_heartbeat,
+    encode_manifest,
+    heartbeat_path,
+)
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.packing import SnapshotPacker, gzip, zstd
 from e2d.archive.sealing import KEY_BYTES, Sealer, WrappedKey
@@ -51,6 +57,7 @@ from e2d.interfaces import (
     IEtcdClient,
     ISnapshotStore,
     IUpload,
+    ObjectMissing,
     Put,
     SnapshotFailed,
     StoreError,
@@ -70,6 +77,7 @@ from e2d.snapshots.inventory.check import InventoryCheck
 from e2d.snapshots.key_hash import final_hash, hash_keys
 from e2d.snapshots.pruning import remove_unfinished
 from e2d.snapshots.stores.listing import catalogue_in, listed_as
+from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.stores.stalls import StallWatch, WatchedUpload
 from e2d.snapshots.stores.wrappers import RateLimitedUpload
 from e2d.snapshots.unlogged import UnloggedChanges
@@ -393,6 +401,31 @@ class SnapshotTaker:
             own.is_refused = True
             return evolve(own.taken, unrecorded=str(error))
         return own.taken
+
+    async def ensure_heartbeat(self, state: ClusterState) -> None:
+        """
+        Write a heartbeat if there is none, or the store looks like half a copy.
+
+        It may never be renewed, so it names neither voters nor a size.
+
+        :raises SnapshotFailed: the store did not answer.
+        """
+        path = heartbeat_path(state.folder)
+        with as_failure(StoreError, ArchiveError):
+            with suppress(ObjectMissing):
+                await read_document(self._store, path)
+                return
+            heartbeat = ClusterHeartbeat(
+                folder=state.folder,
+                cluster_name=self._settings.cluster_name,
+                revision=state.revision,
+                written_at=self._wall_clock(),
+                beat=self._nonce(_VERSION_BYTES).hex(),
+                members=(),
+                follows=await self.generations.follows(state.folder),
+            )
+            keys = await self._run_in_pool(self._keys)
+            await self._store.write(path, encode_heartbeat(heartbeat, keys.signing_key))
 
     async def _check_lineages(self, state: ClusterState) -> None:
         """The store may have been emptied, or mounted only now."""

@@ -111,9 +111,10 @@ class Questions:
     _parts: Parts
     _content: dict[str, bytes]
     _keys: SnapshotKeys
+    _kind: type[MemorySnapshotStore] = MemorySnapshotStore
 
     def _store(self) -> MemorySnapshotStore:
-        return MemorySnapshotStore(content=self._content)
+        return self._kind(content=self._content)
 
     def _fetcher(self) -> SnapshotFetcher:
         return self._parts.fetcher(self._store(), self._keys)

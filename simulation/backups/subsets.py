@@ -6,19 +6,21 @@ The oracle has the truth of a `World`, and parses names and JSON by itself.
 Note [A second refusal]
 -----------------------
 An offer is checked by names, sizes and its last object of the log. So one that leads
-through a truncated object may be refused again, with an offer that works. That one
-does not use the parts of a truncated merged object.
+through a truncated object may be refused again, with an offer that works. The parts
+of a truncated merged object are used only if they replace all of it.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from random import Random
 
 from attrs import define, field, frozen
 
+from e2d.archive.names import ClusterFolder
+from e2d.interfaces import StoredObject
 from e2d.model.recovery import RestoreOffer
 from simulation.backups.moves import MOVES
 from simulation.backups.oracle import Oracle
@@ -27,6 +29,7 @@ from simulation.backups.questions import Answer, Questions, Refusal
 from simulation.backups.running import Outcome, moves_of
 from simulation.backups.truth import Life
 from simulation.backups.world import World
+from simulation.snapshot_store import MemorySnapshotStore
 
 __all__ = ["run_subsets"]
 
@@ -37,6 +40,7 @@ Position = tuple[int, int]
 _NOWHERE = (0, 0)
 _COPIES = 25
 _FOR_AN_OPERATOR = re.compile("authentication|has begun|side by side")
+_WITNESS = re.compile("according to|heartbeat|change log")
 _KINDS = ["restore", "restore", "compact", "auth", "set back", "held saves", "users"]
 
 
@@ -52,6 +56,18 @@ class _RecordedWorld(World):
         if not self.moments or name not in self.moments[-1]:
             self.moments.append({key: content[key] for key in content if key != name})
         self.moments.append(dict(content))
+
+
+class _VersionedStore(MemorySnapshotStore):
+    """A store that is searched folder by folder, as a bucket with old versions is."""
+
+    async def landmarks(self) -> AsyncIterator[ClusterFolder | StoredObject]:
+        places = (
+            ClusterFolder.parse("/".join(stored.name.split("/")[:2])) or stored
+            for stored in await self.objects()
+        )
+        for place in dict.fromkeys(places):
+            yield place
 
 
 @frozen
@@ -110,7 +126,9 @@ def _best(world: World, copy: _Copy) -> Position:
         if {f"{name}.snap", f"{name}.json"} <= copy.whole.keys():
             folder = name.rpartition("/")[0]
             logged = set[int]().union(*_logs(copy.whole, folder))
-            logged = logged.difference(*_logs(copy.torn, folder))
+            for torn in _logs(copy.torn, folder):
+                if not logged.issuperset(torn):
+                    logged.difference_update(torn)
             revision = capture.state.revision
             while revision + 1 in logged:
                 revision += 1
@@ -148,7 +166,11 @@ class _Judge:
 
     @property
     def _ask(self) -> Questions:
-        return Questions(self._world.parts, self._copy.objects, self._world.all_keys)
+        objects = self._copy.objects
+        # rsync, whose temporary names begin with a dot, writes to no bucket.
+        is_bucket = len(objects) % 2 and not any("/." in name for name in objects)
+        kind = _VersionedStore if is_bucket else MemorySnapshotStore
+        return Questions(self._world.parts, objects, self._world.all_keys, kind)
 
     def _fail(self, kind: str, result: Answer | Refusal) -> None:
         words = result.source if isinstance(result, Answer) else result.words
@@ -163,6 +185,8 @@ class _Judge:
         for result in (self._ask.restore(None), automatic):
             if isinstance(result, Answer):
                 self._check_answer(result)
+            elif self._lacks_witness(result):
+                self._fail("no witness", result)
             given = max(map(_reached, self._given(result)), default=_NOWHERE)
             if given < _best(self._world, self._copy):
                 self._fail("newest not offered", result)
@@ -175,6 +199,15 @@ class _Judge:
                 self._fail("false alarm", result)
         elif best != _NOWHERE and not _FOR_AN_OPERATOR.search(result.words):
             self._fail("needless halt", result)
+
+    def _lacks_witness(self, refusal: Refusal) -> bool:
+        """Whether it does not say what, in a cluster's folder, shows a loss."""
+        whole = self._copy.whole
+        inside = _Copy({name: whole[name] for name in whole if name.count("/") > 1})
+        is_short = _known(inside) > _best(self._world, self._copy)
+        words = refusal.words
+        is_explained = _WITNESS.search(words) or _FOR_AN_OPERATOR.search(words)
+        return is_short and not self._copy.torn and not is_explained
 
     def _lacks_heartbeat(self, answer: Answer) -> bool:
         inside = (name for name in self._copy.objects if name.count("/") > 1)

@@ -16,6 +16,7 @@ EDITS = {
         (SURVEY, "[folder] is None:", "[folder] is None or folders[1:]:")
     ],
     "false alarm": [(HISTORIES, "(name.folder, name.revision) > (own", "() < (own")],
+    "no witness": [(HISTORIES, "self.require_no_traces()", "pass")],
     "no warning": [
         ("snapshots.fetching", "warning = _NO_HEARTBEAT", "warning = None"),
         (HISTORIES, "if later and generation is None:", "if False:"),

@@ -175,6 +175,9 @@ class MisreadTests(StoreCase):
         store = FailingStore(self.store)
         store.writes_left = 99
         store.upload = lambda _name, size: self.store.upload("elsewhere", size)
+        store.write = lambda name, content: self.store.write(
+            "elsewhere" if name.endswith(".snap") else name, content
+        )
         self.assertRaises(StoreError, self.rekey, store=store)
         self.verify()
 

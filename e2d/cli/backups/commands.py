@@ -139,6 +139,7 @@ def save(config: str | None, *, accept_loss: bool, as_json: bool) -> None:
             state = await taker.read_state()
             with progress_bar("saving", state.status.db_size_bytes) as progress:
                 taken = await taker.take(state, progress)
+            await taker.ensure_heartbeat(state)
             if accept_loss and taker.inventory is not None:
                 with as_failure(EtcdError):
                     loss = await taker.inventory.accept_loss(state, taken.name)
