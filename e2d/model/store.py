@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime
 from enum import Enum
+from math import inf
 
 from attrs import asdict, field, frozen
 
@@ -76,6 +77,7 @@ class StoredCluster:
     :param alive_after: the same, but only of a change that no copy or damage explains.
     :param last_write_at: the latest time at which its keys can have changed, by its own
         clock, so it never permits anything; None if it is not known.
+    :param write_seen_at: since when this node's looks have shown that time.
     """
 
     lineage: str
@@ -98,6 +100,7 @@ class StoredCluster:
     written_after: float | None = field(default=None, eq=False)
     alive_after: float | None = field(default=None, eq=False)
     last_write_at: datetime | None = field(default=None, eq=False)
+    write_seen_at: float = field(default=inf, eq=False)
 
 
 @frozen(kw_only=True)

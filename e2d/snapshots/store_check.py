@@ -34,6 +34,9 @@ that waits to join a cluster."""
 EMPTY_VALID_SECONDS = 30.0
 """How long a store counts as empty, since another node may write to it meanwhile."""
 
+_VERSION_ATTEMPTS = 3
+"""A server whose listing of old versions is broken must not prevent every restore."""
+
 _STALLED_SECONDS = 5.0
 """The most that one check adds to the time for which a heartbeat has stood still."""
 
@@ -61,6 +64,7 @@ class _Watch:
     written_after: dict[ClusterFolder, float | None] = field(factory=dict)
     alive_after: dict[ClusterFolder, float | None] = field(factory=dict)
     _advanced_after: dict[ClusterFolder, float | None] = field(factory=dict)
+    _writes: dict[ClusterFolder, tuple[datetime | None, float]] = field(factory=dict)
     _last: Mapping[ClusterFolder, object] = field(factory=dict)
     _last_asked_at: float | None = None
 
@@ -89,6 +93,16 @@ class _Watch:
         }
         self._note_life(_times(self._last), _times(beats))
         self._last, self._last_asked_at = beats, asked_at
+
+    def note_write(
+        self, folder: ClusterFolder, written_at: datetime | None, now: float
+    ) -> float:
+        """Return when a cluster's last write was first seen."""
+        known, seen_at = self._writes.get(folder, (None, now))
+        if known != written_at:
+            seen_at = now
+        self._writes[folder] = (written_at, seen_at)
+        return seen_at
 
     def _note_life(self, before: _Times, times: _Times) -> None:
         """A heartbeat that looks old may be a copy: it counts once another follows."""
@@ -131,6 +145,7 @@ class StoreCheck:
     _asking: bool = field(default=False, init=False)
     _elsewhere: Elsewhere = field(factory=Elsewhere, init=False)
     _elsewhere_until: float = field(default=0.0, init=False)
+    _version_failures: int = field(default=0, init=False)
 
     def current_answer(
         self, max_age: float = NOT_EMPTY_CHECK_SECONDS
@@ -184,6 +199,12 @@ class StoreCheck:
         if not newest or not name or checked.startswith(f"{name.folder}/"):
             return answer
         doubt, found = await deleted_after(self._store, name, newest.taken_at)
+        self._version_failures = self._version_failures + 1 if found.failure else 0
+        if found.failure is not None:
+            if self._version_failures < _VERSION_ATTEMPTS:
+                return _unclear(found.failure, answer)
+            self._log.warn("Cannot check for deleted backups: {why}", why=found.failure)
+            return answer
         if doubt is None:
             if found.unchecked not in (None, self._elsewhere.unchecked):
                 self._log.info("e2d {unchecked}", unchecked=found.unchecked)
@@ -229,6 +250,7 @@ class StoreCheck:
                 still_for=max(0.0, asked_at - watch.changed_at[folder]),
                 written_after=watch.written_after.get(folder),
                 alive_after=watch.alive_after.get(folder),
+                write_seen_at=watch.note_write(folder, each.last_write_at, now),
             )
             for folder, each in zip(beats, answer.clusters, strict=True)
         )

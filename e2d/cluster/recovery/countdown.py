@@ -72,16 +72,19 @@ def _time_left(
     view = situation.recovery
     _seconds, why = longest_watch(situation, found)
     is_automatic = view.order is None or view.order.by is None
+    # The restorer's report may be from before it heard the last voter's successor.
+    needs_watch = own_seconds > 0 or bool(unproved(found))
     watches = [
         (float(state.watch_seconds), Delay.WROTE_LATE if state.saw_writes else why)
         for node in view.others
         if (state := node.state).watch_seconds is not None
         and (node is choice.restorer or (node.state.saw_writes and is_automatic))
+        and (needs_watch or state.saw_writes)
     ]
     is_witness = why is Delay.WROTE_LATE and is_automatic
     if is_witness or choice.restorer.state.watch_seconds is None:
         watches.append((own_seconds, why))
-    return max(watches)
+    return max(watches, default=(0.0, Delay.NONE))
 
 
 def countdown(

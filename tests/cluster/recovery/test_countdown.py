@@ -4,12 +4,15 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.recovery.countdown import state_to_report
+from e2d.cluster.recovery.choosing import choose
+from e2d.cluster.recovery.countdown import countdown, state_to_report
 from e2d.cluster.recovery.documents import state_from_json, state_to_json
+from e2d.cluster.recovery.fencing import fences
 from e2d.cluster.recovery.rules import what_recovery_awaits
 from e2d.cluster.situation import Situation
-from tests.cluster.builders import NOW
-from tests.cluster.restores import POLICY, built, lost, store
+from e2d.model import RecoveryState
+from tests.cluster.builders import NOW, node, says, with_node
+from tests.cluster.restores import POLICY, SOURCE, built, lost, store
 
 
 class CountdownTests(SynchronousTestCase):
@@ -45,3 +48,15 @@ class CountdownTests(SynchronousTestCase):
         """A still heartbeat counts for nothing until the cluster seems lost."""
         seen = evolve(built(lost(store(1))), store=store(1, still_for=900.0), since={})
         self.assertIn("in 3 m", what_recovery_awaits(Situation(seen, POLICY)).reason)
+
+    def test_outdated_report(self):
+        """Once all voters are replaced, the restorer's earlier watch is not shown."""
+        state = RecoveryState(newest_backup=SOURCE.name, watch_seconds=3)
+        said = evolve(says(store=POLICY.store), recovery=state)
+        situation = Situation(with_node(lost(store(1, 2, 3)), node(4), said), POLICY)
+        (restorer,) = (n for n in situation.recovery.others if n.state == state)
+        choice = evolve(choose(situation), restorer=restorer)
+        self.assertIsNone(countdown(situation, choice, fences(situation), 0.0))
+        self.assertIn(
+            "3 s", countdown(situation, choice, fences(situation), 9.0).reason
+        )
