@@ -166,6 +166,18 @@ class LossTests(Case):
         self.store.content |= real
         self.assertNotIn("snapshot copy", self.log_of(self.assert_quiet))
 
+    def test_earlier_log_expires(self) -> None:
+        """The log of the generation before does not add to an inherited loss."""
+        folder = self.saving.names()[0].folder
+        real = self.remove(self.saving.names()[1])
+        self.review()
+        self.saving.put(LINEAGE, encode_lineage(OURS, 2))
+        self.take(1)
+        self.assertTrue(self.remove(f"{folder}/changes/"))
+        self.review()
+        self.store.content |= real
+        self.assert_quiet()
+
     def test_predecessor_returns(self) -> None:
         """A heartbeat in an emptied store does not deny earlier generations."""
         self.saving.put(LINEAGE, encode_lineage(OURS, 2))

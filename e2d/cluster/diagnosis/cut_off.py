@@ -61,10 +61,12 @@ def cut_off_conditions(situation: Situation) -> Sequence[Condition]:
     return () if heard else (QuorumUnheard(),)
 
 
-def serves_elsewhere(situation: Situation) -> str | None:
+def serves_elsewhere(situation: Situation, *, certain: bool = False) -> str | None:
     """
     That unreachable members serve, in a sentence: see Note [Cut off, or lost].
 
+    :param certain: whether to ignore a heartbeat that may only have been copied back.
+        A decision must not.
     :return: None if the store does not show that, or a restore is known to have
         replaced a cluster here: then an operator has to choose between the two.
     """
@@ -73,7 +75,9 @@ def serves_elsewhere(situation: Situation) -> str | None:
         return None
     for each in reversed(view.stored):
         names = _unreachable_voters(situation, each)
-        if 2 * len(names) > len(each.voters) and _beats(situation, each, since):
+        after = each.alive_after if certain else each.written_after
+        beats = after is not None and after >= since and _is_on_time(situation, each)
+        if 2 * len(names) > len(each.voters) and beats:
             return (
                 "the cluster still serves, but this node is cut off from"
                 f" {list_names(names)}: they are still writing their heartbeat to the"
@@ -92,10 +96,8 @@ def _unreachable_voters(situation: Situation, stored: StoredCluster) -> list[str
     )
 
 
-def _beats(situation: Situation, stored: StoredCluster, since: float) -> bool:
-    """Whether the heartbeat was written after that time, and the next is not late."""
-    if stored.alive_after is None or stored.alive_after < since:
-        return False
+def _is_on_time(situation: Situation, stored: StoredCluster) -> bool:
+    """Whether the next heartbeat is not late yet."""
     unasked = situation.observation.now - situation.recovery.store.asked_at
     still_for = stored.still_for + max(0.0, unasked - _ANSWER_SECONDS)
     most = HURRIED_INTERVALS * long_interval(situation.policy, stored)
@@ -120,7 +122,7 @@ def explain_cut_off(step: Wait | Halt, situation: Situation) -> Wait | Halt:
     """Say first that the cluster serves, and take back advice for one that is lost."""
     if step.code not in _LOOKS_LOST:
         return step
-    serves = serves_elsewhere(situation)
+    serves = serves_elsewhere(situation, certain=True)
     if serves is None and step.code in _WITHOUT_QUORUM:
         serves = _serves_in_ring(situation)
     if serves is None:

@@ -190,10 +190,10 @@ def _needs_a_person(situation: Situation) -> Halt | None:
     if view.store.doubt is not None and not _is_listed_elsewhere(view):
         offers = store_advice(situation)
         advice = offers or _NAME_ONE
-        if view.store.unlisted or view.store.has_lost:
-            advice = "if the store is still being copied, wait; otherwise, " + advice
         if ways := view.store.elsewhere.ways:
             advice = joined("; or, ", (*ways, advice) if offers else ways)
+        if view.store.unlisted or view.store.has_lost:
+            advice = "if the store is still being copied, wait; otherwise, " + advice
         return not_by_itself(view, view.store.doubt, advice)
     if newest is not None and newest.cluster_name not in (None, policy.cluster_name):
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"

@@ -94,7 +94,10 @@ class InventoryCheck:
         old = state.inventory or self._empty(state.folder)
         try:
             # A longer retention counts only once it is recorded.
-            new = await self._compare(evolve(self._expected(state), rules=old.rules))
+            expected = evolve(self._expected(state), rules=old.rules)
+            if expected.folder != state.folder:  # the log of that generation expires
+                expected = evolve(expected, spans=())
+            new = await self._compare(expected)
             if new.folder != state.folder and not new.loss:
                 new = await self._compare(self._empty(state.folder))
         except StoreError as error:
@@ -239,7 +242,10 @@ class InventoryCheck:
             Logger().warn("Cannot check whether old backups vanish: {why}", why=why)
 
     def _log_return(self, state: ClusterState, new: Inventory) -> None:
-        Logger().info("The vanished backups are back")
+        Logger().info(
+            "The vanished backups are listed again; {verify} checks the content of one",
+            verify=Command("e2d snapshot verify VERSION"),
+        )
         if new.snapshots and not _last_snapshot(state).issubset(new.snapshots):
             Logger().warn(
                 "Backups made since {since} UTC are missing. If a mount now hides them,"

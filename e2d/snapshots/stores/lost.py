@@ -33,7 +33,7 @@ from e2d.interfaces.snapshot_store import (
 )
 from e2d.model.store import Elsewhere, FoundingClaim, StoreAnswer, StoreState
 from e2d.snapshots.stores.as_of import StoreAsOf
-from e2d.snapshots.stores.listing import catalogue_in, named_by_heartbeat
+from e2d.snapshots.stores.listing import catalogue_in, heartbeat_in, named_by_heartbeat
 from e2d.snapshots.stores.versions import folders_in, skim, versions_of
 
 _MARGIN = timedelta(hours=1)
@@ -128,6 +128,9 @@ async def _in_later_folders(
             last = await _last_snapshot(store.url, versions, later)
             if last and not last.is_latest and last.made_at > since:
                 saved[later] = last
+    if saved and (beat := await heartbeat_in(store, own)):  # the cluster may be idle
+        since = beat.written_at - _CLOCK_SKEW
+        saved = {later: last for later, last in saved.items() if last.made_at > since}
     return _way_back(store, saved)
 
 

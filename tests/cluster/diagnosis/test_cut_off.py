@@ -9,7 +9,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.codes import Code
-from e2d.cluster.diagnosis.cut_off import RECONNECT
+from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
 from e2d.cluster.situation import Situation
 from e2d.model import Starting
 from e2d.status.order_status import recovery_report
@@ -87,8 +87,10 @@ class StatusTests(SynchronousTestCase):
         self.assert_lost(cut_off(seconds=9.0))
 
     def test_repaired_heartbeat(self):
-        """One that was only copied back proves nothing."""
-        self.assert_lost(cut_off(store(1, 2, 3, moved=True, written_after=NOW - 10.0)))
+        """One that was only copied back proves nothing, but still delays a restore."""
+        seen = cut_off(store(1, 2, 3, moved=True, written_after=NOW - 10.0))
+        self.assert_lost(seen)
+        self.assertIsNotNone(serves_elsewhere(Situation(seen, POLICY)))
 
     def test_lost_since(self):
         """Neither does one whose successor is late, or a store that has gone silent."""

@@ -190,6 +190,10 @@ class VersionTests(ProxiedTestCase):
         self.assertEqual(found.choices[0].arguments, ("--generation", "1"))
         doubt, _ = await lost.deleted_after(self.store, older, NOON.replace(year=2200))
         self.assertIsNone(doubt)
+        self.proxy.faults = {"versions": repeat(refuse(401, "Unauthorized"))}
+        self.assertIsNone((await look()).newest)
+        await check._update_answer()
+        self.assertIsNotNone((await look()).newest)
 
     @driven
     async def test_search_among_markers(self) -> None:
