@@ -481,6 +481,9 @@ def lost_after_joining(run: RecoveryRun) -> None:
     disk = new.machine.mount.disk
     run.until(lambda: disk.etcd and disk.etcd.node.votes, None)
     run.switch_off(dead)
+    if run.simulation.seed % 2:  # an etcd that is adopted has no known position
+        run.simulation.kill(new)
+        run.simulation.start(new)
     empty = run.add(2)
     run.switch_on(empty)
     run.simulation.run(2 * HEARD)

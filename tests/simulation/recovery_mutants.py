@@ -352,7 +352,7 @@ MUTANTS = (
     # -- members that are cut off
     _mutant(
         "a new member does not say that it has no quorum",
-        ("lost_after_joining", 0, "comeback"),
+        ("lost_after_joining", 1, "comeback"),
         (
             "cluster.announcement",
             "if known is None or",
