@@ -392,7 +392,9 @@ class SnapshotTaker:
             await self._check_lineages(state)
         with as_failure(EtcdError, StoreError, ArchiveError):
             taken = await self._take(state, progress)
-        inventory = self.inventory and self.inventory.value_with(state, taken.name)
+        inventory = None
+        if self.inventory is not None:
+            inventory = self.inventory.value_with(state, taken.name)
         own = self._unrecorded = _Unrecorded(taken, state.recorded_at, inventory)
         try:
             await self._record(own)
