@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime
 from enum import Enum
-from math import inf
 
 from attrs import asdict, field, frozen
 
@@ -100,7 +99,7 @@ class StoredCluster:
     written_after: float | None = field(default=None, eq=False)
     alive_after: float | None = field(default=None, eq=False)
     last_write_at: datetime | None = field(default=None, eq=False)
-    write_seen_at: float = field(default=inf, eq=False)
+    write_seen_at: float | None = field(default=None, eq=False)
 
 
 @frozen(kw_only=True)

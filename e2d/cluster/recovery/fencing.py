@@ -554,7 +554,8 @@ def _outlives_quorum(situation: Situation, stored: StoredCluster) -> bool:
     if stored.last_write_at is not None:  # a clock that is ahead only causes a wait
         seen = situation.observation
         age = (seen.now_at - stored.last_write_at).total_seconds()
-        if min(seen.now - age, stored.write_seen_at) > since + _LAST_SEGMENT_SECONDS:
+        latest = inf if stored.write_seen_at is None else stored.write_seen_at
+        if min(seen.now - age, latest) > since + _LAST_SEGMENT_SECONDS:
             return True
     return stored.written_after is not None and stored.written_after >= since
 
