@@ -294,14 +294,14 @@ class SnapshotService(PeriodicService):
                 self._repeater.wake()  # to drop the failure, which is outdated now
             return WATCH_SECONDS
         await unlogged.look()
-        # After a failure the review waits for the next attempt.
-        reviews = self._problem is None and self._is_review_due()
-        if (reviews or self._is_due_early()) and not self._taking:
+        if (self._is_review_due() or self._is_due_early()) and not self._taking:
             self._repeater.wake()
         return WATCH_SECONDS
 
     def _is_review_due(self) -> bool:
-        if (inventory := self._taker.inventory) is None:
+        """While snapshots fail, the status warns already, and the review waits."""
+        inventory = self._taker.inventory
+        if inventory is None or self._problem is not None:
             return False
         pause = min(REVIEW_SECONDS, 10 * self._interval)
         if self._has_loss() or inventory.hole:
