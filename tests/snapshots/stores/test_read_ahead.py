@@ -3,6 +3,7 @@
 from io import BytesIO
 
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.change_log import LogName, LogObject
 from e2d.archive.refusals import LogBroken
@@ -10,7 +11,6 @@ from e2d.interfaces import StoreError
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.stores.objects import read_in_pool
 from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL, WIDE, CallsAhead
-from tests.harness.cases import SynchronousTestCase
 from tests.snapshots.changes.logged import Logging, result
 
 
