@@ -412,7 +412,8 @@ class ReloadTests(DaemonTestCase):
             signers.append(asked.headers["Authorization"])
             demand_encryption("aws:kms", KMS_KEY)(asked)  # it signs with a good key
 
-        proxy.faults = {kind: repeat(bucket) for kind in [*KINDS, "remove"]}
+        kinds = [*KINDS, "remove", "versions"]
+        proxy.faults = {kind: repeat(bucket) for kind in kinds}
         s3 = {"endpoint": proxy.endpoint, "sse": "aws:kms", "kmsKeyId": KMS_KEY}
         url = f"s3://{server.bucket()}/etcd/"
         node.configure(snapshot={"file": url, "interval": "1s", "s3": s3})
