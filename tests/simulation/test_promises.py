@@ -72,10 +72,15 @@ def promises_in(name: str, seed: int, pings=None) -> list[LossCost]:
 
     def story(run: RecoveryRun) -> None:
         def look() -> None:
+            run.simulation.watches.remove(look)
             check_promises(run, said, pings)
-            run.simulation.after(0.25, look)
 
-        look()
+        def plan_look() -> None:
+            # A timer runs before the daemons' clocks have advanced, and a watch after.
+            run.simulation.watches.append(look)
+            run.simulation.after(0.25, plan_look)
+
+        plan_look()
         scenario.story(run)
 
     evolve(scenario, story=story, make_ring=gossip_ring).run(seed)
