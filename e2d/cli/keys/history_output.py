@@ -157,7 +157,8 @@ def _change_lines(found: _ShownChanges) -> Iterator[Line]:
     shown = sorted({*found.last, *found.deletes}, key=lambda entry: entry.revision)
     yield from _history_table(shown)
     if left_out := found.count - len(shown):
-        yield Line(f"{left_out:,} earlier changes are not shown: see --limit.")
+        changes = "change is" if left_out == 1 else "changes are"
+        yield Line(f"{left_out:,} earlier {changes} not shown: see --limit.")
 
 
 def _advice(found: _ShownChanges, diff: DiffCommand) -> Iterator[Line]:

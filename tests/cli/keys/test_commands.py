@@ -137,6 +137,7 @@ class HistoryTests(SynchronousTestCase):
             r"\A! revision 5 +deleted 10 keys.*\n  revision 9 .*\n3 earlier.*\n"
             r".*\n  diff 4\n",
         )
+        self.assertIn("1 earlier change is not shown", self.shown(history, limit=3))
 
     def test_put_between_deletes(self) -> None:
         """The revision before all the deletes is offered too."""
