@@ -21,6 +21,15 @@ GET = f"{BIN}/etcdctl get kept --print-value-only"
 KEEP = "-o Dpkg::Options::=--force-confold"
 NEXT_BUILD = f"{__version__}.1-next"
 PROGRAMS = "find /opt /usr -name '*e2d' -o -name 'e2d*' -o -lname '/opt/e2d/*'"
+DRILL_EACH_SNAPSHOT = f"sed -i 's/delay: 1s/&, every: 1/' {CONFIG}"
+OLD_CODE = "find /usr/lib/python3 -name 'e2d*'"
+METRICS = r"""python3 -c '
+import socket
+daemon = socket.socket(socket.AF_UNIX)
+daemon.connect("/run/e2d/e2d.sock")
+daemon.sendall(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")
+print(daemon.makefile().read())
+'"""
 AGENT = "systemctl show --value -p InvocationID e2d-agent"
 WRITER = f"""
 count=0
@@ -28,6 +37,14 @@ while etcdctl --command-timeout={scaled(60):g}s put $1/$((count += 1)) x; do
     echo $1/$count >>/root/written
     sleep 0.1
 done
+"""
+PLAIN_UNIT = f"""\
+[Service]
+Type=notify
+ExecStart=/usr/libexec/e2d/start
+User=e2d
+RuntimeDirectory=e2d
+StateDirectory=e2d e2d-host
 """
 GLIBC_SPEC = """\
 Name: glibc
@@ -248,10 +265,89 @@ class TakeoverTests(BundleTestCase):
         said = self.replace(host, f"{APT} install {deb()}", "/opt/e2d/releases/")
         self.assertIn("e2d.e2db", said)
         host.sh("test ! -e /usr/local/bin/etcdctl")
-        self.assertEqual(host.sh("find /usr/lib/python3 -name 'e2d*'"), "")
+        self.assertEqual(host.sh(OLD_CODE), "")
         self.assertNotRegex(host.sh("runuser -u e2d -- twistd3 --help"), "e2d|cache")
         host.sh(f"{APT} autopurge; ls /usr/bin/etcd /var/lib/etcd")
         host.sh("systemctl is-active writer; systemctl stop writer")
+
+    def test_before_configuration(self) -> None:
+        """A daemon of 1.1.0 keeps working when dpkg has deleted its files."""
+        host = self.installed(deb=package_of(RELEASE_1_1_0))
+        host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
+        add_store(host)
+        host.sh(DRILL_EACH_SNAPSHOT)
+        start(host)
+        self.drill_while_unpacked(host, deb())
+        self.replace(host, "dpkg --configure e2d", "/opt/e2d/releases/")
+        self.assertEqual(host.sh(OLD_CODE), "")
+
+    def drill_while_unpacked(self, host: Host, new: str) -> None:
+        """Unpack a deb, and check that the old version has metrics and drills."""
+        self.wait_for_drills(host, 1)
+        host.sh(f"dpkg --unpack {new}")
+        self.assertIn('version="1.1.0"', host.sh(METRICS))
+        host.sh("/opt/e2d/package/bin/e2d snapshot save")
+        self.wait_for_drills(host, 2)
+
+    def wait_for_drills(self, host: Host, count: int) -> None:
+        """Wait until so many drills have passed, and no job would delay a reexec."""
+        host.wait(f"""
+            test $(journalctl | grep -c 'passed a restore drill') = {count}
+            PATH=/opt/e2d/package/bin:$PATH e2d status --json | grep -F '"jobs": []'
+        """)
+
+    def test_reexec_refused(self) -> None:
+        """The old code stays while the old daemon runs, and a removal deletes it."""
+        host = self.running(package_of(RELEASE_1_1_0))
+        host.sh(f"echo 'misspelled: 1' >>{CONFIG}")
+        self.assertIn("not running yet", host.sh(f"{APT} install {deb()}"))
+        self.assertIn('version="1.1.0"', host.sh(METRICS))
+        host.sh("dpkg --remove e2d")
+        self.assertEqual(host.sh(OLD_CODE), "")
+
+    def test_abandoned(self) -> None:
+        """After a full disk or a way back, the daemon has its own files again."""
+        released = package_of(RELEASE_1_1_0)
+        host = self.running(released)
+        files = "/usr/lib/python3/dist-packages/e2d"
+        listing = f"find {files} /proc/{host.unit('MainPID')}/root{files}"
+        listing += " | grep -v __pycache__ | sort"
+        before = (processes(host), host.sh(listing))
+        host.sh("mount -t tmpfs -o size=1m tmpfs /opt")
+        said = host.attempt(f"dpkg -i {deb()}").out
+        self.assertRegex(said, "(?s)keeps its code.*No space left")
+        self.assertEqual((processes(host), host.sh(listing)), before)
+
+        host.sh(f"umount /opt; dpkg --unpack {deb()}")
+        self.replace(host, f"dpkg -i {released}", "/usr/bin/")
+        self.assertEqual((processes(host), host.sh(listing)), before)
+
+    def test_dpkg_killed(self) -> None:
+        """If only preinst has run, Debian's next package still runs its own code."""
+        host = self.running(package_of(RELEASE_1_1_0))
+        host.sh(f"dpkg-deb --control {deb()} /root/control")
+        said = host.sh("DPKG_MAINTSCRIPT_PACKAGE=e2d /root/control/preinst upgrade")
+        self.assertIn("keeps its code", said)
+        self.replace(host, f"{APT} install {package()}", "/usr/bin/")
+        self.assertIn(f'version="{__version__}"', host.sh(METRICS))
+        self.assertEqual(host.sh("find /usr/lib/python3 -name .running"), "")
+
+    def test_unit_without_sandbox(self) -> None:
+        """The package warns, and mounts nothing for the whole machine."""
+        host = self.installed(deb=package_of(RELEASE_1_1_0))
+        host.write("/etc/systemd/system/e2d.service", PLAIN_UNIT)
+        host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}; systemctl daemon-reload")
+        host.sh("systemctl start e2d")
+        self.assertIn("cannot keep the code", host.sh(f"dpkg --unpack {deb()} 2>&1"))
+        self.assertEqual(host.sh(OLD_CODE), "")
+        self.assertIn("has taken over", host.sh("dpkg --configure e2d"))
+
+    def running(self, debians: str) -> Host:
+        """A host on which Debian's own package runs a cluster of one."""
+        host = self.installed(deb=debians)
+        host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
+        start(host)
+        return host
 
     def test_back(self) -> None:
         """The manual's command leads back to Debian's package, and empties /opt."""
@@ -265,9 +361,7 @@ class TakeoverTests(BundleTestCase):
 
     def there_and_back(self, debians: str) -> Host:
         """Run the bundled etcd on the data of Debian's, and then Debian's again."""
-        host = self.installed(deb=debians)
-        host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
-        start(host)
+        host = self.running(debians)
         self.replace(host, f"{APT} install {deb()}", "/opt/e2d/releases/")
         host.sh("systemctl restart e2d; etcdctl put kept yes")
         (back,) = commands("The self-contained packages")
@@ -281,9 +375,10 @@ class TakeoverTests(BundleTestCase):
         host.install("etcd-server")
         host.install(package_of(RELEASE_1_1_0).replace("/e2d_", "/e2d-agent_"))
         add_store(host)
-        host.sh("systemctl enable --now e2d-agent")
-        host.wait("e2d snapshot save")
-        host.install(deb("e2d-agent"))
+        host.sh(f"{DRILL_EACH_SNAPSHOT}; systemctl enable --now e2d-agent")
+        self.drill_while_unpacked(host, deb("e2d-agent"))
+        host.sh("dpkg --configure e2d-agent")
+        self.assertEqual(host.sh(OLD_CODE), "")
         host.wait("pgrep -u e2d -f /opt/e2d/releases/; e2d snapshot verify --drill")
 
 
