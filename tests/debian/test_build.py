@@ -52,6 +52,7 @@ class BuildTests(DebianTestCase):
         builder().sh(f"""
             umask 077; cp -r {SHARED}/source /srv/other; chown -R nobody /srv/other
             cd /srv/other; rm -r build; export TZ=UTC-14 LC_ALL=C HOME=/srv/other
+            touch -d 2020-01-01 docs/index.rst
             setpriv --reuid=nobody --regid=nogroup --clear-groups make deb
             cd build/deb; for each in *.deb; do cmp $each $(dirname {first})/$each; done
         """)
