@@ -38,7 +38,7 @@ while etcdctl --command-timeout={scaled(60):g}s put $1/$((count += 1)) x; do
     sleep 0.1
 done
 """
-PLAIN_UNIT = f"""\
+PLAIN_UNIT = """\
 [Service]
 Type=notify
 ExecStart=/usr/libexec/e2d/start
