@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -36,6 +37,9 @@ The connection flags of etcdctl that take no value. Like `_FLAGS_WITH_VALUE`, th
 from the global options in ``etcdctl --help``.
 """
 
+_RUN_PROGRAMS = {"lock", "watch"}
+"""The commands of etcdctl that can run a program, which inherits their environment."""
+
 
 @click.command(context_settings={"allow_interspersed_args": False})
 @daemon_options
@@ -49,7 +53,7 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
 
     Flags of etcdctl go behind its command, and replace what e2d would set: --endpoints
     chooses a member. The daemon must be running, unless it is a backup agent, whose own
-    member is used. The exit code is that of etcdctl.
+    member is used. No proxy is used. The exit code is that of etcdctl.
     """  # noqa: D301 - click's mark of a paragraph that is not wrapped
     if "ETCDCTL_ENDPOINTS" in os.environ:
         raise WrongUsage("ETCDCTL_ENDPOINTS may name another cluster: unset it")
@@ -74,6 +78,7 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
         etcd_directory = os.path.dirname(configuration.etcd.binary or "")
         program = shutil.which("etcdctl", path=etcd_directory)
     program = program or _default_program(version)
+    os.environ["NO_PROXY"] = _no_proxy(words[0], given.get("endpoints", [urls]))
     if len(logins) > 1 and "user" not in given and _is_refused(program, flags, given):
         flags["user"] = logins[1]
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it
@@ -98,6 +103,23 @@ def _connection_flags(words: Sequence[str]) -> dict[str, list[str]]:
             if name in _FLAGS_WITH_VALUE and not equals:
                 given[name].append(next(remaining, ""))
     return given
+
+
+def _no_proxy(command: str, endpoints: Sequence[str]) -> str:
+    """
+    The ``NO_PROXY`` with which etcdctl reaches the members directly.
+
+    That is all hosts, since ``--cluster`` finds more members. But a program that
+    etcdctl runs may need its proxy. Go prefers this variable to ``no_proxy``:
+    https://pkg.go.dev/golang.org/x/net/http/httpproxy#FromEnvironment
+
+    :param endpoints: lists of URLs, perhaps with their flag.
+    """
+    if command not in _RUN_PROGRAMS:
+        return "*"
+    own = os.environ.get("NO_PROXY") or os.environ.get("no_proxy")
+    addresses = re.sub(r"--endpoints[=,]|\w+://|/", "", ",".join(endpoints))
+    return own if own == "*" else ",".join(filter(None, (own, addresses)))
 
 
 def _environment(flags: dict[str, str], given: Container[str]) -> dict[str, str]:

@@ -19,7 +19,12 @@ from tests.options import long
 from tests.packaging.tree import ROOT
 
 NUMBERS = (15, 16, 17)
-CLIENT = "cd keep/client; etcdctl --cacert ca.crt --endpoints https://10.77.0.16:2379"
+PROXY = "http://127.0.0.1:3128"
+"""Nothing listens there, on any of the test's machines."""
+CLIENT = (
+    "cd keep/client; NO_PROXY='*' etcdctl --cacert ca.crt"
+    " --endpoints https://10.77.0.16:2379"
+)
 ADMIN = f"{CLIENT} --cert client.crt --key client.key"
 OF_THE_MACHINE = re.compile(r"E2D-W5[012]|known bugs")
 """Warnings of a busy machine, and of the etcd that it has."""
@@ -50,7 +55,7 @@ class GettingStartedTests(SynchronousTestCase):
         reader.type_next(self.laptop)
 
     def shell(self, network, number):
-        """A shell on a new machine."""
+        """A shell on a new machine, whose proxy does not lead to the cluster."""
         home = self.root / str(number)
         home.mkdir()
         variables = {
@@ -58,6 +63,8 @@ class GettingStartedTests(SynchronousTestCase):
             "PYTHONPATH": str(ROOT),
             "XDG_RUNTIME_DIR": str(home),
         }
+        for name in ("http_proxy", "https_proxy", "all_proxy", "grpc_proxy"):
+            variables[name] = variables[name.upper()] = PROXY
         return shell_at(network.machine_of_two(number), home, variables)
 
     def sh(self, line, shell=None):
@@ -93,6 +100,16 @@ class GettingStartedTests(SynchronousTestCase):
             url = f"https://10.77.0.{number}:2379"
             self.assertEqual(status["etcd"]["client_url"], url)
 
+    def assert_no_proxy(self):
+        """Clients connect directly, but a program under a lock keeps its proxy."""
+        shell = self.shells[0]
+        self.sh("e2d etcdctl endpoint health --cluster", shell)
+        lock = "no_proxy=own e2d etcdctl lock a printenv https_proxy NO_PROXY"
+        self.assertIn(f"{PROXY}\nown,10.77.0.", self.sh(lock, shell))
+        said = self.sh(f"{lock} --endpoints https://10.77.0.17:2379", shell)
+        self.assertIn("own,10.77.0.17:2379\n", said)
+        self.assertIn(".17:", self.sh("e2d endpoints -c node/e2d.yaml", shell))
+
     def lose_all_and_restore(self):
         """Follow the rest of the page. Then only keep/ and the store are left."""
         self.reader.type_next(self.shells[0])
@@ -109,6 +126,7 @@ class GettingStartedTests(SynchronousTestCase):
     def test_page(self) -> None:
         """The cluster is closed to strangers, has no warning, and can be restored."""
         self.assert_no_warning()
+        self.assert_no_proxy()
         self.assertNotEqual(self.laptop(f"{CLIENT} get greeting").returncode, 0)
         self.sh("cd keep; e2d snapshot verify -c node/e2d.yaml --open-with escrow.key")
         self.lose_all_and_restore()

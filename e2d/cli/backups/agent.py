@@ -35,7 +35,7 @@ Before etcd 3.5.10, use a later etcdutl 3.5. Delete the file: it is not encrypte
 _SHRINK = """\
 The file has history that may exceed etcd's quota, and etcd then refuses writes. So once
 all members have logged "finished scheduled compaction", run with your etcdctl options:
-  etcdctl defrag --cluster --command-timeout 10m && etcdctl alarm disarm"""
+  NO_PROXY='*' etcdctl defrag --cluster --command-timeout 10m && etcdctl alarm disarm"""
 
 
 async def recognize(client: EtcdClient, store: ISnapshotStore) -> ClusterFolder | None:

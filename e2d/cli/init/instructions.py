@@ -69,7 +69,7 @@ def next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
         address = Address(host, configuration.client.listen.port)
         yield "4. Connect as a client, in keep/client/:"
         yield _pasted(
-            "etcdctl --cacert ca.crt --cert client.crt --key client.key",
+            "NO_PROXY='*' etcdctl --cacert ca.crt --cert client.crt --key client.key",
             *("--endpoints", f"https://{address}", "member", "list"),
         )
     else:
