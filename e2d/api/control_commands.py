@@ -16,6 +16,7 @@ from attrs import asdict
 from e2d.api.documents import preview_document
 from e2d.api.request_parsing import (
     BadRequest,
+    parse_caller,
     parse_empty,
     parse_given_order,
     parse_key,
@@ -227,6 +228,25 @@ def wait_commands(
         return dict(to_json(WaitAnswer(await checks[condition]())))
 
     return {f"/wait/{name}": Command("wait", partial(run, name)) for name in checks}
+
+
+def reservation_commands(
+    reserve: Callable[[int], Awaitable[str | None]],
+    withdraw: Callable[[int], Awaitable[None]],
+) -> dict[str, Command]:
+    """The control commands of ``e2d wait --reserve``."""
+
+    async def take(body: bytes, _by: str) -> Document:
+        return dict(to_json(WaitAnswer(await reserve(parse_caller(body)))))
+
+    async def give_back(body: bytes, _by: str) -> Document:
+        await withdraw(parse_caller(body))
+        return {}
+
+    return {
+        "/wait/reserve": Command("reserve the turn to stop", take),
+        "/wait/withdraw": Command("give back the turn to stop", give_back),
+    }
 
 
 def backup_wait_commands(

@@ -94,6 +94,12 @@ def parse_wait(body: bytes) -> tuple[BackupGoal | None, float]:
         return goal, (fields.optional("waited_ms", _milliseconds) or 0) / 1000
 
 
+def parse_caller(body: bytes) -> int:
+    """Parse the number that identifies one run of ``e2d wait --reserve``."""
+    with _request(body, "caller") as fields:
+        return fields.required("caller", check.integer)
+
+
 def parse_pause(body: bytes, *, now_at: datetime, by: str) -> Pause:
     """
     Parse a request to pause e2d.

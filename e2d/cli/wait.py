@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import secrets
 import signal
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 
 import click
 
@@ -23,7 +24,7 @@ from e2d.cli.terminal import (
 )
 from e2d.config.quantities import parse_duration
 from e2d.status.document import Status, WaitAnswer
-from e2d.status.json_form import to_json
+from e2d.status.json_form import Document, to_json
 
 _LEAST_PAUSE_SECONDS = 0.2
 _MOST_PAUSE_SECONDS = 2.0
@@ -45,6 +46,30 @@ class _TimeIsUp(BaseException):
     """The time limit was reached. Like an interrupt, it can be raised anywhere."""
 
 
+class _Reservation:
+    """Asks for the turn to stop, and gives it back if the block is interrupted."""
+
+    def __init__(self) -> None:
+        self._body: Document = {"caller": secrets.randbits(48)}
+        self._path: str | None = None
+
+    def ask(self, path: str) -> Document:
+        """Ask the daemon at a socket once."""
+        self._path = path
+        return exchange.post(path, "wait/reserve", self._body)
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: object, _traceback: object) -> None:
+        if self._path is None or not isinstance(error, _TimeIsUp | click.Abort):
+            return
+        try:
+            exchange.post(self._path, "wait/withdraw", self._body)
+        except (exchange.NoAnswer, click.ClickException):
+            echo("this node may have the turn to stop until that expires", err=True)
+
+
 @click.command()
 @click.option(
     "--for",
@@ -57,9 +82,18 @@ class _TimeIsUp(BaseException):
 @click.option(
     "--timeout", metavar="DURATION", help="The time limit, such as 5m.  [default: none]"
 )
+@click.option(
+    "--reserve",
+    is_flag=True,
+    help="With safe-to-stop: also take the cluster's one turn to stop.",
+)
 @daemon_options
 def wait(
-    where: DaemonLocation, conditions: tuple[str, ...], timeout: str | None
+    where: DaemonLocation,
+    conditions: tuple[str, ...],
+    timeout: str | None,
+    *,
+    reserve: bool,
 ) -> None:
     """
     Wait until a condition holds on this node, even if e2d has not started yet.
@@ -69,7 +103,8 @@ def wait(
     joined: the same, or the cluster has all its members and this node can replace one.
 
     safe-to-stop: a majority serves without this node, and its member is not waiting to
-    be removed or replaced.
+    be removed or replaced. With --reserve, other nodes then wait until this machine has
+    rebooted and caught up, or has not rebooted for 10 minutes.
 
     backed-up: the snapshot store has all keys that were written before this command.
 
@@ -78,10 +113,17 @@ def wait(
     if len(conditions) > 1:
         raise click.UsageError("give --for once; run one command for each condition")
     [condition] = conditions
+    if reserve and condition != "safe-to-stop":
+        raise click.UsageError("--reserve works only with --for safe-to-stop")
+    reservation = _Reservation() if reserve else None
     reason = "e2d has not answered"
     try:
-        with aborting_on_interrupt(), _time_limit(timeout):
-            for latest in _reasons(where, condition):
+        with (
+            reservation or nullcontext(),
+            aborting_on_interrupt(),
+            _time_limit(timeout),
+        ):
+            for latest in _reasons(where, condition, reservation):
                 reason = latest
     except _TimeIsUp:
         raise Failed(f"not {condition} after {timeout}: " + reason) from None
@@ -90,7 +132,9 @@ def wait(
         raise
 
 
-def _reasons(where: DaemonLocation, condition: str) -> Iterator[str]:
+def _reasons(
+    where: DaemonLocation, condition: str, reservation: _Reservation | None
+) -> Iterator[str]:
     """Poll the daemon until a condition holds, yielding each reason why it does not."""
     began = time.monotonic()  # noqa: TID251 - no reactor
     answer = WaitAnswer("")
@@ -107,7 +151,11 @@ def _reasons(where: DaemonLocation, condition: str) -> Iterator[str]:
                 )
             yield answer.reason or "e2d is still checking; " + status.plan.reason
             body = {"goal": to_json(answer.goal), "waited_ms": int(waited * 1000)}
-            sent = exchange.post(path, f"wait/{condition}", body)
+            sent = (
+                reservation.ask(path)
+                if reservation
+                else exchange.post(path, f"wait/{condition}", body)
+            )
             answer = understood(WaitAnswer, sent)
         except exchange.NoAnswer as error:
             answer = WaitAnswer(f"e2d does not answer: {error}", answer.goal)

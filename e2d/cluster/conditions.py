@@ -190,6 +190,17 @@ class DefragPays:
     """Defragmenting the local member would free enough space to be worthwhile."""
 
 
+@frozen
+class ReservationUnused:
+    """
+    The member that has reserved the turn to stop still serves.
+
+    :param writes: of the restart record, so that a renewal starts the time again.
+    """
+
+    writes: int
+
+
 Condition = (
     RemovalEvidence
     | CaughtUp
@@ -216,4 +227,5 @@ Condition = (
     | SuccessorRuns
     | PromisesAwaited
     | DefragPays
+    | ReservationUnused
 )

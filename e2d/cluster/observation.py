@@ -75,6 +75,7 @@ class Observation:
     :param now_at: wall-clock time, only for the end of a pause and the age of a
         snapshot.
     :param started: when this e2d made its first observation, in seconds like ``now``.
+    :param boot_id: identifies this boot of the machine.
     :param local_name: the name that this node's member has, or will have.
     :param child: the etcd process.
     :param data: the data directory; None while etcd runs on it.
@@ -161,6 +162,7 @@ class Observation:
     child: ChildState
     data: DataState | None
     started: float = -inf
+    boot_id: str | None = None
     data_in_place: bool = True
     status: EtcdStatus | None = None
     members: tuple[EtcdMember, ...] | None = None

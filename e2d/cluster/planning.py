@@ -44,6 +44,7 @@ from e2d.cluster.recovery.rules import (
     wait_for_recovery,
 )
 from e2d.cluster.recovery.two_clusters import report_other_cluster
+from e2d.cluster.restarts.reservation import reservation_conditions
 from e2d.cluster.rollback import rollback_conditions, set_aside_old_data
 from e2d.cluster.serving import (
     alarm_raised,
@@ -202,5 +203,6 @@ def conditions(situation: Situation) -> Sequence[Condition]:
         *hearing_conditions(situation),
         *recovery_conditions(situation),
         *defrag_conditions(observation),
+        *reservation_conditions(situation),
         *backup_conditions(observation),
     )

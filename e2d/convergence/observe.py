@@ -102,6 +102,7 @@ class Observer:
     :param override: ``overrideName``, which wins over every other name.
     :param fresh_name: the name for a member that never had one.
     :param nonce: returns n random bytes, for the id of a proposal to create a cluster.
+    :param boot_id: identifies this boot of the machine; None: not known.
     :param ring: None where this node does not gossip.
     :param certificates: the problems of this node's certificates.
     :param refuses_plaintext: whether etcd serves only TLS although it should also serve
@@ -132,6 +133,7 @@ class Observer:
     _override: NodeName | None
     _fresh_name: NodeName
     _nonce: Callable[[int], bytes]
+    _boot_id: str | None = None
     _ring: IGossipRing | None = None
     _certificates: Callable[[], tuple[CertificateFinding, ...]] = tuple
     _refuses_plaintext: Callable[[], bool] = lambda: False
@@ -208,6 +210,7 @@ class Observer:
             now=self._clock.seconds(),
             now_at=self._wall_clock(),
             started=self._started,
+            boot_id=self._boot_id,
             local_name=local,
             child=child,
             data=data,

@@ -16,6 +16,7 @@ from e2d.cluster.diagnosis.tls import certificate_warnings
 from e2d.cluster.membership.joining import spares_warning
 from e2d.cluster.membership.size import size_warning
 from e2d.cluster.observation import Observation
+from e2d.cluster.restarts.reservation import reserved_by
 from e2d.cluster.stopping import safe_to_stop
 from e2d.convergence.act import StepRunner
 from e2d.interfaces import IDaemonView, IEtcdServer, IGossipRing
@@ -84,12 +85,16 @@ class Reporter(BaseReporter):
             return report
         latest = situation.observation
         ring = () if view is None else view.members or ()
+        holder = reserved_by(situation.membership)
         return evolve(
             report,
             node=evolve(self._node, name=latest.local_name, node_id=latest.node_id),
             data=describe_data(latest.data),
             pause=situation.pause,
-            safe_to_stop=report.loop.problem is None and safe_to_stop(situation, ring),
+            safe_to_stop=report.loop.problem is None
+            and (holder is None or holder.local)
+            and safe_to_stop(situation, ring),
+            reserved_by=None if holder is None else holder.member.name,
             recovery=recovery_report(situation, self._step_runner.restores),
             restart=restart_report(situation),
             other_nodes=other_nodes(situation.peers, ring),

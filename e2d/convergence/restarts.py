@@ -57,7 +57,7 @@ from e2d.interfaces import (
     IEtcdServer,
     Put,
 )
-from e2d.model import EtcdRole, NodeID, Serving, Starting
+from e2d.model import EtcdRole, MemberID, NodeID, Serving, Starting
 
 CHANGE_LEASE_SECONDS = 60
 """
@@ -132,7 +132,7 @@ class RestartRunner:
             case AbortDefrag(because):
                 self._job().abort(because)
             case ReleaseRestartLock():
-                _require_unchanged(await self._release(step.record))
+                _require_unchanged(await self.release(step.record))
             case WriteRestartRecord(record):
                 _require_unchanged(await _write(self._client, self._reported, record))
             case _:
@@ -151,7 +151,8 @@ class RestartRunner:
         # An earlier e2d may have taken the lock with these words: they must not change.
         return ChangeLock(self._client, node_id, "restart its etcd")
 
-    async def _release(self, record: RestartRecord) -> bool:
+    async def release(self, record: RestartRecord) -> bool:
+        """Write a record whose lock is free; False if another write came first."""
         if not record.read_only:
             return await self._lock().release_earlier(*_replacing(record))
         await self._lock().revoke_earlier()
@@ -207,6 +208,20 @@ class RestartRunner:
         if step.only_asks:
             _require_unchanged(self._reported.write(locked))
             return False
+        await self.lock(locked, step.expected_members, seconds)
+        return True
+
+    async def lock(
+        self,
+        locked: RestartRecord,
+        expected_members: frozenset[MemberID],
+        seconds: int = CHANGE_LEASE_SECONDS,
+    ) -> None:
+        """
+        Write a record whose lock this member holds, and take the membership lock.
+
+        :raises StepRefused: another node came first, or the members have changed.
+        """
         if not locked.read_only and not await self._lock().take_or_renew(
             seconds, *_replacing(locked)
         ):
@@ -214,9 +229,8 @@ class RestartRunner:
                 "another node is restarting its etcd or changing the membership"
             )
         members = await self._client.members()
-        if {member.member_id for member in members} != step.expected_members:
+        if {member.member_id for member in members} != expected_members:
             raise StepRefused("the membership changed after this step was planned")
-        return True
 
     async def _reload(self, step: StopForRestart) -> None:
         """

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from attrs import frozen
 
+from e2d.cluster.etcd_keys import ClusterKeys
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.members import title
 from e2d.cluster.situation import Situation
@@ -25,6 +26,7 @@ from e2d.model import (
 )
 from e2d.status.node_status import plan_in_force
 from e2d.status.report import Report
+from e2d.status.text import turn_text
 
 _NO_MAJORITY = "a majority of the voters would not serve without this node"
 
@@ -88,7 +90,10 @@ class NodeChecks:
 
     async def safe_to_stop(self) -> str | None:
         """Return why the cluster still needs this node; None if it can be stopped."""
-        situation = await self._loop.next_situation()
+        return await self.why_needed(await self._loop.next_situation())
+
+    async def why_needed(self, situation: Situation) -> str | None:
+        """Like `safe_to_stop`, for the situation that the loop has just observed."""
         report = self._view.report()
         observation = situation.observation
         if observation.quorum:
@@ -104,7 +109,27 @@ class NodeChecks:
         )
         if cluster.members is None or (votes and not is_down):
             return _reason(report)
-        return None  # a quorum has just answered, and this node had no part in it
+        # A quorum has just answered, and this node had no part in it.
+        return _other_turn(situation, cluster) if votes else None
+
+    async def why_may_vote(self, situation: Situation) -> str | None:
+        """
+        Return why a node that does not serve as a voter may soon do so. It cannot take
+        the turn to stop, and the node that does would count on it.
+        """
+        cluster = await self._ask_cluster(situation)
+        keys = cluster.keys
+        policy = situation.policy
+        voters = _voters(cluster)
+        if keys is None or not voters:
+            problem = "no member with quorum answers this node"
+        elif any(policy.peer_url in voter.peer_urls for voter in voters):
+            problem = "a voter can reserve its turn only while its etcd serves"
+        elif keys.removal_requests or len(voters) < _target_size(situation, keys):
+            problem = "this node may be about to become a voter"
+        else:
+            return None
+        return f"{problem}; " + _reason(self._view.report())
 
     async def _ask_cluster(self, situation: Situation) -> Answers:
         for peer in situation.peers:
@@ -121,12 +146,28 @@ def _voters(cluster: Answers) -> list[EtcdMember]:
     return [member for member in cluster.members or () if member.role is EtcdRole.VOTER]
 
 
+def _target_size(situation: Situation, keys: ClusterKeys) -> int:
+    return keys.size.size if keys.size else situation.policy.required_size
+
+
+def _other_turn(situation: Situation, cluster: Answers) -> str | None:
+    if cluster.keys is None or not cluster.keys.restart.is_reserved:
+        return None
+    for voter in _voters(cluster):
+        is_local = situation.policy.peer_url in voter.peer_urls
+        if voter.member_id == cluster.keys.restart.holder and not is_local:
+            return turn_text(voter.name)
+    return None
+
+
 def _why_member_stays(report: Report) -> str | None:
     cluster = report.cluster
     if cluster.status is not None and cluster.status.member_id in cluster.leaving:
         return "this member is waiting to be removed or replaced; " + _reason(report)
     if report.safe_to_stop:
         return None
+    if report.reserved_by and report.reserved_by != report.node.name:
+        return turn_text(report.reserved_by)
     return _NO_MAJORITY if report.writable else _reason(report)
 
 
@@ -139,7 +180,7 @@ def _is_spare(situation: Situation, cluster: Answers) -> bool:
     policy = situation.policy
     if cluster.keys is None or cluster.status is None:
         return False
-    size = cluster.keys.size.size if cluster.keys.size else policy.required_size
+    size = _target_size(situation, cluster.keys)
     if len(_voters(cluster)) < size:
         return False
     if (own := situation.observation.status) is not None:

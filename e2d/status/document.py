@@ -212,6 +212,7 @@ class Status:
     recovery: RecoveryReport = RecoveryReport()
     ca_rotation: RotationReport | None = None
     restart: RestartReport | None = None
+    reserved_by: str | None = None
     space: SpaceReport | None = None
     discovery: DiscoveryReport | None = None
     certificates: tuple[Certificate, ...] = ()
@@ -306,6 +307,7 @@ def status_of(report: Report) -> Status:
         recovery=report.recovery,
         ca_rotation=report.ca_rotation,
         restart=report.restart,
+        reserved_by=report.reserved_by,
         space=report.space,
         discovery=report.discovery,
         certificates=tuple(

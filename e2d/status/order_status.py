@@ -90,9 +90,10 @@ def restart_report(situation: Situation) -> RestartReport | None:
     membership = situation.membership
     if record is None or membership is None:
         return None
-    # An automatic defragmentation is no part of the last order.
+    # An automatic defragmentation or a reboot is no part of the last order.
     unordered = record.holder_task is Task.DEFRAG and record.task is not Task.DEFRAG
-    if record.holder_task is Task.DEFRAG and not record.due:
+    unordered = unordered or record.is_reserved
+    if (record.holder_task is Task.DEFRAG or record.is_reserved) and not record.due:
         record = record.released()
     if not (record.order or record.holder):
         return None

@@ -496,6 +496,7 @@ class Report:
 
     :param data: the state of the data directory in a line.
     :param safe_to_stop: stopping this node leaves a serving majority.
+    :param reserved_by: the name of the member that has reserved the turn to stop.
     :param warnings: what an operator should know.
     :param api: where the status page listens; None while it does not.
     :param ring: the gossip ring; None: this node does not take part in any.
@@ -529,6 +530,7 @@ class Report:
     certificates: tuple[CertificateExpiry, ...] = ()
     jobs: tuple[JobReport, ...] = ()
     restart: RestartReport | None = None
+    reserved_by: str | None = None
     ca_rotation: RotationReport | None = None
     space: SpaceReport = SpaceReport()
     events: tuple[Event, ...] = ()

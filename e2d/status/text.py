@@ -35,3 +35,8 @@ def format_days_left(days: float) -> str:
 def format_count(number: int, noun: str) -> str:
     """Format a number with a singular or plural noun: ``1 start``, ``2 starts``."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+
+
+def turn_text(holder: str) -> str:
+    """Say which member has reserved the turn to stop."""
+    return f"{holder} has the turn to stop, until it has rebooted and caught up"

@@ -23,10 +23,12 @@ from e2d.convergence.membership_changes import MembershipChanger
 from e2d.convergence.observe import Observer
 from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.reporter import Reporter
+from e2d.convergence.reservations import Reservations
 from e2d.convergence.restarts import RestartOrders, RestartRunner
 from e2d.convergence.service import ConvergenceService
 from e2d.convergence.waiting import NodeChecks
 from e2d.etcd.defrag import Defragmenter
+from e2d.etcd.process.procfs import Processes
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import Command, IFeature, IGossipRing, ILoop
 from e2d.model import NodeKeys, NodeName
@@ -102,6 +104,7 @@ class _LoopParts(Feature):
     """
 
     step_runner: StepRunner
+    restarts: RestartRunner
     _make_commands: Callable[[], Mapping[str, Command]]
 
     def commands(self) -> Mapping[str, Command]:
@@ -117,12 +120,15 @@ class _WaitParts(Feature):
     """
 
     _checks: NodeChecks
+    _reservations: Reservations
 
     def commands(self) -> Mapping[str, Command]:
         """An API command for each condition of ``e2d wait`` about this node's role."""
-        from e2d.api.control_commands import wait_commands
+        from e2d.api.control_commands import reservation_commands, wait_commands
 
-        return wait_commands(self._checks.by_condition())
+        return wait_commands(self._checks.by_condition()) | reservation_commands(
+            self._reservations.reserve, self._reservations.withdraw
+        )
 
 
 class Composition(BaseComposition):
@@ -228,7 +234,8 @@ class Composition(BaseComposition):
             join_problem=etcd.launcher.join_problem,
             store_problem=backups.checks.store_problem if backups else None,
         )
-        features.append(_WaitParts((), checks))
+        reservations = Reservations(loop=loop, checks=checks, runner=turns.restarts)
+        features.append(_WaitParts((), checks, reservations))
         # A service that two features list has its place with the first.
         services = list(dict.fromkeys(self._services_of(features, view)))
         return DaemonParts(
@@ -263,6 +270,16 @@ class Composition(BaseComposition):
             skipped_seconds=self._skipped_seconds,
         )
         handover = Handover(clock=reactor, client=etcd.client)
+        restarts = RestartRunner(
+            server=etcd.server,
+            client=etcd.client,
+            handover=handover,
+            node_id=observer.node_id,
+            check_fresh=changer.check_fresh,
+            reported=observer.reported,
+            defrag=DefragJob(server=etcd.server, defragmenter=defragmenter, jobs=jobs),
+            reload_configuration=self._reload_configuration,
+        )
         step_runner = StepRunner(
             clock=reactor,
             server=etcd.server,
@@ -272,18 +289,7 @@ class Composition(BaseComposition):
             peer_url=policy.peer_url,
             stop_with_failure=self._stop_with_failure,
             recovery=recovery,
-            restarts=RestartRunner(
-                server=etcd.server,
-                client=etcd.client,
-                handover=handover,
-                node_id=observer.node_id,
-                check_fresh=changer.check_fresh,
-                reported=observer.reported,
-                defrag=DefragJob(
-                    server=etcd.server, defragmenter=defragmenter, jobs=jobs
-                ),
-                reload_configuration=self._reload_configuration,
-            ),
+            restarts=restarts,
         )
         service = ConvergenceService(
             clock=reactor,
@@ -338,7 +344,7 @@ class Composition(BaseComposition):
             }
 
         services = [released(etcd.server.stop), released(jobs.stop), service]
-        return _LoopParts(services, step_runner, make_commands)
+        return _LoopParts(services, step_runner, restarts, make_commands)
 
     def _make_backups(
         self, etcd: EtcdParts, loop: ILoop, ring: IGossipRing | None
@@ -440,6 +446,7 @@ class Composition(BaseComposition):
             override=None if override is None else NodeName(override),
             fresh_name=default_name(self._current()),
             nonce=secrets.token_bytes,
+            boot_id=Processes().boot_id() or None,
             ring=None if ring is None else ring.gossip,
             instances=None if discovery is None else discovery.current,
             absences=dict if discovery is None else discovery.absences,

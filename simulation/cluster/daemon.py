@@ -19,7 +19,7 @@ from typing import Protocol, cast
 
 from attrs import define, evolve, field
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.logger import ILogObserver, LogEvent, Logger, LogLevel, formatEvent
 
@@ -31,8 +31,10 @@ from e2d.convergence.observe import Observer
 from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.reporter import Reporter
+from e2d.convergence.reservations import Reservations
 from e2d.convergence.restarts import RestartOrders
 from e2d.convergence.service import ConvergenceService
+from e2d.convergence.waiting import NodeChecks
 from e2d.discovery.service import DiscoveryService
 from e2d.interfaces import (
     IEtcdClient,
@@ -82,6 +84,7 @@ class Host:
     :ivar daemon: the e2d that runs; None: none does.
     :ivar gone: whether it was switched off for good.
     :ivar wall: by how many seconds its wall clock was set wrong.
+    :ivar boots: how often the machine was rebooted.
     :ivar store: where its backups go; None: no store answers.
     """
 
@@ -93,6 +96,7 @@ class Host:
     machine: Machine
     place: int = field(init=False)
     daemon: SimulatedDaemon | None = field(default=None, init=False)
+    boots: int = field(default=0, init=False)
     gone: bool = field(default=False, init=False)
     wall: float = field(default=0.0, init=False)
     store: SimulatedStore | None = field(default=None, init=False)
@@ -180,6 +184,8 @@ class SimulatedDaemon:
     orders: RecoveryOrders = field(init=False)
     restarts: RestartOrders = field(init=False)
     defrags: RestartOrders = field(init=False)
+    checks: NodeChecks = field(init=False)
+    reservations: Reservations = field(init=False)
     defragmenter: FakeDefragmenter = field(init=False)
     _jobs: JobRunner = field(init=False)
     _backups: Backups | None = field(default=None, init=False)
@@ -338,6 +344,7 @@ class SimulatedDaemon:
             override=self.override,
             fresh_name=NodeName(f"f{random.getrandbits(60):015x}"),
             nonce=random.randbytes,
+            boot_id=str(self.host.boots),
             ring=self.membership,
             store=backups.check.current_answer if backups else lambda _age: None,
             store_fails=backups.store_fails if backups and changes else bool,
@@ -370,6 +377,21 @@ class SimulatedDaemon:
             log=self._logger,
         )
         self.restarts, self.defrags = orders(), orders(task=Task.DEFRAG)
+        restarts = parts.restarts(
+            server=self.server,
+            client=client,
+            handover=handover,
+            node_id=observer.node_id,
+            check_fresh=changer.check_fresh,
+            reload_configuration=lambda: nullcontext(()),
+            reported=observer.reported,
+            defrag=parts.defrag(
+                server=self.server,
+                defragmenter=self.defragmenter,
+                jobs=self._jobs,
+                log=self._logger,
+            ),
+        )
         step_runner = parts.step_runner(
             clock=self.clock,
             server=self.server,
@@ -379,23 +401,19 @@ class SimulatedDaemon:
             peer_url=self.policy.peer_url,
             stop_with_failure=self.defects.append,
             recovery=self._compose_recovery(client, peers),
-            restarts=parts.restarts(
-                server=self.server,
-                client=client,
-                handover=handover,
-                node_id=observer.node_id,
-                check_fresh=changer.check_fresh,
-                reload_configuration=lambda: nullcontext(()),
-                reported=observer.reported,
-                defrag=parts.defrag(
-                    server=self.server,
-                    defragmenter=self.defragmenter,
-                    jobs=self._jobs,
-                    log=self._logger,
-                ),
-            ),
+            restarts=restarts,
         )
         self._compose_beside_loop(observer, step_runner, directory)
+        self.checks = NodeChecks(
+            loop=self.loop,
+            view=self.view,
+            queries=parts.queries(clock=self.clock, client=client, peers=peers),
+            join_problem=lambda _voters, _size: succeed(None),
+            store_problem=None,
+        )
+        self.reservations = parts.reservations(
+            loop=self.loop, checks=self.checks, runner=restarts, log=self._logger
+        )
         return parts.service(
             clock=self.clock,
             wall_clock=self.wall_clock,

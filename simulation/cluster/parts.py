@@ -14,6 +14,7 @@ from e2d.convergence.membership_changes import MembershipChanger
 from e2d.convergence.observe import Observer
 from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
+from e2d.convergence.reservations import Reservations
 from e2d.convergence.restarts import RestartRunner
 from e2d.convergence.service import ConvergenceService
 from e2d.etcd.repair import SpaceRepair
@@ -49,6 +50,7 @@ class DaemonParts:
     recovery: type[RecoveryRunner] = RecoveryRunner
     orders: type[RecoveryOrders] = RecoveryOrders
     restarts: type[RestartRunner] = RestartRunner
+    reservations: type[Reservations] = Reservations
     defrag: type[DefragJob] = DefragJob
     repair: type[SpaceRepair] = SpaceRepair
     duties: type[SnapshotDuties] = SnapshotDuties

@@ -109,6 +109,7 @@ class ReadsTests(ReadsCase):
                 "certificates": [],
                 "discovery": None,
                 "restart": None,
+                "reserved_by": None,
                 "ca_rotation": None,
                 "recovery": [
                     "as_of",

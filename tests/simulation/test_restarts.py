@@ -57,10 +57,10 @@ def changed(*edits: Edit) -> DaemonParts:
     """The parts of a daemon with changed sources."""
     wanted = [
         f"convergence.{each}"
-        for each in ("service", "act", "membership_changes", "restarts")
+        for each in ("service", "act", "membership_changes", "restarts", "reservations")
     ]
-    copied = (*COPIED, "convergence.restarts")
-    service, act, changes, restarts = load_changed(
+    copied = (*COPIED, "convergence.restarts", "convergence.reservations")
+    service, act, changes, restarts, reservations = load_changed(
         "restarts", copied, edits, wanted
     ).values()
     return evolve(
@@ -69,6 +69,7 @@ def changed(*edits: Edit) -> DaemonParts:
         step_runner=act.StepRunner,
         changer=changes.MembershipChanger,
         restarts=restarts.RestartRunner,
+        reservations=reservations.Reservations,
     )
 
 

@@ -105,6 +105,9 @@ class SingleNodeTests(WaitTestCase):
         node.ctl("put", "key", "value")
         holds(node, "backed-up")
         fails(node, "safe-to-stop", "majority")
+        refused = node.run(*words(node, "safe-to-stop", scaled(60)), "--reserve")
+        self.assertEqual((refused.code, "one node" in refused.err), (1, True))
+        command(node, "wait", "--for", "serving", "--reserve", code=2)
         self.assertNotIn("asks to", node.log())
 
     @long
@@ -189,6 +192,7 @@ class AgentTests(AgentTestCase):
             self.put("key", "value")
             holds(agent, "backed-up")
             command(agent, "wait", "--for", "safe-to-stop", code=2)
+            command(agent, "wait", "--for", "safe-to-stop", "--reserve", code=2)
 
 
 @long

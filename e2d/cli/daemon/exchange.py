@@ -65,7 +65,7 @@ def get(path: str, route: str) -> Document:
 
 def post(path: str, route: str, body: Document) -> Document:
     """
-    Post a request that changes nothing to the daemon's socket, and block until it is
+    Post a request that may be repeated to the daemon's socket, and block until it is
     answered. Errors are those of `get`.
     """
     return _send(path, format_request("POST", route, body))

@@ -38,7 +38,13 @@ from e2d.status.sentences import (
     restored_rows,
     space_outlook,
 )
-from e2d.status.text import format_count, format_days_left, format_size, printable
+from e2d.status.text import (
+    format_count,
+    format_days_left,
+    format_size,
+    printable,
+    turn_text,
+)
 from e2d.status.verdict import printed_warnings, verdict_of
 
 STALE_SECONDS = 30.0
@@ -89,6 +95,7 @@ def _agent(status: Status) -> Iterator[Line]:
 def _cluster(status: Status, *, verbose: bool) -> list[Line]:
     cluster = status.cluster
     ring = status.gossip
+    turn = [turn_text(status.reserved_by)] if status.reserved_by else []
     return [
         *section("members", member_rows(cluster, verbose=verbose)),
         *section("alarms", _alarms(cluster), Tone.BAD),
@@ -99,7 +106,7 @@ def _cluster(status: Status, *, verbose: bool) -> list[Line]:
             Tone.CAUTION,
         ),
         *section("jobs", map(job_row, status.jobs)),
-        *section("stop", [_stop(status)]),
+        *section("stop", [_stop(status), *turn]),
         *section("gossip", [] if ring is None else ring_lines(ring)),
         *section("certs", _certificates(status)),
         *section("database", database_rows(status)),
@@ -240,6 +247,8 @@ def _stop(status: Status) -> str:
         return "this node has no etcd data, so stopping it does not affect quorum"
     if status.cluster.alarms:
         return "not safe to stop this node: etcd raised an alarm"
+    if status.reserved_by not in {None, status.node.name}:
+        return "not safe to stop this node: it is another node's turn"
     return "not safe to stop this node: there may be no quorum without it"
 
 

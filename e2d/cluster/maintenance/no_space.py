@@ -41,6 +41,7 @@ from e2d.cluster.maintenance.defrag import (
 )
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.recovery.quarantine import is_quarantined
+from e2d.cluster.restarts.reservation import reserved_by
 from e2d.cluster.restarts.rules import restart_under_way
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.stopping import successor
@@ -266,6 +267,8 @@ def _obstacle(membership: Membership) -> str | None:
     restarts = restarts and restart_under_way(observation)
     if keys is None or keys.change is not None or restarts:
         return "waiting for a membership change or a restart to finish"
+    if (holder := reserved_by(membership)) is not None:
+        return f"waiting for {title(holder.member)} to come back from its reboot"
     # A node that has not reported may be paused.
     unfit = [
         title(view.member)

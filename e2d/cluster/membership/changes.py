@@ -37,6 +37,7 @@ from e2d.cluster.membership.removal import next_removal
 from e2d.cluster.membership.size import size_to_record
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import is_quarantined
+from e2d.cluster.restarts.reservation import about_to_stop
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import (
     AddMember,
@@ -163,7 +164,8 @@ def _next_change(membership: Membership) -> Step | None:
 
 
 def _change_in_progress(membership: Membership) -> Wait | None:
-    if membership.keys.change is None:
+    # A reservation outlasts the lease, and its holder must not be counted on.
+    if membership.keys.change is None and about_to_stop(membership) is None:
         return None
     for view in membership.members:
         if view.member_id == membership.keys.restart.holder:

@@ -105,9 +105,10 @@ def _refusal(record: RestartRecord, task: Task, membership: Membership) -> str |
     if paused is not None:
         return Advice(f"{paused.reason}; ", paused.remedy)
     voters = membership.voters
+    restarts = record.holder_task is Task.RESTART and not record.is_reserved
     for view in voters:
         # It would count as restarted, with the configuration from before the order.
-        if view.member_id == record.holder and record.holder_task is Task.RESTART:
+        if view.member_id == record.holder and restarts:
             return Advice(
                 f"{title(view.member)} is not back from an earlier restart: run ",
                 Command("e2d status", where=view.member.name),

@@ -27,6 +27,12 @@ The maximum number of characters of each text in the etcd key that tracks a roll
 restart. A character may take 12 bytes in JSON.
 """
 
+RESERVED_PID = (1 << 32) - 1
+"""
+The pid that marks a reservation; no process has it. e2d 1.2 keeps the pid when it
+rewrites the record, but drops new fields and cannot decode a new `Task`.
+"""
+
 
 class Task(Enum):
     """
@@ -57,6 +63,7 @@ class RestartRecord:
     :param holder: the member that has the lock; None: it is free.
     :param pid: the process id of the holder's etcd before its restart.
     :param holder_task: what the holder has the lock for.
+    :param boot_id: the holder's boot when it made its reservation; None: not known.
     :param order: counts the orders, which are operators' requests for a rolling restart
         or defragmentation; 0: there was none.
     :param task: the task of the last order.
@@ -78,6 +85,7 @@ class RestartRecord:
     holder: MemberID | None = None
     pid: int = 0
     holder_task: Task = Task.RESTART
+    boot_id: str | None = None
     order: int = 0
     task: Task = Task.RESTART
     by: str = ""
@@ -99,10 +107,17 @@ class RestartRecord:
         return self.pending if self.ended is None else frozenset()
 
     @property
+    def is_reserved(self) -> bool:
+        """Whether the lock was taken for a reboot, by ``e2d wait --reserve``."""
+        return self.holder is not None and self.pid == RESERVED_PID
+
+    @property
     def absence(self) -> str:
         """
         The reason why the holder of the restart lock is down, as a phrase for messages.
         """
+        if self.is_reserved:
+            return "its reboot"
         restarts = self.holder_task is Task.RESTART
         return "its restart" if restarts else "its defragmentation"
 
@@ -127,7 +142,11 @@ class RestartRecord:
         """
         Copy the state of rolling restarts, with the cluster's restart lock released.
         """
-        return evolve(self, holder=None, pid=0, holder_task=Task.RESTART)
+        return evolve(self, holder=None, pid=0, holder_task=Task.RESTART, boot_id=None)
+
+    def reserved(self, holder: MemberID, boot_id: str | None) -> RestartRecord:
+        """Copy the record, with the lock taken for a reboot."""
+        return evolve(self.released(), holder=holder, pid=RESERVED_PID, boot_id=boot_id)
 
 
 def encode_restart(record: RestartRecord) -> bytes:
@@ -149,6 +168,8 @@ def encode_restart(record: RestartRecord) -> bytes:
     }
     if commands := encode_commands(_line(record.ended)):
         fields["commands"] = commands
+    if record.boot_id is not None:
+        fields["boot_id"] = record.boot_id
     tasks = {"task": record.task, "holder_task": record.holder_task}
     fields |= {
         name: task.value for name, task in tasks.items() if task is not Task.RESTART
@@ -184,6 +205,7 @@ def _decode(value: bytes) -> RestartRecord:
         order=fields.required("order", _number),
         task=fields.get("task", _task, Task.RESTART),
         holder_task=fields.get("holder_task", _task, Task.RESTART),
+        boot_id=fields.optional("boot_id", _line),
         by=fields.required("by", _line),
         pending=frozenset(fields.required("pending", list_of(_member_id))),
         restarted=frozenset(fields.required("restarted", list_of(_member_id))),

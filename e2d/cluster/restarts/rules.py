@@ -20,6 +20,7 @@ from e2d.cluster.membership.evidence import is_close_to_leader
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.observation import Observation
 from e2d.cluster.restarts.record import RESTART, RestartRecord, Task
+from e2d.cluster.restarts.reservation import expire, has_rebooted
 from e2d.cluster.restarts.steps import (
     ReleaseRestartLock,
     RestartReason,
@@ -128,8 +129,17 @@ def rolling_restart(situation: Situation) -> RestartStep | Wait | None:
         return None
     if record.unstored and observation.alarms == () and _stores(membership):
         return WriteRestartRecord(record, "recording the state of restarts in etcd")
+    return expire(record, membership) or _own_step(local, child, record, membership)
+
+
+def _own_step(
+    local: MemberView, child: Serving, record: RestartRecord, membership: Membership
+) -> RestartStep | Wait | None:
+    observation = membership.observation
     reasons = observation.restart_reasons
     holds = record.holder == local.member_id
+    if holds and record.is_reserved and not has_rebooted(record, observation):
+        return None
     task = (
         record.holder_task if holds else next((reason.task for reason in reasons), None)
     )
@@ -220,14 +230,19 @@ def _release(
     task = record.holder_task
     settled = observation.now - child.since >= SETTLE_SECONDS
     if not (settled and is_close_to_leader(local, membership)):
+        then = f"the {task.noun} continues"
+        if record.is_reserved:
+            then = "the next node may stop"
         return Wait(
             code=Code.RESTART_DUE if task is Task.RESTART else Code.DEFRAGMENTING,
-            reason=f"the {task.noun} continues once this member has caught up and"
+            reason=f"{then} once this member has caught up and"
             f" served for {SETTLE_SECONDS:.0f} s",
         )
     job = _ordered_job(record, observation)
     if task is Task.RESTART:
-        done = record.task is task and record.pid != child.pid
+        done = (
+            record.task is task and record.pid != child.pid and not record.is_reserved
+        )
     else:
         done = job is not None and job.problem is None
     if job is not None and job.problem is not None and record.due:

@@ -89,6 +89,13 @@ def steps(seen, count, **options):
 class StepTests(SynchronousTestCase):
     """What one node does."""
 
+    def test_reboot_first(self):
+        """The repair stops no member while another has the turn to stop."""
+        seen = seen_by()
+        keys = evolve(seen.keys, restart=RestartRecord().reserved(member_id(2), "boot"))
+        for step in steps(evolve(seen, keys=keys), 3):
+            self.assertIn("reboot", str(step))
+
     def assert_holds(self, word, seen, **options) -> None:
         """It waits before it would defragment, and says why."""
         found = steps(seen, 6, **options)

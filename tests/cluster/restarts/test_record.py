@@ -31,6 +31,15 @@ class RecordTests(SynchronousTestCase):
         self.assertEqual(encode_restart(record), stored.strip().replace(b"11}", b"12}"))
         self.assertEqual(read_restart(STORED, 1).task, Task.RESTART)
 
+    def test_reserved(self) -> None:
+        """A reservation is one even without its boot, but not after a restore."""
+        stored = (RELEASED / "restart-reserved-1.json").read_bytes()
+        record = read_restart(stored, 1)
+        self.assertTrue(record.is_reserved)
+        self.assertEqual(encode_restart(record), stored.strip().replace(b"11}", b"12}"))
+        self.assertTrue(read_restart(stored.replace(b"boot_id", b"x"), 1).is_reserved)
+        self.assertFalse(read_restart(stored, 2).is_reserved)
+
     def test_restored(self) -> None:
         """A restored cluster inherits neither the order nor the lock."""
         record = read_restart(STORED, 2)

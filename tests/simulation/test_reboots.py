@@ -1,0 +1,206 @@
+"""Simulated machines that reboot after ``e2d wait --for safe-to-stop --reserve``."""
+
+from __future__ import annotations
+
+from collections.abc import Coroutine
+from typing import Any, TypeVar
+
+from twisted.internet.defer import Deferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.restarts.reservation import UNUSED_SECONDS
+from simulation.cluster.daemon import Host
+from simulation.cluster.fault_injector import FaultInjector
+from simulation.cluster.parts import REAL_PARTS, DaemonParts
+from simulation.swim.simulation import PropertyViolated
+from tests.options import LONG, examples, thorough
+from tests.simulation.changed import Edit
+from tests.simulation.test_restarts import FAULTS, NO_LOCK, Roll, changed, daemon
+
+_T = TypeVar("_T")
+
+ANY_BOOT: Edit = ("cluster.restarts.reservation", "len(boots) > 1", "True")
+
+
+class Reboots(Roll):
+    """A cluster in which no two machines may be down at once."""
+
+    def answer(self, request: Coroutine[Any, Any, _T]) -> _T:
+        """Let time pass until a daemon has answered."""
+        answers: list[_T] = []
+        Deferred.fromCoroutine(request).addCallback(answers.append)
+        self.until(lambda: answers)
+        return answers[0]
+
+    def reserve(self, host: Host, caller: int = 1) -> str | None:
+        """Ask once."""
+        return self.answer(daemon(host).reservations.reserve(caller))
+
+    def holder(self) -> str | None:
+        """The holder in a new status of the last of the first three hosts."""
+        self.answer(daemon(self.hosts[2]).loop.next_situation())
+        return daemon(self.hosts[2]).view.report().reserved_by
+
+    def reboot(self, host: Host, seconds: float) -> None:
+        """Reset a machine, which is back after some time."""
+        self.simulation.kill(host)
+        self.simulation.world.kill(host.name)
+        host.boots += 1
+        self.simulation.after(seconds, lambda: self.simulation.start(host))
+
+    def run_line(self, host: Host) -> None:
+        """Ask until the answer is yes, and reboot a little later."""
+        simulation = self.simulation
+        answers: list[str | None] = []
+
+        def go_on() -> None:
+            if answers != [None]:
+                self.run_line(host)
+                return
+            delay = simulation.random.uniform(0.0, 10.0)
+            simulation.after(delay, lambda: self.reboot(host, 15.0))
+
+        if host.daemon is not None:
+            request = host.daemon.reservations.reserve(host.number)
+            Deferred.fromCoroutine(request).addCallback(answers.append)
+        simulation.after(5.0, go_on)
+
+
+def all_at_once(seed: int, parts: DaemonParts) -> None:
+    """Each machine reboots, and alone."""
+    cluster = Reboots((3, 5)[seed % 2], seed, parts)
+    cluster.simulation.latency = 0.2
+    for host in cluster.hosts:
+        cluster.run_line(host)
+    FaultInjector(cluster.simulation, cluster.checks, rate=0.1, faults=FAULTS).run(40.0)
+    cluster.until(lambda: len(cluster.stopped) == len(cluster.hosts))
+    cluster.simulation.end()
+
+
+@thorough
+class SeededTests(SynchronousTestCase):
+    """All nodes ask at once, while daemons and requests fail."""
+
+    def test_one_at_a_time(self) -> None:
+        """All get their turn."""
+        for seed in range(40 if LONG else examples(2)):
+            all_at_once(seed, REAL_PARTS)
+
+    def test_mutants(self) -> None:
+        """Two are down if the lock is not compared, or is released before the boot."""
+        for edit in NO_LOCK, ANY_BOOT:
+            parts = changed(edit)
+            with self.assertRaisesRegex(PropertyViolated, "two restart at once"):
+                for seed in range(10):
+                    all_at_once(seed, parts)
+
+
+class TurnTests(SynchronousTestCase):
+    """One thing happens to a turn."""
+
+    def reserved(self, size: int = 3) -> tuple[Reboots, Host, Host]:
+        """A cluster, the host that has the turn, and another."""
+        cluster = Reboots(size)
+        self.addCleanup(cluster.simulation.end)
+        self.assertIsNone(cluster.reserve(cluster.hosts[0]))
+        return cluster, cluster.hosts[0], cluster.hosts[1]
+
+    def test_without_the_flag(self) -> None:
+        """Another voter waits, even if the quorum could spare both."""
+        cluster, holder, other = self.reserved(5)
+        self.assertIn("turn", str(cluster.answer(daemon(other).checks.safe_to_stop())))
+        self.assertIsNone(cluster.answer(daemon(holder).checks.safe_to_stop()))
+
+    def test_service_restarted(self) -> None:
+        """A new e2d and etcd in the same boot keep the turn."""
+        cluster, holder, other = self.reserved()
+        cluster.simulation.stop(holder, lambda: cluster.simulation.start(holder))
+        cluster.run(30.0)
+        self.assertIn("turn", str(cluster.reserve(other)))
+        self.assertIsNone(cluster.reserve(holder))
+
+    def test_withdrawn(self) -> None:
+        """An interrupted command frees both locks at once."""
+        cluster, holder, other = self.reserved()
+        cluster.answer(daemon(holder).reservations.withdraw(1))
+        self.assertIsNone(cluster.reserve(other))
+
+    @thorough
+    def test_withdrawn_before_the_answer(self) -> None:
+        """No turn is left, however far the request has got."""
+        cluster = Reboots(3)
+        cluster.simulation.latency = 0.2
+        reservations = daemon(cluster.hosts[0]).reservations
+        answers: list[str | None] = []
+        for caller in range(12):
+            Deferred.fromCoroutine(reservations.reserve(caller)).addCallback(
+                answers.append
+            )
+            cluster.run(caller / 5)
+            cluster.answer(reservations.withdraw(caller))
+            cluster.run(3.0)
+            self.assertIsNone(cluster.holder(), caller)
+        self.assertIn("withdrawn", str(answers[0]))
+        self.assertIn(None, answers)
+
+    def test_two_commands(self) -> None:
+        """Neither gives back a turn that the other relies on."""
+        cluster, holder, _ = self.reserved()
+        self.assertIsNone(cluster.reserve(holder, 2))
+        for caller in 1, 2:
+            cluster.answer(daemon(holder).reservations.withdraw(caller))
+        self.assertIsNotNone(cluster.holder())
+
+    @thorough
+    def test_expires(self) -> None:
+        """The time counts from the last yes, also if the holder's e2d is dead."""
+        cluster, holder, other = self.reserved()
+        cluster.run(30.0)
+        self.assertIsNone(cluster.reserve(holder, 2))
+        cluster.simulation.kill(holder)
+        cluster.run(UNUSED_SECONDS - 15.0)
+        self.assertIsNotNone(cluster.holder())
+        cluster.run(35.0)
+        self.assertIsNone(cluster.reserve(other))
+
+    @thorough
+    def test_never_back(self) -> None:
+        """The turn outlasts the lease, and ends when the member is removed."""
+        cluster, holder, other = self.reserved(5)
+        cluster.simulation.stop(holder, lambda: None)
+        cluster.run(150.0)
+        self.assertIn("turn", str(cluster.reserve(other)))
+        cluster.until(lambda: cluster.reserve(other) is None)
+        self.assertEqual(len(daemon(other).view.report().cluster.members or ()), 4)
+
+    @thorough
+    def test_membership_waits(self) -> None:
+        """No member is removed while the holder may stop at any moment."""
+        cluster, holder, other = self.reserved(5)
+        cluster.switch_off(cluster.hosts[4])
+        cluster.run(150.0)
+        report = daemon(other).view.report
+        self.assertEqual(len(report().cluster.members or ()), 5)
+        cluster.reboot(holder, 5.0)
+        cluster.until(lambda: len(report().cluster.members or ()) == 4)
+
+    @thorough
+    def test_rolling_restart(self) -> None:
+        """It waits for the reboot, and the next reboot waits for it."""
+        cluster, holder, other = self.reserved()
+        self.successResultOf(cluster.order())
+        cluster.run(90.0)
+        self.assertEqual(cluster.stopped, [])
+        self.assertIn("reboot", str(cluster.reach("running").reason))
+        cluster.reboot(holder, 5.0)
+        cluster.until(lambda: cluster.reserve(other) is None)
+        self.assertCountEqual(cluster.stopped, [holder, *cluster.hosts])
+
+    def test_spare(self) -> None:
+        """A node that the cluster does not need stops without a turn."""
+        cluster = Reboots(3)
+        spare = cluster.simulation.add_host(named=True)
+        cluster.simulation.start(spare)
+        cluster.run(10.0)
+        self.assertIsNone(cluster.reserve(spare))
+        self.assertIsNone(cluster.holder())
