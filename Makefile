@@ -64,7 +64,7 @@ long_package := tests.debian $(call modules_in,integration/packaging)
 long_clusters := $(filter-out $(foreach part,$(parts),$(long_$(part))),$(real))
 
 .PHONY: help run test test-integration test-long fuzz check bench docs deb venv clean
-.PHONY: test-seeds test-release coverage dist partial-bundle azurite
+.PHONY: test-seeds test-release coverage dist package partial-bundle azurite
 .PHONY: demo setup programs long-programs deb-test deb-test-short $(parts:%=test-long-%)
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
@@ -194,6 +194,9 @@ bench: $(VENV)/.installed-test  ## each promise about speed, measured side by si
 	@scripts/fetch-radosgw
 	@$(with_etcd) && export PATH && for script in $(benchmarks); do \
 		echo "== $$script"; $(bin)/python $$script || exit 1; done
+
+package:  ## one package for this machine, in build/dist (OPTIONS=--help)
+	@$(build_dist) --package $(OPTIONS)
 
 dist:  ## tarballs, debs and rpms for any Linux, in build/dist (OPTIONS=--help)
 	@$(build_dist) $(OPTIONS)

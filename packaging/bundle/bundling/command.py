@@ -3,6 +3,7 @@ Builds the tarballs, debs and rpms of a release in build/dist.
 
 Each tarball's folder is left in build/bundle/ARCH. A build of less than everything goes
 to build/partial, and has a file named PARTIAL. Stages are kept in build/bundle-cache.
+With --package, build/dist gets only one of the release's files.
 """
 
 from __future__ import annotations
@@ -20,15 +21,19 @@ from . import release
 from .application import VERSION
 from .etcds import LINES
 from .locks import refresh_locks
-from .stages import CACHE, MACHINES, ROOT, Failed, files, say
+from .machine import missing_tools, native_format
+from .stages import CACHE, MACHINES, ROOT, Failed, files, host, say
 
-_PROGRAMS = {"go": "Go", "micromamba": "micromamba", "readelf": "binutils"}
+_INSTALLER = ROOT / "scripts/install.sh"
 _OURS = re.compile(r"e2d.*(-linux-.*|\.deb|\.rpm)|install\.sh|PARTIAL|SHA256SUMS")
 
 
 def _parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
+    add("--package", action="store_true", help="only the package for this machine")
+    add("--format", choices=("deb", "rpm", "tarball"), help="of that package")
+    add("--agent", action="store_true", help="make that package the backup agent's")
     add("--arch", choices=MACHINES, help="only this architecture")
     add("--lines", nargs="+", choices=LINES, default=LINES, help="only these etcds")
     add("--only", choices=("folder", "tarball"), help="stop after this")
@@ -47,18 +52,30 @@ def _check_dest(dest: Path) -> None:
 def _check(options: argparse.Namespace) -> None:
     if options.tag not in (None, f"v{VERSION}"):
         raise Failed(f"the tag is {options.tag}, but e2d is {VERSION}: tag v{VERSION}")
+    if options.package and options.only:
+        raise Failed("--only is for `make dist`: use --format")
+    if not options.package and (options.format or options.agent):
+        raise Failed("--format and --agent choose one package: use `make package`")
     if options.dest:
         _check_dest(options.dest)
-    if missing := [name for name in _PROGRAMS if not shutil.which(name)]:
-        packages = " and ".join(_PROGRAMS[name] for name in missing)
-        raise Failed(f"cannot find {' and '.join(missing)} on PATH: install {packages}")
+    host()
+    if missing := missing_tools():
+        raise Failed(missing)
 
 
-def _build(options: argparse.Namespace) -> None:
-    lines = tuple(line for line in LINES if line in options.lines)
-    complete = lines == LINES and not options.arch and not options.only
-    dest = options.dest or ROOT / ("build" if complete else "build/partial")
-    made = [ROOT / "scripts/install.sh"]
+def _make_one(options: argparse.Namespace, lines: tuple[str, ...]) -> list[Path]:
+    arch, suffix = options.arch or host(), options.format or native_format()
+    folder = release.make_folder(arch, lines)
+    if suffix == "tarball":
+        return files(release.make_tarball(folder, arch, lines))
+    name = "e2d-agent" if options.agent else "e2d"
+    return files(release.make_packages(folder, arch, lines, f"{name}.{suffix}"))
+
+
+def _make_all(
+    options: argparse.Namespace, lines: tuple[str, ...], dest: Path
+) -> list[Path]:
+    made = []
     for arch in [options.arch] if options.arch else MACHINES:
         folder = release.make_folder(arch, lines)
         release.publish_folder(folder, dest / "bundle" / arch)
@@ -68,13 +85,27 @@ def _build(options: argparse.Namespace) -> None:
         made += files(release.make_tarball(folder, arch, lines))
         if not options.only:
             made += files(release.make_packages(folder, arch, lines))
-    if options.only != "folder":
-        release.publish_files(made, dest / "dist", complete=complete)
+    return made
+
+
+def _build(options: argparse.Namespace) -> None:
+    # One package has all lines too: members and backups stay on their line.
+    lines = tuple(line for line in LINES if line in options.lines)
+    complete = lines == LINES and (
+        options.package or not (options.arch or options.only)
+    )
+    dest = options.dest or ROOT / ("build" if complete else "build/partial")
+    if options.package:
+        made = _make_one(options, lines)
+    else:
+        made = _make_all(options, lines, dest)
+    if made:
+        release.publish_files([_INSTALLER, *made], dest / "dist", complete=complete)
         print(*files(dest / "dist"), sep="\n")
 
 
 def main() -> None:
-    """Print the paths of the results, or exit with one line."""
+    """Print the paths of the results, or exit with the reason."""
     options = _parse_options()
     os.umask(0o022)
     for number in (signal.SIGINT, signal.SIGTERM):

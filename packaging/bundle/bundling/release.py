@@ -106,13 +106,13 @@ def make_tarball(folder: Path, arch: str, lines: tuple[str, ...]) -> Path:
     return stage(f"tarball-{_variant(arch, lines)}", [*inputs, str(time)], fill)
 
 
-def make_packages(folder: Path, arch: str, lines: tuple[str, ...]) -> Path:
-    """A directory with the debs and rpms."""
+def make_packages(folder: Path, arch: str, lines: tuple[str, ...], *only: str) -> Path:
+    """A directory with all debs and rpms, or only those named, as in ``e2d.deb``."""
     script, time = ROOT / "scripts/build-packages", str(epoch())
     return stage(
-        f"packages-{_variant(arch, lines)}",
+        "-".join(["packages", *only, _variant(arch, lines)]),
         [folder / "BUILD", script, ROOT / "debian", ROOT / "packaging", time],
-        lambda tree: run(script, folder, arch, tree, SOURCE_DATE_EPOCH=time),
+        lambda tree: run(script, folder, arch, tree, *only, SOURCE_DATE_EPOCH=time),
     )
 
 

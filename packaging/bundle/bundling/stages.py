@@ -25,7 +25,7 @@ LITTER = ("__pycache__", "dropin.cache")
 
 
 class Failed(Exception):
-    """The build cannot go on. The message is one line."""
+    """The build cannot go on. The message has one line for each fault."""
 
 
 def say(message: str) -> None:

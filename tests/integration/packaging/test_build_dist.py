@@ -11,9 +11,10 @@ from types import ModuleType
 
 from twisted.trial.unittest import SkipTest
 
-from tests.harness.bundle import HOST, bundle_folder
+from tests.harness.bundle import HOST, bundle_folder, dist_file
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.environments import must, run
+from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 
 
@@ -48,9 +49,10 @@ class CommandTests(BuildTestCase):
         self.assertEqual((ended.code, ended.err.count("\n")), (1, 1), ended.err)
         return ended.err
 
-    def test_missing_programs(self) -> None:
-        """It names all of them."""
-        self.assertIn("go and micromamba", self.refusal())
+    def test_options_of_the_other_target(self) -> None:
+        """They are not ignored."""
+        self.assertIn("make package", self.refusal("--agent"))
+        self.assertIn("--format", self.refusal("--package", "--only=tarball"))
 
     def test_wrong_tag(self) -> None:
         """The tag must be the version."""
@@ -61,6 +63,77 @@ class CommandTests(BuildTestCase):
         for name in ("bundle/amd64", "dist"):
             (self.work / name / "mine").mkdir(parents=True)
             self.assertIn(f"/{name} has", self.refusal(f"--dest={self.work}"))
+
+
+class MachineTests(BuildTestCase):
+    """The build looks at a machine that has only the test's programs."""
+
+    def add(self, name: str, command: str) -> None:
+        """Install a program."""
+        (self.work / name).write_text(f"#!/bin/sh\n{command}\n")
+        (self.work / name).chmod(0o755)
+
+    def refusal(self, target: str) -> str:
+        """The errors of a target."""
+        make = (shutil.which("make"), "-C", ROOT, f"PYTHON={sys.executable}")
+        ended = run("env", f"PATH={self.work}", *make, target)
+        self.assertEqual(ended.code, 2)
+        return ended.err
+
+    def test_missing_tools(self) -> None:
+        """Both targets name all tools that are old, broken or missing."""
+        self.add("go", "echo go version go1.9.7 linux/amd64")
+        self.add("micromamba", "exit 1")
+        expected = r"Go 1\.26.*1\.9\.7.*\n.*micromamba 2.*not run.*\n.*readelf 2.*PATH"
+        self.assertRegex(self.refusal("package"), expected)
+        self.assertRegex(self.refusal("dist"), expected)
+
+    def test_sufficient_tools(self) -> None:
+        """The oldest version that works is not named."""
+        self.add("go", "echo go version go1.26.0 linux/amd64")
+        self.add("readelf", "echo GNU readelf version 2.30-123.el8")
+        self.assertNotRegex(self.refusal("package"), "Go |readelf|Python")
+
+    def native_format(self) -> str:
+        """The format that ``make package`` would build."""
+        code = "from bundling.machine import *; print(native_format())"
+        python = ("env", f"PATH={self.work}", sys.executable, "-c", code)
+        return must(run(*python, cwd=ROOT / "packaging/bundle")).out.strip()
+
+    def test_format(self) -> None:
+        """The package manager that has installed the C library decides."""
+        self.add("dpkg-query", "echo not-installed")
+        self.add("rpm", "echo /no/database")
+        self.assertEqual(self.native_format(), "tarball")
+        self.add("rpm", f"echo {self.work}")
+        self.assertEqual(self.native_format(), "rpm")
+        self.add("dpkg-query", "echo installed")
+        self.assertEqual(self.native_format(), "deb")
+
+
+@long
+class PackageTests(BuildTestCase):
+    """``make package``, on Debian."""
+
+    def make(self, options: str = "") -> Path:
+        """The package, which has only the installer and the sums beside it."""
+        bundle_folder()
+        make = ("make", "package", f"OPTIONS=--dest={self.work} {options}")
+        must(run(*make, cwd=ROOT, seconds=scaled(1200)))
+        sums, package, installer = sorted((self.work / "dist").iterdir())
+        self.assertEqual((sums.name, installer.name), ("SHA256SUMS", "install.sh"))
+        must(run("sha256sum", "--check", sums, cwd=sums.parent))
+        return package
+
+    def test_same_as_released(self) -> None:
+        """It is the release's file, so no member or backup loses its line of etcd."""
+        package = self.make()
+        must(run("cmp", package, dist_file(f"e2d_*_{HOST}.deb")))
+        self.assertIn("/3.5/etcd\n", must(run("dpkg-deb", "-c", package)).out)
+
+    def test_other_package(self) -> None:
+        """The options choose the agent, and another format."""
+        self.assertRegex(self.make("--agent --format rpm").name, r"^e2d-agent-.*\.rpm$")
 
 
 class BinaryTests(BuildTestCase):

@@ -1,0 +1,69 @@
+"""
+Finds out which tools the building machine lacks, and which package it would install.
+
+Python 3.6 can import this module, so that an old Python is named with the other tools.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+# The tool, its command, the oldest version, and where to get it.
+_TOOLS = (
+    ("Python", (sys.executable, "-V"), "3.11", "name it, as in make PYTHON=python3.12"),
+    # The directive "go" in go.mod of go.etcd.io/etcd/server/v3 at v3.7.4.
+    ("Go", ("go", "version"), "1.26", "see https://go.dev/doc/install"),
+    (
+        "micromamba",
+        ("micromamba", "--version"),
+        "2.0",
+        "see https://github.com/mamba-org/micromamba-releases",
+    ),
+    # That of RHEL 8, the oldest system on which the bundle's Python runs.
+    ("readelf", ("readelf", "--version"), "2.30", "install the package binutils"),
+)
+
+
+def _output(*command: str) -> str:
+    """The output of a command, or nothing if it fails."""
+    try:
+        output = subprocess.check_output(
+            command, stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        )
+    except (OSError, subprocess.CalledProcessError):
+        return ""
+    return output.decode(errors="replace").strip()
+
+
+def _fault(command: "tuple[str, ...]", oldest: str) -> "str | None":
+    path = shutil.which(command[0])
+    if path is None:
+        return "not on PATH"
+    found = re.search(r"(\d+)\.(\d+)[.\d]*", _output(*command))
+    if found is None:
+        return f"{path} does not run"
+    if [*map(int, found.groups())] < [*map(int, oldest.split("."))]:
+        return f"{path} is {found[0]}"
+    return None
+
+
+def missing_tools() -> str:
+    """A message with a line for each tool that is missing or too old, or nothing."""
+    lines = ""
+    for name, command, oldest, remedy in _TOOLS:
+        fault = _fault(command, oldest)
+        if fault:
+            lines += f"\n  {name} {oldest} or newer ({fault}): {remedy}"
+    return lines and f"the build needs these tools:{lines}"
+
+
+def native_format() -> str:
+    """The format that ``install.sh`` prefers on this machine."""
+    states = _output("dpkg-query", "-Wf", r"${db:Status-Status}\n", "libc6")
+    if "installed" in states.split():
+        return "deb"
+    # A query would create a database on a system that merely has the program.
+    has_database = os.path.isdir(_output("rpm", "-E", "%{_dbpath}"))
+    return "rpm" if has_database and _output("rpm", "-q", "glibc") else "tarball"
