@@ -63,7 +63,7 @@ resource "terraform_data" "image" {
 resource "aws_launch_template" "node" {
   name                   = local.name
   image_id               = terraform_data.image.output.id
-  instance_type          = data.aws_ec2_instance_type.node.instance_type
+  instance_type          = local.instance_type
   vpc_security_group_ids = [aws_security_group.node.id]
   user_data              = local.user_data
   iam_instance_profile {
@@ -98,7 +98,8 @@ resource "aws_launch_template" "node" {
   }
 }
 
-resource "aws_autoscaling_group" "nodes" {
+# The provider's time-out gives no cause, but it quotes the next line.
+resource "aws_autoscaling_group" "nodes" { # for the cause of a time-out, run: aws autoscaling describe-scaling-activities
   name                = local.name
   min_size            = 0
   desired_capacity    = var.running ? local.size : 0
@@ -113,6 +114,7 @@ resource "aws_autoscaling_group" "nodes" {
   health_check_type = "EC2"
 
   # A first launch may fail until IAM's new roles are known everywhere. The group tries again.
+  # capacity.tf looks for the causes that would last.
   ignore_failed_scaling_activities = true
   wait_for_capacity_timeout        = "20m"
 

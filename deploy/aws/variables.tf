@@ -37,7 +37,7 @@ variable "package" {
   nullable    = false
   validation {
     condition     = can(regex("^e2d_.+_(amd64|arm64)\\.deb$", basename(var.package)))
-    error_message = "The package must be e2d_VERSION_amd64.deb or e2d_VERSION_arm64.deb, from `make dist`."
+    error_message = "The package must be e2d_VERSION_amd64.deb or e2d_VERSION_arm64.deb, from `make package` or `make dist`."
   }
   validation {
     condition     = try(fileexists(var.package), false)
@@ -77,6 +77,13 @@ variable "spot" {
 
 variable "running" {
   description = "False scales to zero and removes the alarms. True restores the cluster from its backups."
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
+variable "check_capacity" {
+  description = "Whether a plan checks the account's quota of vCPUs, and that each zone offers the instance type."
   type        = bool
   default     = true
   nullable    = false

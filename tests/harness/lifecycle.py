@@ -16,6 +16,7 @@ notice() { false; }
 group() { echo 3 3 Pending:Wait 0; }
 aws_works() { true; }
 proxy() { true; }
+journalctl() { echo "journal of $6"; }
 timeout() { limit=$3; shift 3; "$@"; }
 curl() {
     case $* in
@@ -59,6 +60,7 @@ def run_lifecycle(
             "GROUP": "e2d-test",
             "DATA_DIR": str(directory),
             **environment,
+            "CONSOLE": str(directory / "console"),
             "STATE_DIRECTORY": str(directory),
         },
         capture_output=True,

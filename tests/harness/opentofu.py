@@ -36,6 +36,8 @@ ROOT = Path(__file__).resolve().parents[2]
 TOFU = ROOT / "build/opentofu/bin/tofu"
 REGION = "eu-west-1"
 DEBIAN = "136693071363"
+ON_DEMAND_VCPUS, SPOT_VCPUS = "L-1216C47A", "L-34B43A08"
+DEFAULT_VCPUS = 5
 
 
 class TofuFailed(AssertionError):
@@ -160,6 +162,7 @@ class Moto:
     An empty account, served on loopback by this process. It checks no rights.
 
     :ivar forms: the parameters of each request that had an ``Action``.
+    :ivar quotas: those of EC2 that were raised, by their code. None denies access.
     """
 
     def __init__(self) -> None:
@@ -174,6 +177,7 @@ class Moto:
         FakeKey.__deepcopy__ = lambda key, _memo: key
         BackendDict.reset()
         self.forms: list[dict[str, str]] = []
+        self.quotas: dict[str, int] | None = {ON_DEMAND_VCPUS: 8, SPOT_VCPUS: 8}
         self._lock = Lock()
         self._moto = werkzeug_app.DomainDispatcherApplication(
             werkzeug_app.create_backend_app
@@ -205,6 +209,8 @@ class Moto:
         request = Request(environ, populate_request=False)
         body = request.get_data()
         environ["wsgi.input"] = BytesIO(body)
+        if request.headers.get("X-Amz-Target", "").startswith("ServiceQuotas"):
+            return self._quota(json.loads(body)["QuotaCode"])(environ, start)
         with self._lock:
             if body.startswith(b"Action="):
                 form = dict(parse_qsl(body.decode()))
@@ -219,6 +225,18 @@ class Moto:
             except Exception:  # noqa: BLE001 - the provider would retry a 500 for an hour
                 traceback.print_exc(limit=-2)
                 return Response(status=400)(environ, start)
+
+    def _quota(self, code: str) -> Response:
+        """The answer of Service Quotas. moto has no quotas of EC2."""
+        if self.quotas is None:
+            return Response(json.dumps({"__type": "AccessDeniedException"}), 400)
+        quota = {
+            "QuotaArn": f"arn:aws:servicequotas:{REGION}::ec2/{code}",
+            "QuotaCode": code,
+            "ServiceCode": "ec2",
+            "Value": self.quotas.get(code, DEFAULT_VCPUS),
+        }
+        return Response(json.dumps({"Quota": quota}))
 
     def _missing_result(self, form: Mapping[str, str]) -> str | None:
         """The result of an action that moto lacks."""

@@ -13,13 +13,24 @@ variable "package" {
   type = string
 }
 
+variable "instance_type" {
+  type    = string
+  default = null
+}
+
+locals {
+  # These have one vCPU. A new account's quota is five, and a change runs four instances.
+  instance_type = coalesce(var.instance_type, endswith(var.package, "_arm64.deb") ? "m6g.medium" : "m7a.medium")
+}
+
 module "etcd" {
   source = "./.."
   name   = "orders"
   # Taken from the associations, so that the routes exist for as long as the instances do.
-  subnet_ids   = aws_route_table_association.zone[*].subnet_id
-  client_cidrs = [aws_vpc.main.cidr_block]
-  package      = var.package
+  subnet_ids    = aws_route_table_association.zone[*].subnet_id
+  client_cidrs  = [aws_vpc.main.cidr_block]
+  package       = var.package
+  instance_type = local.instance_type
 }
 
 output "endpoint" {

@@ -8,6 +8,24 @@ data "aws_availability_zones" "all" {
   }
 }
 
+data "aws_ec2_instance_type_offerings" "zones" {
+  location_type = "availability-zone"
+  filter {
+    name   = "instance-type"
+    values = [local.instance_type]
+  }
+  filter {
+    name   = "location"
+    values = data.aws_availability_zones.all.names
+  }
+  lifecycle {
+    postcondition {
+      condition     = length(self.locations) >= 3
+      error_message = "This region does not offer ${local.instance_type} in three zones. Name another, as in -var instance_type=m6i.large."
+    }
+  }
+}
+
 resource "aws_vpc" "main" {
   cidr_block           = "10.0.0.0/16"
   enable_dns_hostnames = true
@@ -16,7 +34,7 @@ resource "aws_vpc" "main" {
 resource "aws_subnet" "zone" {
   count                   = 3
   vpc_id                  = aws_vpc.main.id
-  availability_zone       = data.aws_availability_zones.all.names[count.index]
+  availability_zone       = sort(data.aws_ec2_instance_type_offerings.zones.locations)[count.index]
   cidr_block              = cidrsubnet(aws_vpc.main.cidr_block, 8, count.index)
   map_public_ip_on_launch = true
   lifecycle {

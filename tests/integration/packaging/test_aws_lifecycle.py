@@ -102,9 +102,22 @@ class LaunchTests(LifecycleTestCase):
         """A node that has joined counts, however long AWS fails."""
         calls = self.calls(node="echo spare", holds="true", aws_works="after 1200")
         self.assertEqual(calls, ["CONTINUE e2d-launch"])
+        self.assertFalse((self.disk / "console").exists())
 
     def test_broken(self):
         """A node that cannot join a serving cluster is stopped and abandoned."""
+        self.assertEqual(self.calls(node="echo spare"), ["stop", "ABANDON e2d-launch"])
+
+    def test_console(self):
+        """The console has the log and the status before e2d is stopped."""
+        self.calls(node="echo spare", systemctl='[ "$1" = stop ] && cp console seen')
+        seen = (self.disk / "seen").read_text()
+        self.assertIn("journal of e2d\n", seen)
+        self.assertIn(json.dumps(NODES["spare"]), seen)
+
+    def test_broken_console(self):
+        """A console that cannot be written does not keep the instance."""
+        (self.disk / "console").mkdir()
         self.assertEqual(self.calls(node="echo spare"), ["stop", "ABANDON e2d-launch"])
 
     def test_broken_after_invitation(self):
@@ -182,6 +195,7 @@ class LaunchTests(LifecycleTestCase):
         """The limit does not let a refresh go on."""
         calls = self.calls(step=DAY, end=3 * DAY, node="echo paused")
         self.assertEqual(calls, ["ABANDON e2d-launch"])
+        self.assertIn("pause", (self.disk / "console").read_text())
 
     def test_reboot_in_service(self):
         """A node in service is never given up, even while AWS does not tell."""

@@ -30,8 +30,10 @@ from tests.docs.pages import blocks
 from tests.harness.aws import now
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.opentofu import (
+    ON_DEMAND_VCPUS,
     REGION,
     ROOT,
+    SPOT_VCPUS,
     Moto,
     Tofu,
     TofuFailed,
@@ -273,6 +275,32 @@ class ModuleTests(ModuleCase):
         path.write_text(json.dumps(changed))
         self.assert_fails(words, "plan", f"-var-file={path}")
 
+    def test_default_quota(self):
+        """The plan says how to get the vCPUs that a new account lacks."""
+        self.moto.quotas = {}
+        self.assert_refused(["is 5 vCPUs", f"{ON_DEMAND_VCPUS} --desired-value 8"])
+
+    @long
+    def test_spot_quota(self):
+        """Spot instances have their own quota, which a stopped cluster doesn't need."""
+        self.moto.quotas[SPOT_VCPUS] = 7
+        self.assert_refused([SPOT_VCPUS], spot=True)
+        self.tofu.run("plan", "-var=spot=true", "-var=running=false")
+
+    @long
+    def test_quota_denied(self):
+        """A user who may not read the quota is told how to go on."""
+        self.moto.quotas = None
+        self.assert_refused(["AccessDenied", "check_capacity = false"])
+        self.tofu.run("plan", "-var=check_capacity=false")
+
+    @long
+    def test_type_not_offered(self):
+        """The plan names the zone in which no instance could start."""
+        self.assert_refused(
+            [f"offer m8id.large in {REGION}"], instance_type="m8id.large"
+        )
+
     @long
     def test_bad_input(self):
         """The plan says what is wrong."""
@@ -301,6 +329,15 @@ class ExampleTests(ModuleCase):
     """The example, which makes its own network."""
 
     module = "aws/example"
+
+    @long
+    def test_new_account(self):
+        """It fits the default quota, with either architecture."""
+        self.moto.quotas = {}
+        self.assertIn("m7a.medium", self.tofu.run("plan"))
+        publish_image("arm64")
+        package = self.package.rename(self.directory / "e2d_1.0_arm64.deb")
+        self.assertIn("m6g.medium", self.tofu.run("plan", f"-var=package={package}"))
 
     def destroy(self):
         """Destroy all but the bucket and the keys."""
