@@ -14,6 +14,9 @@ resource "digitalocean_loadbalancer" "etcd" {
   network     = "INTERNAL"
   type        = "REGIONAL"
 
+  # The most that the API allows. By default, a quiet connection is cut after 60 seconds.
+  http_idle_timeout_seconds = 600
+
   firewall { allow = formatlist("cidr:%s", var.client_cidrs) }
 
   forwarding_rule {
@@ -31,6 +34,14 @@ resource "digitalocean_loadbalancer" "etcd" {
     response_timeout_seconds = 3
     healthy_threshold        = 2
     unhealthy_threshold      = 2
+  }
+
+  lifecycle {
+    # No document promises this of an internal balancer, and droplets keep their first certificates' names.
+    postcondition {
+      condition     = can(cidrhost("${self.ip}/32", 0))
+      error_message = "DigitalOcean reports no address for the balancer ${self.name}, and the nodes' certificates need one. Apply again when the control panel shows it."
+    }
   }
 }
 

@@ -6,7 +6,7 @@ module "common" {
   size     = local.size
   store    = local.store
   balancer = digitalocean_loadbalancer.etcd.ip
-  settings = var.settings
+  settings = merge(var.settings, { etcd = local.etcd })
   clients  = var.clients
   ca_cert  = local.ca_cert
   ca_key   = local.ca_key
@@ -18,6 +18,20 @@ module "common" {
 }
 
 locals {
+  # Keeps a quiet watch alive at the balancer, if it asks for progress. After an event, etcd skips
+  # one notification. --grpc-keepalive-interval would not help: with TLS, gRPC runs inside Go's
+  # HTTP server, which sends no pings (grpcHandlerFunc in etcd's server/embed/serve.go).
+  progress_flag = "watch-progress-notify-interval"
+  given_flags   = try(var.settings.etcd.extraArgs, {})
+  added_flags   = strcontains(jsonencode(local.given_flags), local.progress_flag) ? {} : { (local.progress_flag) = "25s" }
+  etcd = merge(try(var.settings.etcd, {}), {
+    # e2d takes a list or a mapping.
+    extraArgs = try(
+      concat(local.given_flags, [for name, value in local.added_flags : "--${name}=${value}"]),
+      merge(local.given_flags, local.added_flags),
+    )
+  })
+
   environment = {
     BUCKET_URL     = "${local.spaces}/${digitalocean_spaces_bucket.boot.name}"
     BUCKET_KEY     = "${local.boot_key.access_key}:${local.boot_key.secret_key}"

@@ -41,7 +41,7 @@ _FINISHED = {"id": 1, "status": "completed", "completed_at": "2026-01-01T00:00:0
 
 _FOR_OLD_PROVIDER = {
     "main.tf": r"  graceful_shutdown = true\n",
-    "network.tf": r"  (network +=|type +=|firewall \{) .*\n",
+    "network.tf": r"  (network +=|type +=|http_idle_\w+ =|firewall \{) .*\n",
 }
 
 
@@ -58,7 +58,14 @@ class Account:
 
     def __init__(self, case: SynchronousTestCase) -> None:
         logging.getLogger("werkzeug").setLevel(logging.ERROR)
-        self.resources: dict[str, dict[str, Any]] = {}
+        vpc = {
+            "id": VPC,
+            "name": "orders",
+            "region": "fra1",
+            "ip_range": "10.77.0.0/24",
+        }
+        self.resources: dict[str, dict[str, Any]] = {"vpcs": {VPC: vpc}}
+        self.balancer_ip = "10.77.0.200"
         self.refused: list[str] = []
         self.shut_down: Callable[[int], object] = lambda _: None
         self._case = case
@@ -154,11 +161,12 @@ class Account:
             return 200, {"action": _FINISHED}
         if request.method == "POST":
             made = _completed(kind, request.json, next(self._numbers))
+            made |= {"ip": self.balancer_ip} if kind == "load_balancers" else {}
             known[str(made["id"])] = made
             return 201, {kind[:-1]: made}
         if not rest:
-            tag = request.args["tag_name"]
-            found = [item for item in known.values() if tag in item["tags"]]
+            tag = request.args.get("tag_name")
+            found = [item for item in known.values() if not tag or tag in item["tags"]]
             return 200, {kind: found, "meta": {"total": len(found)}}
         if rest[0] not in known:
             return 404, {"id": "not_found"}
@@ -177,9 +185,9 @@ def _completed(kind: str, asked: dict[str, Any], number: int) -> dict[str, Any]:
             public = {"ip_address": f"192.0.2.{number}", "type": "public"}
             made |= {name: {"slug": asked[name]} for name in ("image", "size")}
             made |= {"id": number, "networks": {"v4": [public, private]}}
-            made["volume_ids"] = [volume["id"] for volume in asked["volumes"]]
+            made["volume_ids"] = [volume["id"] for volume in asked.get("volumes", ())]
         case "load_balancers":
-            made |= {"ip": "10.77.0.200", "sticky_sessions": {"type": "none"}}
+            made["sticky_sessions"] = {"type": "none"}
         case "keys":
             [grant] = asked["grants"]
             name = f"{grant['bucket']}.{grant['permission']}"
@@ -212,7 +220,7 @@ def _is_allowed(request: Request) -> bool:
 
 
 def _adapt_to_old_provider(module: Path) -> None:
-    """Remove four arguments, and replace the keys to Spaces by plain values."""
+    """Remove five arguments, and replace the keys to Spaces by plain values."""
     for name, pattern in _FOR_OLD_PROVIDER.items():
         (module / name).write_text(re.sub(pattern, "", (module / name).read_text()))
     text = re.sub(

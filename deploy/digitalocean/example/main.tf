@@ -1,7 +1,8 @@
-# A network and a cluster in an empty account. The provider reads DIGITALOCEAN_TOKEN,
+# A cluster, and a droplet to log in from. The provider reads DIGITALOCEAN_TOKEN,
 # SPACES_ACCESS_KEY_ID and SPACES_SECRET_ACCESS_KEY. Put the nodes' token into
 # TF_VAR_discovery_token.
 #
+#   doctl vpcs create --name orders --region fra1
 #   tofu init
 #   tofu apply -var package=../../../build/dist/e2d_VERSION_amd64.deb -var ssh_key=FINGERPRINT
 
@@ -24,18 +25,18 @@ variable "discovery_token" {
   sensitive = true
 }
 
-resource "digitalocean_vpc" "main" {
-  name     = "orders"
-  region   = "fra1"
-  ip_range = "10.20.0.0/24"
+# A region's first VPC becomes its default, which nobody can delete. As a resource, it would make
+# every destroy fail: https://github.com/digitalocean/terraform-provider-digitalocean/issues/472
+data "digitalocean_vpc" "main" { # to create it: doctl vpcs create --name orders --region fra1
+  name = "orders"
 }
 
 module "etcd" {
   source          = "./.."
   name            = "orders"
-  region          = digitalocean_vpc.main.region
-  vpc_id          = digitalocean_vpc.main.id
-  client_cidrs    = [digitalocean_vpc.main.ip_range]
+  region          = data.digitalocean_vpc.main.region
+  vpc_id          = data.digitalocean_vpc.main.id
+  client_cidrs    = [data.digitalocean_vpc.main.ip_range]
   package         = var.package
   ssh_keys        = [var.ssh_key]
   discovery_token = var.discovery_token

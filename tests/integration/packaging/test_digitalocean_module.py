@@ -5,6 +5,9 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import yaml
+
+from e2d.config import HostFacts, load
 from tests.docs.pages import blocks
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.digitalocean import VPC, Account
@@ -48,6 +51,55 @@ class ModuleTests(SynchronousTestCase):
         call = blocks("digitalocean", "terraform")[0].strip()
         example = (tofu.directory / "main.tf").read_text()
         self.assertIn(call.replace("./e2d/deploy/digitalocean", "./.."), example)
+
+    @long
+    def test_example_destroyed(self) -> None:
+        """It says how to log in, and a destroy leaves only the VPC."""
+        tofu = self.account.module(self.package, "digitalocean/example")
+        outputs = tofu.apply(ssh_key="1")
+        login, node = self.account.droplets()[-1], outputs["nodes"][0]
+        self.assertEqual((login["name"], login["vpc_uuid"]), ("orders-login", VPC))
+        command = f"ssh -J root@192.0.2.{login['id']} root@{node}"
+        self.assertEqual(outputs["login"][0], command)
+        tofu.run("destroy", "-auto-approve")
+        left = [kind for kind, known in self.account.resources.items() if known]
+        self.assertEqual(left, ["vpcs"])
+
+    @long
+    def test_example_without_vpc(self) -> None:
+        """The plan says how to create it."""
+        self.account.resources["vpcs"].clear()
+        tofu = self.account.module(self.package, "digitalocean/example")
+        error = self.assertRaises(TofuFailed, tofu.run, "plan", "-var=ssh_key=1")
+        self.assertIn("doctl vpcs create", str(error))
+
+    @long
+    def test_balancer_without_address(self) -> None:
+        """No droplet is made whose certificate the clients would refuse."""
+        self.account.balancer_ip = ""
+        error = self.assertRaises(TofuFailed, self.account.module(self.package).apply)
+        self.assertIn("no address", str(error))
+        self.assertNotIn("droplets", self.account.resources)
+
+    def flags(self, tofu: Tofu, **etcd: object) -> dict[str, str]:
+        """The flags that a new droplet's e2d would read, given these settings."""
+        tofu.variables["settings"] = {"etcd": etcd} if etcd else {}
+        tofu.run("apply", "-auto-approve", "-replace=digitalocean_droplet.node[0]")
+        files = yaml.safe_load(self.account.droplets()[0]["user_data"])["write_files"]
+        [text] = (file["content"] for file in files if file["path"].endswith(".yaml"))
+        loaded = load(text, source="user data", host=HostFacts(host_ip="10.77.0.9"))
+        return dict(loaded.configuration.etcd.extra_args)
+
+    @long
+    def test_quiet_watches(self) -> None:
+        """Etcd reports progress twice a minute, unless the settings name that flag."""
+        tofu, flag = self.account.module(self.package), "watch-progress-notify-interval"
+        self.assertEqual(self.flags(tofu), {flag: "25s"})
+        self.assertEqual(
+            self.flags(tofu, extraArgs=["--max-txn-ops=9"]),
+            {flag: "25s", "max-txn-ops": "9"},
+        )
+        self.assertEqual(self.flags(tofu, extraArgs={flag: "5s"}), {flag: "5s"})
 
     @long
     def test_bad_input(self) -> None:
