@@ -42,8 +42,9 @@ jobs:
         run: |
           apt-get update -qq
           apt-get install -y -qq --no-install-recommends \
-            chromium chromium-driver e2fsprogs groff iproute2 mmdebstrap nftables \
-            podman procps python3-venv runc strace systemd-container zstd
+            binutils chromium chromium-driver curl e2fsprogs groff iproute2 make mmdebstrap \
+            nftables npm podman procps python3 python3-venv rsync runc strace \
+            systemd-container zstd
       - uses: actions/checkout@v5
         with:
           # The tests of upgrades run earlier releases.

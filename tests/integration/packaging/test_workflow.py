@@ -25,6 +25,15 @@ class WorkflowTests(SynchronousTestCase):
             raise SkipTest("actionlint is missing: run `make programs`")
         must(run(program, *WORKFLOW.parent.glob("*.yml"), cwd=ROOT))
 
+    def test_packages(self) -> None:
+        """The weekly job skips .ci/run, so the workflow installs all that it would."""
+        needed = re.findall(r"missing\+=\((.+)\)", (ROOT / ".ci/run").read_text())
+        [installed] = re.findall(
+            r"apt-get install((?:.*\\\n)*.*)", WORKFLOW.read_text()
+        )
+        self.assertIn("rsync", needed)
+        self.assertEqual(set(needed) - set(installed.split()), set())
+
     def test_targets(self) -> None:
         """The Makefile has the targets that it names."""
         named = set(re.findall(r"\b(?:test-[a-z-]+|coverage)", WORKFLOW.read_text()))
