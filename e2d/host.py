@@ -6,12 +6,27 @@ Plugins need Twisted, so they are imported only for a name that is not built in.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable
 
 from attrs import evolve
 
 from e2d.config.building import HostFacts
+from e2d.config.endpoints import is_ip
+from e2d.config.own_address import (
+    AddressSettings,
+    HostNetwork,
+    decide_address,
+    usable_addresses,
+)
+from e2d.model.host_addresses import AddressDecision, ChosenAddress, MemberAddress
 from e2d.support.config_directory import directory_of
+
+_LOOKUP_SECONDS = 2.0
+"""The longest that DNS may delay a command, or the start of a member."""
+
+_MAX_OTHERS = 1000
+"""As many of the host's addresses as fit into a record."""
 
 
 def host_facts(host_ip: str | None) -> HostFacts:
@@ -32,9 +47,80 @@ def this_host() -> HostFacts:
     """
     Describe this host for loading a configuration: its real addresses and its plugins.
     """
-    from e2d.discovery.host import available_addresses, host_address
+    return evolve(host_facts(None), choose_address=choose_address)
 
-    return evolve(host_facts(host_address()), addresses=available_addresses)
+
+def host_with(decision: AddressDecision) -> HostFacts:
+    """Describe this host for loading a configuration, with its address decided."""
+    return evolve(host_facts(None), choose_address=lambda _settings: decision)
+
+
+def choose_address(
+    settings: AddressSettings,
+    waited: float = 0.0,
+    lookup_seconds: float = _LOOKUP_SECONDS,
+) -> AddressDecision:
+    """
+    Examine the host and the data directory, and decide on the node's address. Blocks.
+
+    :param waited: seconds for which the daemon has been asking.
+    :param lookup_seconds: the time limit for DNS.
+    """
+    if not (settings.named or settings.unnamed):
+        return None
+    from e2d.discovery import host
+
+    network = HostNetwork(
+        addresses=host.interface_addresses(),
+        unavailable=frozenset(filter(host.is_unavailable, settings.named.values())),
+    )
+    if os.path.exists(os.path.join(settings.data_dir, "member", "wal")):
+        network = _with_member(network, settings)
+    if settings.unnamed and not (network.member and network.is_running):
+        follows_names = settings.portable or settings.network is not None
+        peers = [peer for peer in settings.peers if follows_names or is_ip(peer)]
+        resolved = host.resolve(peers, lookup_seconds)
+        sources = {
+            ip: source
+            for ips in resolved.values()
+            for ip in ips
+            if (source := host.source_towards(ip))
+        }
+        network = evolve(network, resolved=resolved, sources=sources)
+    return decide_address(settings, network, waited)
+
+
+def _with_member(network: HostNetwork, settings: AddressSettings) -> HostNetwork:
+    from e2d.etcd.data.address import peer_url_address, recorded_address
+    from e2d.etcd.process.launch_file import recorded_etcd_runs
+
+    member = recorded_address(settings.data_dir)
+    if member is None and "peerAddr" in settings.unnamed:
+        member = peer_url_address(settings.data_dir)
+    is_running = recorded_etcd_runs(settings.data_dir)
+    if member is not None and member.ip.is_loopback and not is_running:
+        member = None  # only a configuration chooses loopback, and it may have changed
+    return evolve(network, member=member, is_running=is_running)
+
+
+def remember_address(data_dir: str, decision: ChosenAddress | None) -> None:
+    """
+    Record the node's address for its next start. Blocks.
+
+    :raises DataDirectoryError: the disk fails.
+    """
+    from e2d.discovery.host import interface_addresses
+    from e2d.etcd.data.address import record_address
+
+    if decision is None:
+        record_address(data_dir, None)
+        return
+    addresses = interface_addresses()
+    ips = (address.ip for address in usable_addresses(addresses)[:_MAX_OTHERS])
+    others = tuple(ip for ip in ips if ip != decision.ip)
+    if own := next((own for own in addresses if own.ip == decision.ip), None):
+        member = MemberAddress(ip=own.ip, interface=own.interface, others=others)
+        record_address(data_dir, member)
 
 
 def _has_store(scheme: str) -> bool:

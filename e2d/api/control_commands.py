@@ -266,6 +266,24 @@ def backup_wait_commands(
     return {"/wait/backed-up": Command("wait for a backup", run)}
 
 
+def waiting_commands(reason: Callable[[], str]) -> dict[str, Command]:
+    """
+    The control commands of a node that waits for its address: ``e2d wait`` goes on
+    waiting, and all others are refused.
+    """
+
+    async def wait(body: bytes, _by: str) -> Document:
+        goal, _ = parse_wait(body)
+        return dict(to_json(WaitAnswer(reason(), goal)))
+
+    async def refuse(_body: bytes, _by: str) -> Document:
+        raise ClusterChangeRefused(f"e2d is {reason()}")
+
+    conditions = ("serving", "joined", "safe-to-stop", "backed-up")
+    commands = {f"/wait/{name}": Command("wait", wait) for name in conditions}
+    return commands | {"*": Command("control the cluster", refuse)}
+
+
 async def refuse_as_agent(_body: bytes, _by: str) -> Document:
     """Refuse a command that a backup agent cannot run, as it does not control etcd."""
     raise ClusterChangeRefused("this is a backup agent: it does not control etcd")

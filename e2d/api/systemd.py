@@ -89,12 +89,14 @@ class SystemdNotifier(InterruptibleService):
     :param notify: sends one notification, like `NotifySocket`; raises ``OSError``.
     :param watchdog: ``WATCHDOG_USEC`` in seconds; None if there is no watchdog.
     :param reload_if_changed: reloads the configuration if its file has changed.
+    :param is_replaced: whether the daemon goes on after this service has stopped.
     """
 
     _view: IDaemonView
     _notify: Callable[[str], object]
     _watchdog: float | None
     _reload_if_changed: Callable[[], None]
+    _is_replaced: Callable[[], bool] = bool
     _ready: bool = field(default=False, init=False)
     _sent_status: str = field(default="", init=False)
     _last_accepted: bool = field(default=True, init=False)
@@ -102,7 +104,8 @@ class SystemdNotifier(InterruptibleService):
 
     def stopService(self) -> Deferred[None]:
         """Tell systemd that the daemon stops on purpose."""
-        self._send("STOPPING=1")
+        if not self._is_replaced():
+            self._send("STOPPING=1")
         return super().stopService()
 
     async def _turn(self) -> float:

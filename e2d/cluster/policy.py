@@ -21,6 +21,7 @@ class Policy:
     :param discovery_keys: the configuration keys (seeds, discovery) that name other
         nodes which may hold this cluster. Those nodes must be reached before a
         bootstrap.
+    :param unlisted_address: this node's address, if the seeds should list it and don't.
     :param unsupported_discovery: such keys that cannot be used as they are.
     :param allows_originals: ``gossip.compat``: Go e2d nodes may be in the gossip ring.
     :param bootstrap_timeout: seconds after which a cluster of several nodes is
@@ -85,6 +86,7 @@ class Policy:
     peer_url: str
     cluster_name: str = "e2d"
     discovery_keys: tuple[str, ...] = ()
+    unlisted_address: str | None = None
     unsupported_discovery: tuple[str, ...] = ()
     allows_originals: bool = False
     switches_to_tls: bool = False

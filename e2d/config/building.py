@@ -10,13 +10,14 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable
 from itertools import count
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from attrs import evolve, frozen
 
 from e2d.config.configuration import Api, Configuration
-from e2d.config.endpoints import Endpoint, WrittenEndpoint, is_unspecified
+from e2d.config.endpoints import Endpoint, WrittenEndpoint, is_loopback, is_unspecified
 from e2d.config.keys import ALPHA, keys_of, sections_of
+from e2d.config.own_address import NO_ADDRESS, AddressSettings
 from e2d.config.problems import Findings, quoted, suggestion_for
 from e2d.config.sections.certificates import Certificates
 from e2d.config.sections.discovery import DISCOVERY_TYPES, Discovery
@@ -31,6 +32,13 @@ from e2d.config.sections.snapshot import (
 )
 from e2d.config.settings import Settings
 from e2d.model import Address
+from e2d.model.host_addresses import (
+    AddressDecision,
+    ChosenAddress,
+    MissingAddress,
+    Subnet,
+    parse_ip,
+)
 
 T = TypeVar("T")
 
@@ -43,12 +51,10 @@ class HostFacts:
     """
     The facts about this host that a configuration depends on, besides its text.
 
-    :param host_ip: the address that stands for ``0.0.0.0`` and ``::``: the host's first
-        IPv4 address beyond loopback, else its first such IPv6 address; None when it
-        has neither.
+    :param host_ip: the only address of an imagined host; None if it has none.
+    :param choose_address: decides on the address of a real host instead.
     :param discovery_types: lists the names that plugins add to ``discovery.type``.
     :param has_store: whether a plugin brings a store of snapshots for a URL's scheme.
-    :param addresses: lists all addresses of the host.
     :param directory_of: gives the absolute directory of a file; None for a pipe.
     :param store_problem: says why the plugin for a URL cannot open it, if it cannot.
     """
@@ -56,7 +62,7 @@ class HostFacts:
     host_ip: str | None
     discovery_types: Callable[[], Iterable[str]] = tuple
     has_store: Callable[[str], bool] = lambda _scheme: False
-    addresses: Callable[[], Iterable[str]] = tuple
+    choose_address: Callable[[AddressSettings], AddressDecision] | None = None
     directory_of: Callable[[str], str | None] = lambda _path: None
     store_problem: Callable[[str], str | None] = lambda _url: None
 
@@ -68,9 +74,75 @@ def build(settings: Settings, host: HostFacts, findings: Findings) -> Configurat
 
     :param findings: gets what can't be resolved on this host.
     """
+    address = _decision(settings, host)
+    if isinstance(address, MissingAddress):
+        findings.warn(None, "network", f"e2d would be {address.reason}", address.remedy)
+    elif address is not None and address.alternatives:
+        others = ", ".join(map(str, address.alternatives[:3]))
+        findings.warn(
+            None,
+            "network",
+            f"the address {address.ip} is a guess, since this host also has {others}",
+            "set `network` to the subnet or interface that this node should use",
+        )
+    elif address is None and settings.given("network"):
+        message = "`network` has no effect, since every address names its host"
+        findings.warn(settings.place("network"), "network", message)
+    return _Builder(settings, host, findings, address).configuration()
+
+
+def _decision(settings: Settings, host: HostFacts) -> AddressDecision:
+    wanted = address_settings(settings)
+    if host.choose_address is not None:
+        return host.choose_address(wanted)
+    if not wanted.unnamed:
+        return None
+    if host.host_ip is None:
+        return NO_ADDRESS
+    return ChosenAddress(ip=parse_ip(host.host_ip), reason="by default")
+
+
+def address_settings(settings: Settings) -> AddressSettings:
+    """Extract the settings that decide on the node's address."""
     if settings.is_agent:  # no other host connects to it
-        host = evolve(host, host_ip=_LOOPBACK)
-    return _Builder(settings, host, findings).configuration()
+        return AddressSettings()
+    named = {}
+    unnamed = []
+    gossip = (
+        ["gossipAddr"] if _gossips(settings, settings.get("discovery.type")) else []
+    )
+    for path in ("peerAddr", "clientAddr", *gossip, "metrics.addr"):
+        written = settings.get(path)
+        if not isinstance(written, WrittenEndpoint) or is_loopback(written.host):
+            continue
+        if not is_unspecified(written.host):
+            named[path] = parse_ip(written.host)
+        elif written.advertise is None:
+            unnamed.append(path)
+    seeds = cast("tuple[Address, ...]", settings.get("discovery.initialPeers"))
+    if any(is_unspecified(seed.host) for seed in seeds):
+        unnamed.append("discovery.initialPeers")
+    return AddressSettings(
+        named=named,
+        unnamed=tuple(unnamed),
+        network=cast("Subnet | str | None", settings.get("network")),
+        portable=bool(settings.get("portable")),
+        peers=tuple(seed.host for seed in seeds if not is_unspecified(seed.host)),
+        has_provider=settings.given("discovery.type"),
+        data_dir=str(settings.get("dataDir")),
+    )
+
+
+def _gossips(settings: Settings, provider: object) -> bool:
+    # Go e2d's flag for this key did not make a single node gossip; the file does.
+    place = settings.place("gossipAddr")
+    return (
+        settings.get("requiredClusterSize") != 1
+        or bool(settings.get("discovery.initialPeers"))
+        or provider is not None
+        or (place is not None and not place.origin)
+        or settings.get("gossip.compat") is not None  # only gossip shows Go nodes
+    )
 
 
 @frozen
@@ -78,6 +150,7 @@ class _Builder:
     settings: Settings
     host: HostFacts
     findings: Findings
+    address: AddressDecision
 
     def configuration(self) -> Configuration:
         discovery = self.discovery()
@@ -87,10 +160,11 @@ class _Builder:
             Configuration,
             api_version=self.settings.version,
             is_agent=self.settings.is_agent,
+            address=self.address,
             cluster_name=name,
             client=self.endpoint("clientAddr"),
             peer=self.endpoint("peerAddr"),
-            gossip=self.gossip_endpoint(ring),
+            gossip=self.endpoint("gossipAddr"),
             certs=self.certificates(),
             discovery=discovery,
             gossip_ring=ring,
@@ -121,6 +195,13 @@ class _Builder:
 
     # -- addresses ----------------------------------------------------------------
 
+    @property
+    def host_ip(self) -> str:
+        """The address that stands for ``0.0.0.0`` and ``::``."""
+        if isinstance(self.address, ChosenAddress):
+            return str(self.address.ip)
+        return str((self.address and self.address.stand_in) or _LOOPBACK)
+
     def written_endpoint(self, path: str) -> WrittenEndpoint:
         written = self.settings.get(path)
         assert isinstance(written, WrittenEndpoint)
@@ -133,34 +214,14 @@ class _Builder:
         ``0.0.0.0`` and ``::`` become this host's address, unless another is advertised.
         """
         written = self.written_endpoint(path)
-        host_ip = self.host.host_ip
         listen = Address(written.host, written.port)
         if written.advertise is not None:
             port = written.advertise.port or written.port
             advertise = evolve(written.advertise, port=port)
             return Endpoint(listen=listen, advertise=advertise)
         if is_unspecified(written.host):
-            if host_ip is None:
-                self.findings.error(
-                    written.place,
-                    path,
-                    f"`{path}` means this host's network address, but the host has "
-                    "only loopback addresses",
-                    "set a specific address, such as "
-                    f"`{Address(_LOOPBACK, written.port)}`",
-                )
-            listen = Address(host_ip or _LOOPBACK, written.port)
+            listen = Address(self.host_ip, written.port)
         return Endpoint(listen=listen, advertise=listen)
-
-    def gossip_endpoint(self, ring: Gossip) -> Endpoint:
-        """
-        Resolve ``gossipAddr``. If gossip is off, a host without a network address is no
-        error.
-        """
-        if ring.enabled or self.host.host_ip is not None:
-            return self.endpoint("gossipAddr")
-        on_loopback = evolve(self, host=evolve(self.host, host_ip=_LOOPBACK))
-        return on_loopback.endpoint("gossipAddr")
 
     def metrics(self) -> Metrics | None:
         if self.settings.get("metrics.addr") is None:
@@ -210,17 +271,7 @@ class _Builder:
         )
 
     def peer(self, peer: Address) -> Address:
-        if not is_unspecified(peer.host):
-            return peer
-        if self.host.host_ip is None:
-            self.findings.error(
-                self.settings.place("discovery.initialPeers"),
-                "discovery.initialPeers",
-                f"`discovery.initialPeers`: {quoted(str(peer))} means this host's "
-                "network address, but the host has only loopback addresses",
-            )
-            return peer
-        return Address(self.host.host_ip, peer.port)
+        return Address(self.host_ip, peer.port) if is_unspecified(peer.host) else peer
 
     def discovery_type(self, name: str | None) -> str | None:
         """
@@ -249,25 +300,9 @@ class _Builder:
 
     def gossip(self, discovery: Discovery, cluster_name: str) -> Gossip:
         ring = self.section(Gossip, enabled=True)
-        enabled = (
-            self.settings.get("requiredClusterSize") != 1
-            or bool(discovery.initial_peers)
-            or discovery.type is not None
-            or self.asked_to_gossip()
-            or ring.compat is not None  # only gossip shows whether there are originals
-        )
+        enabled = _gossips(self.settings, discovery.type)
         label = cluster_name if ring.compat is None else None
         return evolve(ring, enabled=enabled, label=ring.label or label)
-
-    def asked_to_gossip(self) -> bool:
-        """
-        Whether the configuration file itself sets ``gossipAddr``, which makes even a
-        single node gossip.
-
-        The original's flag for it did not make a single node gossip.
-        """
-        place = self.settings.place("gossipAddr")
-        return place is not None and not place.origin
 
     # -- certificates, etcd, backups ----------------------------------------------
 

@@ -31,6 +31,7 @@ from e2d.config.sections.snapshot import (
 )
 from e2d.config.settings import Settings
 from e2d.model import Address
+from e2d.model.host_addresses import MissingAddress
 from e2d.model.warning_codes import WarningCode
 
 _MAXIMUM_SOCKET_BYTES = 107
@@ -88,6 +89,8 @@ def _check_size(node: Configuration, report: _Report) -> None:
             "nodes",
             "give `discovery.initialPeers` or `discovery.type`",
         )
+    if isinstance(node.address, MissingAddress) and node.address.stand_in is None:
+        return
     ring = (node.gossip.advertise, *discovery.initial_peers)
     one_host = discovery.type is None and all(
         is_loopback(address.host) for address in ring

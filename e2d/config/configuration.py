@@ -22,6 +22,7 @@ from e2d.config.endpoints import (
 )
 from e2d.config.keys import ALPHA, Key, derived_key, key, keys_of, sections_of
 from e2d.config.kinds import PATH, Boolean, Integer, Level, ListOf, Text
+from e2d.config.network import NetworkKind
 from e2d.config.quantities import Duration
 from e2d.config.sections.certificates import Certificates
 from e2d.config.sections.discovery import Discovery
@@ -33,6 +34,7 @@ from e2d.config.sections.membership import Membership
 from e2d.config.sections.recovery import Recovery
 from e2d.config.sections.snapshot import Snapshots
 from e2d.model import Address
+from e2d.model.host_addresses import AddressDecision, Subnet
 from e2d.model.tls_stage import TLSStage
 from e2d.model.warning_codes import STANDING
 
@@ -68,11 +70,14 @@ class Configuration:
     :param api_version: the version the file was written for; two configurations that
         mean the same are equal whatever it is.
     :param is_agent: whether e2d only backs up an etcd that something else runs.
+    :param address: the decision that has replaced the unspecified hosts. While the
+        address is missing, they have a stand-in, on which nothing may listen.
     :param metrics: None for no listener.
     """
 
     api_version: str = field(eq=False)
     is_agent: bool = False
+    address: AddressDecision = field(default=None, eq=False)
     certs: Certificates
     discovery: Discovery
     gossip_ring: Gossip
@@ -100,6 +105,13 @@ class Configuration:
         "paths, except those of programs and the store, start at this file's directory "
         "DIR. `dataDir` defaults to `DIR-data`, but to `/var/lib/e2d` for `/etc/e2d`. "
         "A host with several addresses uses the one in `discovery.initialPeers`.",
+    )
+    network: Subnet | str | None = key(
+        "network",
+        NetworkKind(),
+        default=None,
+        about="The node uses its address in this subnet or on this interface, wherever "
+        "the configuration names no host. It waits until it has one.",
     )
     acknowledged: tuple[str, ...] = key(
         "acknowledged",

@@ -10,16 +10,17 @@ from collections.abc import Callable
 from functools import partial
 from typing import BinaryIO
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
-from e2d.config.building import HostFacts, build
+from e2d.config.building import HostFacts, address_settings, build
 from e2d.config.checks import check
 from e2d.config.configuration import Configuration
 from e2d.config.document import MAXIMUM_BYTES, parse
 from e2d.config.keys import BETA, KIND
 from e2d.config.needs import EVERYTHING, Needs
 from e2d.config.original_flags import NO_FLAGS, OriginalFlags, given_settings
-from e2d.config.portable import resolve_paths, with_listed_address
+from e2d.config.own_address import AddressSettings
+from e2d.config.portable import resolve_paths
 from e2d.config.problems import ConfigurationError, Findings, Place, Problem
 from e2d.config.settings import Given, Settings, is_for_agent, read_settings
 from e2d.config.writing import in_one_line
@@ -44,6 +45,7 @@ class Loaded:
         flags and environment variables of Go e2d, this program's predecessor; "" if
         none were given.
     :param ignored: errors in keys that the caller does not need.
+    :param on_host: loads the same text again, with other facts about the host.
     """
 
     configuration: Configuration
@@ -51,6 +53,8 @@ class Loaded:
     source: str
     notice: str = ""
     ignored: tuple[Problem, ...] = ()
+    address_settings: AddressSettings = field(eq=False)
+    on_host: Callable[[HostFacts], Loaded] = field(eq=False)
 
 
 def load(
@@ -84,7 +88,6 @@ def load(
     settings = read_settings(root, findings, given)
     if settings.get("portable"):
         resolve_paths(settings, directory, findings)
-        host = with_listed_address(host, settings)
     configuration = build(settings, host, findings)
     check(settings, configuration, findings)
     errors = findings.errors()
@@ -99,6 +102,15 @@ def load(
         source=source,
         notice=_notice(given, settings),
         ignored=errors,
+        address_settings=address_settings(settings),
+        on_host=lambda other: load(
+            text,
+            source=source,
+            host=other,
+            original=original,
+            needs=needs,
+            directory=directory,
+        ),
     )
 
 
@@ -136,7 +148,7 @@ def default(
         text = f"kind: {KIND}"
         source = "flags and variables"
         return load(text, source=source, host=host, original=original, needs=needs)
-    on_loopback = evolve(host, host_ip="127.0.0.1")
+    on_loopback = evolve(host, host_ip="127.0.0.1", choose_address=None)
     return load(_WITHOUT_FILE, source="defaults", host=on_loopback, original=original)
 
 

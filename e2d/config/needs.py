@@ -52,6 +52,8 @@ class Needs:
 
     def _uses(self, path: str) -> bool:
         path = ALIASES[path].path if path in ALIASES else path
+        if path == "network":
+            return self.addresses
         return any(
             _within(path, needed) or _within(needed, path)
             for needed in (*_ALWAYS, *self.paths)

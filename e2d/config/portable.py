@@ -9,7 +9,6 @@ import posixpath
 
 from attrs import evolve
 
-from e2d.config.building import HostFacts
 from e2d.config.configuration import KEYS
 from e2d.config.kinds import PATH
 from e2d.config.problems import Findings
@@ -58,12 +57,3 @@ def _resolved(value: object, directory: str) -> object:
             return evolve(value, url_file=posixpath.join(directory, path))
         case _:
             return value
-
-
-def with_listed_address(host: HostFacts, settings: Settings) -> HostFacts:
-    """Prefer the address of this host that ``discovery.initialPeers`` lists, if any."""
-    peers = settings.get("discovery.initialPeers")
-    assert isinstance(peers, tuple)
-    listed = {peer.host for peer in peers}
-    found = (address for address in host.addresses() if address in listed)
-    return evolve(host, host_ip=next(found, host.host_ip))

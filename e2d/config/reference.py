@@ -149,8 +149,8 @@ Values
 *Sizes* are bytes, or have a unit: ``1.5GiB``, ``2G``. An *endpoint* is ``host:port`` or
 a mapping of ``host``, ``port`` and ``advertise``, the host (or ``host:port``) that
 others connect to; an IPv6 address needs brackets. For ``0.0.0.0`` or ``::``
-without ``advertise``, e2d listens on this host's first address beyond loopback, IPv4
-before IPv6, and advertises it. Numbers and booleans may be quoted. A
+without ``advertise``, e2d listens on one :doc:`address of this host <addresses>`,
+and advertises it. Numbers and booleans may be quoted. A
 value of ``null`` counts as not given; so do ``0`` and an empty text for the keys that
 Go e2d has.
 

@@ -10,9 +10,10 @@ Note [IPv4 on a port of IPv6]
 from __future__ import annotations
 
 from collections.abc import Iterable
-from ipaddress import IPv4Address, IPv6Address, ip_address
+from ipaddress import IPv4Address, ip_address
 
 from e2d.model import Address
+from e2d.model.host_addresses import parse_ip
 from e2d.swim.messages import PeerAddress
 
 
@@ -22,12 +23,12 @@ def peer_address(host: str, port: int) -> PeerAddress:
 
     :raises ValueError: the host is not an IP address.
     """
-    return PeerAddress(_without_ipv4_mapping(host).packed, port)
+    return PeerAddress(parse_ip(host).packed, port)
 
 
 def address_of(peer: PeerAddress) -> Address:
     """Convert an address from the gossip protocol's binary form to a textual one."""
-    return Address(str(_without_ipv4_mapping(str(ip_address(peer.host)))), peer.port)
+    return Address(str(parse_ip(str(ip_address(peer.host)))), peer.port)
 
 
 def udp_host(peer: PeerAddress, *, over_ipv6: bool) -> str:
@@ -36,7 +37,7 @@ def udp_host(peer: PeerAddress, *, over_ipv6: bool) -> str:
 
     :param over_ipv6: whether the socket is an IPv6 socket.
     """
-    address = _without_ipv4_mapping(str(ip_address(peer.host)))
+    address = parse_ip(str(ip_address(peer.host)))
     mapped = over_ipv6 and isinstance(address, IPv4Address)
     return f"::ffff:{address}" if mapped else str(address)
 
@@ -55,15 +56,8 @@ def source_address(
     :return: None if the system has to choose, because packets from the known address
         would not arrive.
     """
-    source = _without_ipv4_mapping(advertise if advertise in interfaces else listen)
-    destination = _without_ipv4_mapping(target)
+    source = parse_ip(advertise if advertise in interfaces else listen)
+    destination = parse_ip(target)
     if source.is_unspecified or source.version != destination.version:
         return None
     return None if source.is_loopback and not destination.is_loopback else str(source)
-
-
-def _without_ipv4_mapping(host: str) -> IPv4Address | IPv6Address:
-    address = ip_address(host)
-    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
-        return address.ipv4_mapped
-    return address

@@ -133,7 +133,7 @@ def failed_report(step: Step, reason: str, look_again: float) -> PlanReport:
     :param reason: which step and why, one line.
     """
     remedy = "e2d retries; if this lasts, fix the cause that the error names"
-    report = _waiting(Code.STEP_FAILED, reason, remedy, look_again)
+    report = waiting_report(Code.STEP_FAILED, reason, remedy, look_again)
     return evolve(report, steps=(describe(step),))
 
 
@@ -145,7 +145,7 @@ def abandoned_report(error: str) -> PlanReport:
     """
     reason = f"e2d's control loop failed, and retries: {error}"
     remedy = "this is a bug in e2d: report it with the traceback in e2d's log"
-    return _waiting(Code.TURN_ABANDONED, reason, remedy, look_again=1.0)
+    return waiting_report(Code.TURN_ABANDONED, reason, remedy, look_again=1.0)
 
 
 def plan_in_force(plan: PlanReport, loop: LoopReport) -> PlanReport:
@@ -169,10 +169,13 @@ def stuck_report(problem: str) -> PlanReport:
     :param problem: one line that says which pass of the loop is late or lasts too long.
     """
     remedy = "check dmesg for disk errors; if there are none, restart e2d"
-    return _waiting(Code.STANDS_STILL, problem, remedy, look_again=0.0)
+    return waiting_report(Code.STANDS_STILL, problem, remedy, look_again=0.0)
 
 
-def _waiting(code: Code, reason: str, remedy: str, look_again: float) -> PlanReport:
+def waiting_report(
+    code: Code, reason: str, remedy: str, look_again: float
+) -> PlanReport:
+    """Report a wait that no plan has decided."""
     return PlanReport(
         kind="wait",
         code=code.value,

@@ -16,7 +16,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from importlib import import_module
 from threading import current_thread, main_thread
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from attrs import evolve
 
@@ -34,25 +34,26 @@ from twisted.python import usage
 
 from e2d import __version__
 from e2d.advice import Advice, Command, commands_of
+from e2d.config.building import HostFacts
 from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded, read_configuration
 from e2d.config.original_flags import NO_FLAGS, OriginalFlags
 from e2d.config.problems import ConfigurationError
-from e2d.host import this_host
+from e2d.host import host_with, remember_address, this_host
 from e2d.interfaces import (
     ConfigurationRefused,
     DataDirectoryError,
     IDaemonReactor,
 )
+from e2d.model.host_addresses import AddressDecision, ChosenAddress, MissingAddress
+from e2d.support.services import start_logged
+from e2d.tap.address import AddressWatch, WaitingComposition
 from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
 from e2d.tap.footprint import import_without, share_one_arena
 from e2d.tap.log_format import json_line, line_observer, text_line
-from e2d.tap.process import CompositionError, Parts
+from e2d.tap.process import BaseComposition, CompositionError, Parts
 from e2d.tap.reexec import Reexec, own_program, own_trial
-
-if TYPE_CHECKING:
-    from e2d.tap.agent import AgentComposition
-    from e2d.tap.composition import Composition
+from e2d.tap.threads import SnapshotThreads
 
 __all__ = ["Options", "load_only", "makeService", "run_foreground"]
 
@@ -107,12 +108,14 @@ class Options(usage.Options):
             ) from None
 
 
-def _read_configuration(path: str | None, flags: Mapping[str, str]) -> Loaded:
+def _read_configuration(
+    path: str | None, flags: Mapping[str, str], host: HostFacts
+) -> Loaded:
     return read_configuration(
         path,
         opener=lambda name: open(name, "rb"),
         standard_input=sys.stdin.buffer,
-        host=this_host(),
+        host=host,
         original=OriginalFlags(flags=flags, environment=os.environ),
     )
 
@@ -124,23 +127,31 @@ def load(path: str | None, flags: Mapping[str, str]) -> Loaded:
     :param path: a file, ``-``, or None for the default places.
     :param flags: flags of Go e2d, by name.
     :raises SystemExit: 2, after a line for each problem on standard error, and their
-        number if there are several.
+        number if there are several. 1 if the file may only be late.
     """
     try:
-        return _read_configuration(path, flags)
+        return _read_configuration(path, flags, this_host())
     except ConfigurationError as error:
         message = str(error)
         if len(error.problems) > 1:
             for problem in error.problems:
                 sys.stderr.write(f"{problem}\n")
             message = f"{len(error.problems)} errors in the configuration"
-        raise _exit_with(message, EXIT_CONFIGURATION) from None
+        code = EXIT_FAILED if _may_be_late(path) else EXIT_CONFIGURATION
+        raise _exit_with(message, code) from None
+
+
+def _may_be_late(path: str | None) -> bool:
+    """Whether systemd should try again, since a mount may still bring the file."""
+    if path is None or path == STANDARD_INPUT or "NOTIFY_SOCKET" not in os.environ:
+        return False
+    return not os.path.exists(path)
 
 
 # -- running it -------------------------------------------------------------------
 
 
-def _composition_for(loaded: Loaded) -> type[Composition | AgentComposition]:
+def _composition_for(loaded: Loaded) -> type[BaseComposition]:
     """
     Import and return the class that builds either the daemon or the backup agent.
 
@@ -204,23 +215,38 @@ class Daemon(Service):
         self._flags = flags
         self._read_version = self._file_version()
         self._loaded = load(path, flags)
-        self._composition = _composition_for(self._loaded)(
-            reactor=reactor,
+        self._reexec = Reexec(
+            reactor,
+            execute and partial(self._execute, execute),
+            self._reexec_obstacle,
+            own_trial(reactor),
+        )
+        self._composition = self._compose()
+        self._parts: Parts | None = None
+        self._failed = False
+        self._trial = DeferredLock()
+        self._replacing = DeferredLock()
+        self._address_watch = AddressWatch(
+            clock=reactor,
+            pool=SnapshotThreads(reactor),
+            loaded=lambda: self._loaded,
+            may_change=lambda: (
+                self._parts is not None and self._composition.may_change_address()
+            ),
+            on_decision=self._use_address,
+        )
+
+    def _compose(self) -> BaseComposition:
+        waits = isinstance(self._loaded.configuration.address, MissingAddress)
+        return (WaitingComposition if waits else _composition_for(self._loaded))(
+            reactor=self._reactor,
             loaded=self._loaded,
             skipped_seconds=lambda: self._clock.skipped_seconds,
             stop_with_failure=self.stop_with_failure,
             reload_configuration=self._reload_on_trial,
             reload_if_changed=self._reload_if_changed,
-            reexec=Reexec(
-                reactor,
-                execute and partial(self._execute, execute),
-                self._reexec_obstacle,
-                own_trial(reactor),
-            ),
+            reexec=self._reexec,
         )
-        self._parts: Parts | None = None
-        self._failed = False
-        self._trial = DeferredLock()
 
     def startService(self) -> None:
         """
@@ -229,25 +255,34 @@ class Daemon(Service):
         :raises SystemExit: after a line on standard error: 1 if the data directory
             can't be used, 2 if the configuration can't be carried out.
         """
+        super().startService()
+        share_one_arena()
+        self._clock.start(self._reactor)
+        try:
+            self._start_parts()
+        except CompositionError as error:
+            raise _exit_with(str(error), EXIT_CONFIGURATION) from None
+        except DataDirectoryError as error:
+            raise _exit_with(str(error), EXIT_FAILED) from None
+        address = self._loaded.configuration.address
+        if isinstance(address, MissingAddress) or (address and address.is_provisional):
+            self._address_watch.startService()
+        self._reactor.callWhenRunning(
+            _handle_signals, self._reactor, self._reload_on_signal
+        )
+
+    def _start_parts(self) -> None:
         node = self._loaded.configuration
         if node.gossip_ring.enabled:
             from e2d.etcd.data.stage_check import skipped_stage
 
             try:
                 if refusal := skipped_stage(node.data_dir, node.tls_stage):
-                    raise _exit_with(refusal, EXIT_CONFIGURATION)
+                    raise CompositionError(refusal)
             except DataDirectoryError as error:
                 self._log.warn("{reason}", reason=str(error))
-        super().startService()
-        share_one_arena()
-        self._clock.start(self._reactor)
-        try:
-            parts = self._composition.build()
-            parts.service.startService()
-        except CompositionError as error:
-            raise _exit_with(str(error), EXIT_CONFIGURATION) from None
-        except DataDirectoryError as error:
-            raise _exit_with(str(error), EXIT_FAILED) from None
+        parts = self._composition.build()
+        parts.service.startService()
         self._parts = parts
         self._log.info(
             "e2d {version} (pid {pid}) with {config}",
@@ -255,13 +290,62 @@ class Daemon(Service):
             pid=os.getpid(),
             config=self._loaded.source,
         )
+        if isinstance(node.address, MissingAddress):
+            return
         if self._loaded.notice:
             self._log.info("{notice}", notice=self._loaded.notice)
+        if not node.is_agent:
+            self._remember(node.address)
         for warning in filter(self._composition.shows, self._composition.warnings()):
             self._log.warn("{warning}", warning=warning.text)
-        self._reactor.callWhenRunning(
-            _handle_signals, self._reactor, self._reload_on_signal
-        )
+
+    def _remember(self, address: ChosenAddress | None) -> None:
+        if address is not None and not address.ip.is_loopback:
+            self._log.info(
+                "Using the address {ip}, {why}", ip=str(address.ip), why=address.reason
+            )
+        try:
+            remember_address(self._loaded.configuration.data_dir, address)
+        except DataDirectoryError as error:
+            self._log.warn("{reason}", reason=str(error))
+
+    def _use_address(self, decision: AddressDecision) -> None:
+        """Act on a new decision about a missing or provisional address."""
+        match self._loaded.configuration.address, decision:
+            case _, MissingAddress() as missing:
+                if isinstance(self._composition, WaitingComposition):
+                    self._composition.show(missing)
+            case ChosenAddress(ip=before), ChosenAddress(ip=now) if before == now:
+                pass
+            case _:
+                self._replace_parts(partial(self._loaded.on_host, host_with(decision)))
+
+    def _replace_parts(self, make_loaded: Callable[[], Loaded]) -> None:
+        """Stop all services, and start new ones. etcd must not be running."""
+
+        async def replace() -> None:
+            async with self._replacing:
+                if (parts := self._parts) is None:
+                    return
+                self._parts = None
+                self._composition.is_replaced = True
+                await parts.service.stopService()
+                try:
+                    self._loaded = make_loaded()
+                    self._composition = self._compose()
+                    if self.running:
+                        self._start_parts()
+                except (
+                    ConfigurationError,
+                    CompositionError,
+                    DataDirectoryError,
+                ) as error:
+                    self.stop_with_failure(str(error))
+                except Exception:
+                    self.stop_with_failure("e2d cannot start its services")
+                    raise
+
+        start_logged(replace(), self._log, "This is a bug in e2d")  # type: ignore[unused-awaitable]
 
     def stopService(self) -> Deferred[None]:
         """Stop all services; fires when etcd is down and its directory is unlocked."""
@@ -269,8 +353,11 @@ class Daemon(Service):
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:
-        parts = self._parts
-        self._parts = None
+        if self._address_watch.running:
+            await self._address_watch.stopService()
+        async with self._replacing:
+            parts = self._parts
+            self._parts = None
         if parts is None:
             return
         is_agent = self._loaded.configuration.is_agent
@@ -399,11 +486,11 @@ class Daemon(Service):
         The new process would not know of those commands.
         """
         assert self._parts is not None
-        self._parts.events.use_hooks(())
+        self._parts.use_hooks(())
         try:
             execute()
         finally:
-            self._parts.events.use_hooks(self._loaded.configuration.hooks)
+            self._parts.use_hooks(self._loaded.configuration.hooks)
 
     def _reload(self) -> Sequence[str]:
         """
@@ -423,9 +510,16 @@ class Daemon(Service):
             return ()
         # If e2d started with the default file, it is an error if that is gone now.
         was_there = self._loaded.source == path
-        return self._apply(
-            _read_configuration(path if was_there else self._path, self._flags)
+        address = self._loaded.configuration.address
+        host = this_host() if address is None else host_with(address)
+        fresh = _read_configuration(
+            path if was_there else self._path, self._flags, host
         )
+        if not isinstance(address, MissingAddress):
+            return self._apply(fresh)
+        if fresh != self._loaded:  # nothing runs yet, so every key can change
+            self._reactor.callLater(0, self._replace_parts, lambda: fresh)
+        return ()
 
     def _apply(self, fresh: Loaded) -> Sequence[str]:
         from e2d.config.writing import changed_keys
@@ -449,7 +543,7 @@ class Daemon(Service):
         self._composition.use_configuration(self._loaded)
         if self._parts is not None:
             self._parts.look_for_peers(applied)
-            self._parts.events.use_hooks(applied.hooks)
+            self._parts.use_hooks(applied.hooks)
         if at_once:
             self._log.info("Reloaded {keys}: in effect now", keys=", ".join(at_once))
         if in_force:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
@@ -57,16 +57,33 @@ def api_parts(
     view: IDaemonView,
     features: Sequence[IFeature],
     target: Callable[[], Target],
+    commands: Mapping[str, Command] | None = None,
 ) -> ApiParts:
     """
     Import and build the daemon's API.
 
     That takes a tenth of a second, so the daemon starts etcd first.
+
+    :param commands: in place of those of the features.
     """
     clean_up_after_start()
     if configuration.snapshot.file is None:
         # The API speaks HTTP/1.1. Only backups use h2, and import it in a thread.
         import_without("twisted.web.server", optional="h2")
+    from e2d.api.service import ApiService
+    from e2d.tap.kept_code import KeptCode
+
+    commands = commands or _commands_of(features, configuration)
+    address = configuration.api.addr
+    socket = socket_of(configuration)
+    links = link_directories(os.geteuid(), os.environ.get("XDG_RUNTIME_DIR"))
+    service = ApiService(reactor, view, commands, address, socket, links, target)
+    return ApiParts([service, KeptCode(reactor)], service)
+
+
+def _commands_of(
+    features: Sequence[IFeature], configuration: Configuration
+) -> dict[str, Command]:
     from e2d.api.control_commands import (
         backup_wait_commands,
         key_commands,
@@ -74,8 +91,6 @@ def api_parts(
         rotation_commands,
         snapshot_commands,
     )
-    from e2d.api.service import ApiService
-    from e2d.tap.kept_code import KeptCode
 
     # The commands of a feature that is off say so.
     commands = key_commands(None) | snapshot_commands(None) | rotation_commands(None)
@@ -86,15 +101,14 @@ def api_parts(
         refusal = Command("control the cluster", refuse_as_agent)
         commands = {path: commands[path] for path in ("/snapshot", "/wait/backed-up")}
         commands["*"] = refusal
-    address = configuration.api.addr
-    socket = socket_of(configuration)
-    links = link_directories(os.geteuid(), os.environ.get("XDG_RUNTIME_DIR"))
-    service = ApiService(reactor, view, commands, address, socket, links, target)
-    return ApiParts([service, KeptCode(reactor)], service)
+    return commands
 
 
 def make_notifier(
-    reactor: IDaemonReactor, view: IDaemonView, reload_if_changed: Callable[[], None]
+    reactor: IDaemonReactor,
+    view: IDaemonView,
+    reload_if_changed: Callable[[], None],
+    is_replaced: Callable[[], bool],
 ) -> IService:
     """Create the service that reports the daemon's state to systemd."""
     from e2d.api.systemd import NotifySocket, SystemdNotifier
@@ -106,4 +120,5 @@ def make_notifier(
         notify=NotifySocket(),
         watchdog=int(microseconds) / 1e6 if microseconds.isdigit() else None,
         reload_if_changed=reload_if_changed,
+        is_replaced=is_replaced,
     )

@@ -13,6 +13,7 @@ from attrs import evolve, frozen
 
 from twisted.application.service import IService
 
+from e2d.cluster.codes import Code
 from e2d.cluster.restarts.record import Task
 from e2d.config.configuration import Configuration
 from e2d.convergence.act import StepRunner
@@ -31,7 +32,8 @@ from e2d.etcd.defrag import Defragmenter
 from e2d.etcd.process.procfs import Processes
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import Command, IFeature, IGossipRing, ILoop
-from e2d.model import NodeKeys, NodeName
+from e2d.model import Absent, HoldsMember, NodeKeys, NodeName
+from e2d.model.host_addresses import ChosenAddress
 from e2d.status.performance import Performance
 from e2d.support.loop_state import LoopState
 from e2d.support.services import ResourceService
@@ -240,6 +242,23 @@ class Composition(BaseComposition):
         services = list(dict.fromkeys(self._services_of(features, view)))
         return DaemonParts(
             services, events, backups, observer, recovery, etcd, restorer, ring, api
+        )
+
+    def may_change_address(self) -> bool:
+        """Whether the address is provisional, and the node is looking for peers."""
+        address = self._current().address
+        loop = self._loop
+        if loop is None or (situation := loop.last_situation()) is None:
+            return False
+        if not (isinstance(address, ChosenAddress) and address.is_provisional):
+            return False
+        plan = loop.decisions.plan
+        return (
+            not isinstance(situation.observation.data, HoldsMember)
+            and isinstance(situation.observation.child, Absent)
+            and not any(job.running for job in self._jobs.jobs().values())
+            and plan.code is not None
+            and (plan.code == Code.LISTENING.value or not situation.peers)
         )
 
     def _current(self) -> Configuration:

@@ -16,6 +16,7 @@ from e2d.config.sections.maintenance import OnNoSpace
 from e2d.config.sections.membership import Eviction
 from e2d.config.sections.recovery import RecoveryMode, ServeWhen
 from e2d.model import Address, NodeKeys, NodeName, name_key
+from e2d.model.host_addresses import ChosenAddress
 
 MAX_LABEL_LENGTH = 63
 """The length limit of a DNS label, since a member's name may be used as one."""
@@ -99,12 +100,16 @@ def policy_of(configuration: Configuration) -> Policy:
         listens_for.append("discovery.initialPeers")
     if discovery.is_asked:
         listens_for.append("discovery.type")
+    own = configuration.address
     return Policy(
         required_size=configuration.required_cluster_size,
         peer_url=etcd_url(configuration, configuration.peer.advertise),
         switches_to_tls=configuration.tls_stage.is_mixed,
         cluster_name=configuration.cluster_name,
         discovery_keys=tuple(listens_for),
+        unlisted_address=str(own.ip)
+        if isinstance(own, ChosenAddress) and own.is_unlisted
+        else None,
         bootstrap_timeout=discovery.bootstrap_timeout,
         evict_after=configuration.evict_after,
         keep_seat=configuration.membership.keep_seat,

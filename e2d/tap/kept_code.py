@@ -118,6 +118,9 @@ class KeptCode(Service):
         imports use that code, even if an upgrade has replaced the files.
         """
         super().startService()
+        for earlier in [kept for kept in sys.meta_path if isinstance(kept, KeptCode)]:
+            self._loaders |= earlier._loaders  # noqa: SLF001 - of the same class
+            sys.meta_path.remove(earlier)
         sys.meta_path.insert(0, self)
         self._timer = self._clock.callLater(LIBRARIES_AFTER_SECONDS, self._keep_others)
         own_files()
@@ -151,7 +154,7 @@ class KeptCode(Service):
     def _keep(self, name: str, path: str) -> None:
         with suppress(OSError):  # such as a file of another kind
             if path.endswith(".py"):
-                if name not in sys.modules:
+                if name not in sys.modules and name not in self._loaders:
                     self._loaders[name] = _KeptSource(name, path)
             elif name not in SKIPPED_PACKAGES and not path.endswith("__pycache__"):
                 for entry in os.listdir(path):

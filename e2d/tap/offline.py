@@ -24,8 +24,10 @@ from e2d.cluster.steps import Halt
 from e2d.config.loading import Loaded
 from e2d.convergence.membership_changes import StepRefused
 from e2d.convergence.recovery_orders import RecoveryOrders
+from e2d.host import remember_address
 from e2d.interfaces import ClusterChangeRefused, IDaemonReactor
 from e2d.model import JobKind, RestorePhase, StoreState
+from e2d.model.host_addresses import MissingAddress
 from e2d.support.services import OrderedServices, finish_first
 from e2d.tap.composition import Composition, DaemonParts, default_name
 from e2d.tap.configuration import policy_of
@@ -43,8 +45,14 @@ async def offline_node(
     it.
 
     :raises DataDirectoryError: it is in use, or the disk fails.
+    :raises ClusterChangeRefused: the node's address is missing.
     """
     configuration = loaded.configuration
+    address = configuration.address
+    if isinstance(address, MissingAddress) and not address.is_named:
+        raise ClusterChangeRefused(
+            f"nothing was restored: e2d would be {address.reason}; {address.remedy}"
+        )
     alone = evolve(
         configuration,
         override_name=configuration.override_name or default_name(configuration),
@@ -69,6 +77,8 @@ async def offline_node(
     resources = OrderedServices(parts.resources)
     resources.startService()
     try:
+        if not isinstance(address, MissingAddress):
+            remember_address(configuration.data_dir, address)
         yield OfflineNode(reactor, parts, policy)
     finally:
         await maybeDeferred(resources.stopService)

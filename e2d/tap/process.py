@@ -20,6 +20,7 @@ from e2d import __version__
 from e2d.advice.target import Target
 from e2d.config.configuration import Configuration
 from e2d.config.loading import Loaded
+from e2d.config.sections.hooks import Hook
 from e2d.etcd.client.access import password_file_warnings
 from e2d.interfaces import Command, IDaemonReactor, IDaemonView, IFeature
 from e2d.model import NodeKeys
@@ -62,7 +63,7 @@ class Parts:
     """
 
     _services: Sequence[IService]
-    events: EventParts
+    _events: EventParts | None
     _backups: BackupParts | None
 
     @cached_property
@@ -86,6 +87,11 @@ class Parts:
         """
         Contact the initial peers of a reloaded configuration, if this node gossips.
         """
+
+    def use_hooks(self, hooks: tuple[Hook, ...]) -> None:
+        """Send events to these hooks from now on."""
+        if self._events is not None:
+            self._events.use_hooks(hooks)
 
     def reconnect_store(self) -> None:
         """Read the credentials of the snapshot store again."""
@@ -127,6 +133,7 @@ class BaseComposition:
     :param reload_if_changed: as for `e2d.api.systemd.SystemdNotifier`.
     :param reexec: re-executes the daemon; None if it can't be.
     :ivar not_applied: the keys whose change the last reload could not apply.
+    :ivar is_replaced: whether the daemon goes on with other services after these.
     """
 
     _reactor: IDaemonReactor
@@ -137,6 +144,7 @@ class BaseComposition:
     _reload_if_changed: Callable[[], None] = lambda: None
     _reexec: Reexec | None = None
     not_applied: Sequence[str] = field(default=(), init=False)
+    is_replaced: bool = field(default=False, init=False)
     _warnings: tuple[StatusWarning, ...] | None = field(default=None, init=False)
     _check: Deferred[None] = field(factory=lambda: succeed(None), init=False)
     _checking_since: float = field(default=inf, init=False)
@@ -147,6 +155,18 @@ class BaseComposition:
     @_jobs.default
     def _make_jobs(self) -> JobRunner:
         return JobRunner(self._reactor)
+
+    def build(self) -> Parts:
+        """
+        Create all services, without starting them.
+
+        :raises CompositionError: the configuration can't be carried out.
+        """
+        raise NotImplementedError
+
+    def may_change_address(self) -> bool:
+        """Whether the services may be replaced now, by others at another address."""
+        return False
 
     def _make_loop(self, namespace: str) -> LoopState:
         self._loop = LoopState(self._reactor, wall_clock, Logger(namespace=namespace))
@@ -175,7 +195,14 @@ class BaseComposition:
     ) -> list[IService]:
         services = [service for feature in features for service in feature.services]
         if os.environ.get("NOTIFY_SOCKET"):
-            services.append(make_notifier(self._reactor, view, self._reload_if_changed))
+            services.append(
+                make_notifier(
+                    self._reactor,
+                    view,
+                    self._reload_if_changed,
+                    lambda: self.is_replaced,
+                )
+            )
         return services
 
     def _node_report(self) -> NodeReport:

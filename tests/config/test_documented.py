@@ -51,7 +51,8 @@ class DocumentedTests(SynchronousTestCase):
     def test_forming_a_cluster(self) -> None:
         """The example of three nodes, and the one behind NAT."""
         (three,) = shown(RST, "docs/forming-a-cluster.rst")
-        (translated,) = shown(RST, "docs/finding-nodes.rst")
+        shared, translated = shown(RST, "docs/addresses.rst")
+        self.assertEqual(str(shared.network), "10.9.0.0/24")
         self.assert_three(three)
         self.assertEqual(str(translated.gossip.advertise), "192.0.2.3:17980")
 

@@ -46,9 +46,10 @@ class NeedsTests(SynchronousTestCase):
             self.assertEqual(1, len(stopping(text, needs.DAEMON)), text)
 
     def test_addresses(self) -> None:
-        """Only a command that uses an address needs the host to have one."""
-        self.assertEqual([], stopping("", needs.DRILL))
-        self.assertEqual(["clientAddr"], stopping("", needs.SAVE))
+        """A missing address stops no command; a wrong one, only those that use it."""
+        self.assertEqual([], stopping("", needs.SAVE))
+        self.assertEqual([], stopping("network: a b", needs.DRILL))
+        self.assertEqual(["network"], stopping("network: a b", needs.SAVE))
         self.assertEqual((False, True), (needs.OPEN.addresses, needs.SAVE.addresses))
 
     def test_gossip_without_a_key(self) -> None:

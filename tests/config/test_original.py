@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.config import load
 from e2d.config.endpoints import Endpoint
 from e2d.config.sections.etcd import MetricsDetail
 from e2d.config.sections.snapshot import Compression, Retention
@@ -306,11 +307,10 @@ class UnspecifiedAddressTests(SynchronousTestCase):
         self.assertEqual(_here(2, "localhost"), made.peer)
 
     def test_no_address(self) -> None:
-        """What needs the host's address says so, place by place."""
+        """A file that needs the host's address is valid, and the node would wait."""
         text = "clientAddr: 127.0.0.1:1\nmetrics: {addr: ':4001'}"
-        peer, metrics = refused(text, HOSTLESS)
-        self.assertRegex(peer, "^test.yaml: `peerAddr`.*loopback.*`127.0.0.1:2380`")
-        self.assertRegex(metrics, ":2:17: `metrics.addr`.*loopback.*`127.0.0.1:4001`")
+        [warning] = load(text, source="test.yaml", host=HOSTLESS).warnings
+        self.assertRegex(str(warning), "waiting for a network address.*`network: lo`")
 
 
 class BoundsTests(SynchronousTestCase):

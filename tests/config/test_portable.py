@@ -3,8 +3,15 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config import ConfigurationError, HostFacts, load, show
+from e2d.config.own_address import decide_address
+from tests.config.machines import machine
 
-HOST = HostFacts(host_ip="192.0.2.1", addresses=lambda: ["192.0.2.1", "10.0.0.2"])
+NETWORK = machine(
+    "eth0 192.0.2.1/24", "eth1 10.0.0.2/24", peers=["10.0.0.1", "10.0.0.2"]
+)
+HOST = HostFacts(
+    host_ip=None, choose_address=lambda settings: decide_address(settings, NETWORK, 0)
+)
 TEXT = """
 caCert: pki/ca.crt
 caKey: /keys/ca.key

@@ -2,34 +2,46 @@
 
 from __future__ import annotations
 
+import socket
+from threading import Event
+
+from ifaddr import IP, Adapter
+
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.discovery.host import available_addresses, choose_address, host_address
+from e2d.discovery.host import interface_addresses, resolve
+from e2d.model.host_addresses import parse_ip
 
 
-class ChoiceTests(SynchronousTestCase):
-    """The address that stands for ``0.0.0.0``."""
+class HostTests(SynchronousTestCase):
+    """What the system says."""
 
-    def test_first_ipv4(self) -> None:
-        """The first IPv4 address beyond loopback is chosen, before any IPv6 one."""
-        addresses = ["127.0.0.1", "::1", "2001:db8::1", "10.0.0.5", "10.0.0.6"]
-        self.assertEqual("10.0.0.5", choose_address(addresses))
+    def test_interfaces(self):
+        """Each address comes with its subnet and its interface."""
+        ips = [IP("10.0.0.5", 24, "eth0"), IP(("fe80::1", 0, 2), 64, "eth0")]
+        found = interface_addresses(lambda: [Adapter("eth0", "eth0", ips)])
+        self.assertEqual(
+            [f"{own.interface} {own.ip} {own.subnet}" for own in found],
+            ["eth0 10.0.0.5 10.0.0.0/24", "eth0 fe80::1 fe80::/64"],
+        )
 
-    def test_ipv6(self) -> None:
-        """A host with IPv6 only gets its first address that needs no zone."""
-        addresses = ["127.0.0.1", "::1", "fe80::1", "2001:db8::1"]
-        self.assertEqual("2001:db8::1", choose_address(addresses))
-
-    def test_none(self) -> None:
-        """A host with loopback only has no such address."""
-        self.assertIsNone(choose_address(["127.0.0.1", "::1"]))
-
-    def test_system_says_no(self) -> None:
+    def test_system_says_no(self):
         """If the system does not list addresses, there is none."""
 
-        def refuse() -> list[str]:
+        def refuse():
             raise OSError(1, "Operation not permitted")
 
-        self.assertIsNone(host_address(refuse))
-        self.assertEqual((), available_addresses(refuse))
-        self.assertEqual(("127.0.0.1",), available_addresses(lambda: ["127.0.0.1"]))
+        self.assertEqual((), interface_addresses(refuse))
+
+    def test_hanging_dns(self):
+        """A name that does not resolve in time is left out."""
+        asked, released = Event(), Event()
+        self.addCleanup(released.set)
+        self.patch(
+            socket,
+            "getaddrinfo",
+            lambda *_, **__: asked.set() or (released.wait() and []),
+        )
+        found = resolve(["db1", "10.0.0.1"], 0)
+        asked.wait()
+        self.assertEqual(found, {"10.0.0.1": (parse_ip("10.0.0.1"),)})

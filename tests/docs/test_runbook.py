@@ -49,6 +49,7 @@ FOLLOWED = {
     "E2D-W04": f"{ADVICE}.DataTests.test_no_answer",
     "E2D-W05": "system.test_losses.ColdStartTests.test_crashed",
     "E2D-W06": f"{ADVICE}.DataTests.test_begun_anew",
+    "E2D-W63": "system.test_addresses.AddressTests.test_corrected",
     "E2D-W07": "integration.daemon.test_daemon.PauseTests"
     ".test_observing_founds_nothing_until_resumed",
     "E2D-H29": "system.test_store_lost.OneNodeTests.test_deleted",

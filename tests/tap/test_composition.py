@@ -312,3 +312,9 @@ class UsageTests(SynchronousTestCase):
         self.assertEqual(
             self.read.getvalue(), "e2d: /nowhere/config.yaml: there is no such file\n"
         )
+
+    def test_a_late_file(self) -> None:
+        """Under systemd, the exit code for a missing file leads to another start."""
+        self.patch(os, "environ", {"NOTIFY_SOCKET": "/nowhere/notify"})
+        stop = self.assertRaises(SystemExit, tap.load, "/nowhere/config.yaml", {})
+        self.assertEqual(stop.code, 1)

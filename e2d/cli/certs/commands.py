@@ -33,6 +33,7 @@ from e2d.etcd.certs.pem_files import (
     read_key,
     replace_files,
 )
+from e2d.model.host_addresses import MissingAddress
 from e2d.model.trust import PEER_NAME
 from e2d.pki.certificates import EXTENSION_ERRORS, common_name_of, names_of
 from e2d.pki.chains import ca_id
@@ -287,6 +288,13 @@ def generate(
     from e2d.discovery.host import available_addresses
 
     configuration = _with_options(_configuration(path, cert_dir), **options)
+    if (
+        isinstance(missing := configuration.address, MissingAddress)
+        and not missing.is_named
+        and kind != "client"
+    ):
+        lacks = "the certificates may lack this node's address"
+        click.echo(f"warning: {lacks}: e2d would be {missing.reason}", err=True)
     cert_path, key_path = _ca_files(configuration)
     if not os.path.lexists(cert_path):
         init = Command("e2d certs init")

@@ -46,7 +46,7 @@ from e2d.cluster.policy import Policy
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names, list_with_states
-from e2d.model import DataKind, NodeID, NodeStatus
+from e2d.model import Address, DataKind, NodeID, NodeStatus
 
 _UNCLEAR = UNCLEAR | {DataKind.LOST}
 
@@ -317,14 +317,7 @@ def _wait_for_discovery(situation: Situation) -> Wait | None:
         if not has_waited_enough(situation, SeedUnreached(seed))
     ]
     if silent:
-        named = list_names(map(str, silent))
-        return Wait(
-            code=Code.LISTENING,
-            reason=f"{waiting}; no answer from: {named}",
-            remedy="start those nodes, or remove them from the configuration or from"
-            " DNS if they are permanently gone; e2d's log gives the reason for each"
-            " address",
-        )
+        return _wait_for_seeds(waiting, silent, policy.unlisted_address)
     if policy.required_size == 1 and not situation.has_listened:
         return Wait(
             code=Code.LISTENING,
@@ -332,6 +325,24 @@ def _wait_for_discovery(situation: Situation) -> Wait | None:
             " in the gossip ring before creating a new cluster",
         )
     return None
+
+
+def _wait_for_seeds(
+    waiting: str, silent: Sequence[Address], unlisted_address: str | None
+) -> Wait:
+    reason = f"{waiting}; no answer from: {list_names(map(str, silent))}"
+    remedy = (
+        "start those nodes, or remove them from the configuration or from DNS if they"
+        " are permanently gone; e2d's log gives the reason for each address"
+    )
+    if unlisted_address is not None:
+        reason += f"; this node's address {unlisted_address} is not listed"
+        own = silent[0].host if len(silent) == 1 else "one of them"
+        remedy = (
+            f"if {own} is this node behind NAT, give that address as `advertise` in"
+            f" clientAddr, peerAddr and gossipAddr, and restart e2d; otherwise {remedy}"
+        )
+    return Wait(code=Code.LISTENING, reason=reason, remedy=remedy)
 
 
 def listening_conditions(observation: Observation) -> Sequence[Condition]:

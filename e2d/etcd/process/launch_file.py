@@ -2,16 +2,29 @@
 
 from __future__ import annotations
 
+import os
+from contextlib import suppress
+
 from attrs import define, field
 
 from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 
-from e2d.etcd.data.record_store import RecordStore
-from e2d.etcd.process.launch_record import LaunchRecord
+from e2d.etcd.data.record_store import RecordStore, read_record
+from e2d.etcd.process.launch_record import LaunchRecord, find_by_pid
+from e2d.etcd.process.procfs import Processes
 from e2d.interfaces import DataDirectoryError
 
 _RECORD = "launch"
+
+
+def recorded_etcd_runs(data_dir: str) -> bool:
+    """Whether the etcd that an e2d last started here is known to run. Blocks."""
+    with suppress(DataDirectoryError, OSError):
+        record = read_record(os.path.join(data_dir, "e2d"), _RECORD)
+        launch = LaunchRecord.from_record(record or {})
+        return find_by_pid(launch, os.path.abspath(data_dir), Processes()) is not None
+    return False
 
 
 @define(eq=False, repr=False)

@@ -185,15 +185,16 @@ def find_orphan(
         if no process uses the data.
     :raises OSError: the processes can't be listed.
     """
-    orphan = _find_by_pid(launch, data_dir, processes)
+    orphan = find_by_pid(launch, data_dir, processes)
     if orphan is None:
         orphan = _find_by_environment(launch, data_dir, processes)
     return processes.user_of_data_dir(data_dir) if orphan is None else orphan
 
 
-def _find_by_pid(
+def find_by_pid(
     launch: LaunchRecord | None, data_dir: str, processes: Processes
 ) -> Orphan | None:
+    """Find the process that a launch record names, if it still runs. Blocks."""
     if launch is None or launch.pid is None or launch.start_time is None:
         return None
     if launch.boot_id != processes.boot_id():
