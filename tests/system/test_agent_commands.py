@@ -24,7 +24,9 @@ class Case(AgentTestCase):
         self.assertEqual(done.code, 2, done)
         self.assertNotIn("Error:", done.err)
         self.assertRegex(done.err, "(?s)Start etcd.*alarm disarm.*its clients")
-        fetch, *lines, shrink = re.findall("^  (e.*)", done.err, re.MULTILINE)
+        fetch, *lines, shrink = re.findall(
+            r"^  (?:NO_PROXY=\S+ )?(e.*)", done.err, re.MULTILINE
+        )
         self.assertEqual(len(lines), len(members))
         script = [f"cd {agent.root}", fetch.replace("e2d", shlex.join(E2D), 1)]
         for each in members:
