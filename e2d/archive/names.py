@@ -34,6 +34,7 @@ __all__ = [
     "TIME_FORMAT",
     "ClusterFolder",
     "SnapshotName",
+    "is_foreign",
     "is_snapshot_file",
     "parse_time",
     "skippable_prefix",
@@ -89,3 +90,17 @@ def _matching(name: str, letters: Sequence[str]) -> int:
         if letter not in allowed:
             return index
     return min(len(name), len(letters))
+
+
+def is_foreign(name: str) -> bool:
+    """
+    Whether a file or folder of a store cannot be e2d's, nor contain anything of e2d's.
+
+    :param name: a folder's ends with a slash.
+    """
+    prefix = skippable_prefix(name)
+    if prefix is None:
+        return False
+    if ClusterFolder.parse(prefix.removesuffix("/")) is None:
+        return True
+    return "/" in name.removeprefix(prefix).removeprefix("changes/")

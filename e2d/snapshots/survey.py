@@ -183,6 +183,8 @@ class StoreSurvey:
             noun = "object"
         count = f"{number} {noun}{'' if number == 1 else 's'}"
         at_least = "" if outline.is_whole else "at least "
+        if catalogue.unknown and not catalogue.snapshots:
+            count += f" (e2d did not write {catalogue.unknown[0][:100]!a})"
         return f"{self._store.url} holds {at_least}{count}"
 
     async def _claims(self, names: Iterable[str]) -> tuple[RestoreClaim, ...]:

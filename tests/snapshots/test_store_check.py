@@ -68,8 +68,11 @@ class StoreCheckTests(SynchronousTestCase):
     def test_holds(self) -> None:
         """Any object makes the store count as not empty."""
         for names, words in [
-            (["holiday.jpg"], "memory:// holds 1 object"),
-            (["a", "b"], "memory:// holds 2 objects"),
+            (
+                ["holiday.jpg"],
+                "memory:// holds 1 object (e2d did not write 'holiday.jpg')",
+            ),
+            (["a", "b"], "memory:// holds 2 objects (e2d did not write 'a')"),
             ([f"{NAME}00000001.snap"], "memory:// holds 1 object"),
             ([f"{NAME}00000001{end}" for end in (".snap", ".json")], "1 snapshot"),
         ]:

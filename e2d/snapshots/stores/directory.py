@@ -14,6 +14,7 @@ from attrs import define, field, frozen
 
 from zope.interface import implementer
 
+from e2d.archive.names import is_foreign
 from e2d.archive.retention import NO_ROOM_ADVICE
 from e2d.interfaces import (
     ORIGINAL,
@@ -378,15 +379,33 @@ def _walk(
     """
     Yield the files in and below a directory that sort after ``after``, in order.
 
+    A foreign file or folder that cannot be read is listed as one empty object. So it
+    stops neither backups nor a restore, and the store never passes for empty.
+
     :param folder: the directory's name in the store: "", or with a slash at its end.
     """
     inside = after.removeprefix(folder) if after.startswith(folder) else ""
     for entry in names.after(directory, inside.partition("/")[0]):
         name = folder + entry
         path = os.path.join(directory, entry.removesuffix("/"))
-        if not name.endswith("/"):
-            if name > after:
-                with suppress(FileNotFoundError):  # it has been removed since
-                    yield StoredObject(name, os.stat(path).st_size)
-        elif name != _LOST_AND_FOUND and (name > after or after.startswith(name)):
-            yield from _walk(names, path, name, after)
+        last = after
+        try:
+            for stored in _objects_at(names, path, name, after):
+                last = stored.name
+                yield stored
+        except OSError:
+            if not is_foreign(name):
+                raise
+            if name > last:
+                yield StoredObject(name, 0)
+
+
+def _objects_at(
+    names: DirectoryNames, path: str, name: str, after: str
+) -> Iterator[StoredObject]:
+    if not name.endswith("/"):
+        if name > after:
+            with suppress(FileNotFoundError):  # it has been removed since
+                yield StoredObject(name, os.stat(path).st_size)
+    elif name != _LOST_AND_FOUND and (name > after or after.startswith(name)):
+        yield from _walk(names, path, name, after)

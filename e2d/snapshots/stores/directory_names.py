@@ -268,9 +268,10 @@ def _names_in(directory: str, temporaries: list[str]) -> Iterator[str]:
     with os.scandir(directory) as entries:
         for entry in entries:
             name = entry.name
-            if entry.is_dir():
-                if not entry.is_symlink():
-                    yield f"{name}/"
+            if entry.is_symlink() and os.path.isdir(entry):
+                continue
+            if entry.is_dir(follow_symlinks=False):
+                yield f"{name}/"
             elif not (name.startswith(".") and name.endswith(TEMPORARY_SUFFIX)):
                 yield name
             elif len(temporaries) < _NAMES_AT_EACH_END:

@@ -9,6 +9,7 @@ import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from threading import Barrier
 from typing import TypeVar
 
@@ -16,7 +17,11 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from e2d.interfaces import ORIGINAL, StoredObject, StoreError
+from e2d.model import StoreState
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.directory import DirectoryStore
+from e2d.snapshots.survey import StoreSurvey
+from tests.snapshots.saved import Saving
 from tests.snapshots.stores.contract import StoreContract
 
 T = TypeVar("T")
@@ -180,3 +185,69 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
         self.successResultOf(Deferred.fromCoroutine(self.put("a/b", b"x")))
         modes = [os.stat(self.root / each).st_mode & 0o777 for each in ("a", "a/b")]
         self.assertEqual(modes, [0o700, 0o600])
+
+
+class UnreadableTests(SynchronousTestCase):
+    """A store with folders that e2d's user may not read."""
+
+    def setUp(self) -> None:
+        """Take a backup, and give up root's rights."""
+        saving = Saving()
+        saving.founded()
+        for each in (saving.heartbeats, saving.service):
+            each.startService()
+            self.addCleanup(each.stopService)
+        saving.pass_seconds(1)
+        self.content = saving.store.content
+        (self.snapshot,) = (name for name in self.content if name.endswith(".snap"))
+        self.folder = os.path.dirname(self.snapshot)
+        if os.geteuid() == 0:
+            os.seteuid(65534)
+            self.addCleanup(os.seteuid, 0)
+        self.root = Path(self.enterContext(TemporaryDirectory(dir="/tmp")))
+        self.store = DirectoryStore("file:///x/", str(self.root), None, at_once)
+
+    def lock(self, name: str, mode: int = 0) -> None:
+        """Make a folder with a file, and take the rights away."""
+        (self.root / name).mkdir(parents=True, exist_ok=True)
+        (self.root / name / "file").touch()
+        (self.root / name).chmod(mode)
+        self.addCleanup((self.root / name).chmod, 0o700)
+
+    def survey(self):
+        """Look at the store as a node without data does."""
+        return StoreSurvey(self.store, SnapshotKeys()).run()
+
+    def test_foreign(self) -> None:
+        """The backup is found beside them, wherever they are."""
+        for name, content in self.content.items():
+            self.successResultOf(self.store.write(name, content))
+        for parent in (".", self.folder[:16], self.folder, f"{self.folder}/changes"):
+            self.lock(f"{parent}/#recycle")
+            self.lock(f"{parent}/@eaDir", 0o400)
+        (self.root / "link").symlink_to("#recycle/file")
+        (self.root / "loop").symlink_to("loop")
+        answer, _ = self.successResultOf(self.survey())
+        self.assertEqual(f"{answer.newest.source.name}.snap", self.snapshot)
+
+    def test_not_empty(self) -> None:
+        """Such a folder may hide backups, so it is named, and forbids a bootstrap."""
+        self.lock("#recycle")
+        answer, _ = self.successResultOf(self.survey())
+        self.assertIs(answer.state, StoreState.HOLDS)
+        self.assertIn("#recycle/", answer.words)
+
+    def test_pages(self) -> None:
+        """A page that ends with such a folder is followed by the next name."""
+        self.lock("x")
+        self.lock("y")
+        page = self.successResultOf(self.store.objects_after("x/", 4))
+        self.assertEqual(page.objects, (StoredObject("y/", 0),))
+
+    def test_own(self) -> None:
+        """A folder that may be e2d's is never skipped."""
+        for name in (f"{self.folder}/changes", self.folder, self.folder[:16]):
+            for mode in (0, 0o400):
+                self.lock(name, mode)
+                self.failureResultOf(self.store.objects(), StoreError)
+                (self.root / name).chmod(0o700)
