@@ -47,6 +47,12 @@ def has_plugin(scheme: str) -> bool:
     return _factory_for(scheme) is not None
 
 
+def is_own_azure(url: str) -> bool:
+    """Whether e2d's own Azure store is the one for this URL's scheme."""
+    factory = _factory_for(url.partition("://")[0])
+    return factory is not None and factory.value == _AZURE
+
+
 def store_problem(url: str) -> str | None:
     """
     Return why e2d's Azure plugin cannot open a URL; None if there is no problem.
@@ -55,8 +61,7 @@ def store_problem(url: str) -> str | None:
     """
     from e2d.snapshots.stores.azure_settings import URL  # noqa: PLC0415
 
-    factory = _factory_for(url.partition("://")[0])
-    if factory is None or factory.value != _AZURE:
+    if not is_own_azure(url):
         return None
     if not URL.fullmatch(url):
         return (

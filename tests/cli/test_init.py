@@ -9,8 +9,9 @@ from click.testing import CliRunner
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cli.init import files, instructions, settings
+from e2d.cli.init import files, instructions, settings, store
 from e2d.cli.init.command import init
+from e2d.cli.init.service_needs import service_needs
 from e2d.config import load
 from e2d.host import host_facts
 from e2d.support.config_directory import directory_of
@@ -63,8 +64,8 @@ class InitTests(SynchronousTestCase):
     def test_survivor(self):
         """Survivors recover only with a store, whose heartbeat shows a partition."""
         members = settings.members("a,b,c", None, None)
-        for store, mode in (({"file": "s3://bucket/a/"}, "survivor"), ({}, "snapshot")):
-            node = settings.checked(settings.cluster_text(None, members, store))
+        for keys, mode in (({"file": "s3://bucket/a/"}, "survivor"), ({}, "snapshot")):
+            node = settings.checked(settings.cluster_text(None, members, keys))
             self.assertEqual(node.recovery.mode.value, mode)
 
     def test_peers(self):
@@ -164,3 +165,78 @@ class InitTests(SynchronousTestCase):
             self.patch(files, "write_file", failing)
             self.assertEqual(self.init().exit_code, 1)
             self.assertEqual(list(self.out.iterdir()), [])
+
+
+class EnvironmentTests(SynchronousTestCase):
+    """What the user's variables and profile say is passed on. No store is asked."""
+
+    def setUp(self):
+        """Have a key, and no other variables."""
+        self.root = Path(self.enterContext(TemporaryDirectory()))
+        self.profile = self.root / "config"
+        self.variables = {
+            "AWS_ACCESS_KEY_ID": "name",
+            "AWS_SECRET_ACCESS_KEY": "hidden",
+            "AWS_EC2_METADATA_DISABLED": "true",
+            "AWS_CONFIG_FILE": str(self.profile),
+            "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
+            "E2D_AZURE_CREDENTIALS_FILE": os.devnull,
+        }
+        self.patch(os, "environ", self.variables)
+
+    def keys(self, url="s3://bucket/a/"):
+        """The section snapshot."""
+        return store.settings_for(url, self.root)
+
+    def needs(self, url="s3://bucket/a/"):
+        """What the service needs beside that, which has no secret."""
+        members = settings.members(None, None, None)
+        text = settings.cluster_text(None, members, self.keys(url))
+        needs = service_needs(settings.checked(text))
+        self.assertNotIn("hidden", text + repr(needs))
+        return needs
+
+    def test_profile(self):
+        """The settings have the precedence that botocore gives them."""
+        self.profile.write_text(
+            "[default]\nregion=r1\nendpoint_url=http://all.test\nservices=own\n"
+            "s3=\n addressing_style=virtual\n"
+            "[services own]\ns3=\n endpoint_url=http://s3.test\n"
+        )
+        expected = {"endpoint": "http://s3.test", "region": "r1", "pathStyle": False}
+        self.assertEqual(self.keys()["s3"], expected)
+        self.assertEqual(self.keys("https://a.test/b/")["s3"], {"pathStyle": False})
+        self.variables["AWS_ENDPOINT_URL"] = "http://variable.test"
+        self.assertEqual(self.keys()["s3"]["endpoint"], "http://variable.test")
+        self.variables["AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"] = "true"
+        self.assertNotIn("endpoint", self.keys()["s3"])
+
+    def test_ca_bundle(self):
+        """Its certificates go into node/, but not a key beside them."""
+        made = files.cluster_secrets()
+        ca = made["node/pki/ca.crt"]
+        (self.root / "ca").write_bytes(ca + made["node/pki/ca.key"])
+        self.profile.write_text(f"[default]\nca_bundle={self.root}/ca")
+        needs = self.needs()
+        self.assertEqual(needs.files, {"node/pki/store-ca.crt": ca})
+        self.assertEqual(needs.variables["AWS_CA_BUNDLE"], "/etc/e2d/pki/store-ca.crt")
+
+    def test_proxy(self):
+        """It is named without its login, and not for a directory."""
+        self.variables["https_proxy"] = "http://me:a@hidden@proxy.test:3128"
+        proxy = self.needs().variables["https_proxy"]
+        self.assertEqual(proxy, "http://SECRET@proxy.test:3128")
+        self.assertIsNone(self.needs("/mnt/backups"))
+
+    def test_temporary_key(self):
+        """The operator learns that it is no use to copy it."""
+        self.variables["AWS_SESSION_TOKEN"] = "hidden"
+        self.assertIn("expire", self.needs().credentials)
+
+    def test_azure_account(self):
+        """The URL gets the account, unless it cannot express the endpoint."""
+        self.variables |= {"AZURE_STORAGE_ACCOUNT": "own", "AZURE_STORAGE_KEY": "a"}
+        url = self.keys("az://box/a")["file"]
+        self.assertEqual(url, "az://own.blob.core.windows.net/box/a/")
+        self.variables["AZURE_STORAGE_ENDPOINT"] = "https://own.test/own"
+        self.assertEqual(self.keys("az://box/a")["file"], "az://box/a/")

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
 import click
 
 from e2d.cli.init import files, instructions, settings, store
+from e2d.cli.init.service_needs import service_needs
 from e2d.cli.options import path_option
-from e2d.cli.terminal import WrongUsage, run_with_reactor
+from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
 from e2d.config import Configuration
-from e2d.interfaces import IDaemonReactor
+from e2d.interfaces import IDaemonReactor, StoreError
 from e2d.status.text import printable
 
 
@@ -73,7 +76,8 @@ def init(
         raise WrongUsage("--agent needs --store, such as --store s3://bucket/path/")
     directory = Path(out_dir)
     files.refuse_existing(directory)
-    snapshot = {} if url is None else store.settings_for(url, directory)
+    with _failing_with_store():
+        snapshot = {} if url is None else store.settings_for(url, directory)
     if agent:
         configure = partial(_configure_agent, name, snapshot)
         text, configuration, secrets = run_with_reactor(configure)
@@ -84,10 +88,23 @@ def init(
         secrets = files.cluster_secrets()
         if url is not None:
             run_with_reactor(partial(_try_store, configuration))
+    with _failing_with_store():
+        needs = service_needs(configuration)
+    if needs is not None:
+        secrets |= needs.files
+        secrets["keep/README"] += instructions.needs_in_readme(needs).encode()
     files.write(directory, text, secrets)
     notes = [*settings.peer_notes(configuration), *store.prepare(configuration)]
     _print(*(f"Note: {note}." for note in notes), "")
-    _print(*instructions.next_steps(directory, configuration))
+    _print(*instructions.next_steps(directory, configuration, needs))
+
+
+@contextmanager
+def _failing_with_store() -> Iterator[None]:
+    try:
+        yield
+    except StoreError as error:
+        raise Failed(f"{error}. Nothing was written") from None
 
 
 async def _configure_agent(
@@ -111,9 +128,7 @@ async def _configure_agent(
 
 
 async def _try_store(configuration: Configuration, reactor: IDaemonReactor) -> None:
-    await store.try_store(reactor, configuration)
-    _print(f"The store {configuration.snapshot.file} is empty, and accepts uploads.")
-    _print("Reading and deleting were not tested: a restore and pruning need them.")
+    _print(await store.try_store(reactor, configuration))
 
 
 def _print(*lines: str) -> None:

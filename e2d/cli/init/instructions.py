@@ -6,11 +6,14 @@ import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+from textwrap import wrap
 
 from e2d.advice import Command, quoted
+from e2d.cli.init.service_needs import SECRET, ServiceNeeds
 from e2d.config import Configuration
 from e2d.config.portable import SERVICE_DATA, SERVICE_DIRECTORY
 from e2d.model import Address
+from e2d.status.text import printable
 
 _COPY = "cp -r --backup=numbered"
 _VERIFY = "e2d snapshot verify -c node/e2d.yaml"
@@ -32,7 +35,27 @@ def _used_by_service() -> str | None:
     return None
 
 
-def next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
+def _needs(needs: ServiceNeeds) -> Iterator[str]:
+    text = f"The service has neither your variables nor your home. {needs.credentials}"
+    if needs.variables:
+        text += " Before you start it, put this into /etc/e2d.conf (mode 600)"
+        has_secret = any(SECRET in value for value in needs.variables.values())
+        text += f", and fill in each {SECRET}:" if has_secret else ":"
+    yield from wrap(text, 80, break_long_words=False, break_on_hyphens=False)
+    for name, value in needs.variables.items():
+        yield _pasted(f"{name}={quoted(value)}")
+    if needs.variables:
+        yield "Commands that open the store, such as `e2d snapshot`, need them too."
+
+
+def needs_in_readme(needs: ServiceNeeds) -> str:
+    """The end of ``keep/README``, since new machines have the same needs."""
+    return "".join(f"\n{printable(line)}" for line in _needs(needs)) + "\n"
+
+
+def next_steps(
+    directory: Path, configuration: Configuration, needs: ServiceNeeds | None
+) -> Iterator[str]:
     """
     The instructions that ``e2d init`` prints: how to install the new files, start e2d
     and connect to etcd.
@@ -45,6 +68,9 @@ def next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
         yield f"WARNING: {used} is not empty, so this machine may have a cluster."
         yield "The new keys fit neither its members nor its backups: do not copy them"
         yield "over its files. To secure it, see `e2d explain E2D-W53` and E2D-W54."
+        yield ""
+    if needs is not None:
+        yield from _needs(needs)
         yield ""
     yield f"1. Move {keep}/ to a safe place, away from these machines and the store."
     yield "   You need it to add a machine, and to restore if all are lost."

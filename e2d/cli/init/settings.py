@@ -46,6 +46,7 @@ _OPTIONS = {
     "gossipAddr": "--peers",
     "certs.altNames": "--peers",
     "discovery": "--discovery",
+    "snapshot.s3": "your AWS profile or variables",
     "snapshot": "--store",
 }
 """The option of ``e2d init`` behind each setting, by a prefix of the setting's name."""

@@ -10,22 +10,15 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from e2d.archive.names import is_foreign
 from e2d.cli.backups.access import store_threads
+from e2d.cli.init.service_needs import with_account
 from e2d.cli.terminal import Failed, WrongUsage, print_note
 from e2d.config import Configuration
-from e2d.interfaces import IDaemonReactor, StoreError
-from e2d.snapshots.stores.azure_settings import CREDENTIALS_FILE
+from e2d.interfaces import IDaemonReactor, ISnapshotStore, RemovalDenied, StoreError
 
-_S3_VARIABLES = {
-    "endpoint": ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"),
-    "region": ("AWS_REGION", "AWS_DEFAULT_REGION"),
-}
-"""
-The AWS environment variables that are copied into the configuration, by setting. The
-service does not have this shell's variables, and would use another server.
-
-https://docs.aws.amazon.com/sdkref/latest/guide/feature-ss-endpoints.html
-"""
+_TEST_OBJECT = "e2d-init"
+_TEST_CONTENT = b"e2d init tests the store with this object. You may delete it.\n"
 
 HIDDEN_FROM_SERVICE = ("/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/")  # noqa: S108 - compared
 """
@@ -45,7 +38,11 @@ _USED = (
 
 
 def settings_for(url: str, out_dir: Path) -> dict[str, object]:
-    """The ``snapshot`` settings for a store's URL or path, valid on every node."""
+    """
+    The ``snapshot`` settings for a store's URL or path, valid on every node.
+
+    :raises StoreError: the user's AWS profile cannot be read.
+    """
     path = url.removeprefix("file://")
     if not path:
         raise WrongUsage("--store is empty; give s3://bucket/path/, or a directory")
@@ -53,22 +50,21 @@ def settings_for(url: str, out_dir: Path) -> dict[str, object]:
         if Path(os.path.realpath(out_dir)).is_relative_to(os.path.realpath(path)):
             raise WrongUsage("the keys would be in the store; choose another --out-dir")
         url = f"file://{os.path.abspath(path)}"
-    keys: dict[str, object] = {"file": url.removesuffix("/") + "/"}
-    s3 = {
-        key: value
-        for key, names in _S3_VARIABLES.items()
-        if (value := next(filter(None, map(os.environ.get, names)), None))
-    }
-    if s3 and url.startswith("s3://"):
-        keys["s3"] = s3
+    keys: dict[str, object] = {"file": with_account(url).removesuffix("/") + "/"}
+    if re.fullmatch(r"(s3|https?)://[^@?]+", url):  # errors quote it: no secrets
+        with suppress(ImportError):  # the store's first use reports it
+            from e2d.cli.init.aws import s3_settings
+
+            if s3 := s3_settings(url):
+                keys["s3"] = s3
     return keys
 
 
-async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> None:
+async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> str:
     """
-    Check that the backup store is empty, and accepts an upload.
+    Check that the store is empty and usable, and say what was tested.
 
-    :raises Failed: the store cannot be listed or written, or is not empty.
+    :raises Failed: the store cannot be listed, written or read, or is not empty.
     """
     from e2d.snapshots.stores.lost import look_elsewhere
     from e2d.snapshots.stores.objects import try_upload
@@ -83,10 +79,7 @@ async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> No
     with store_threads(reactor) as pool:
         store = make_store(configuration, pool.run)
         try:
-            if objects := (await store.objects_after("", 4)).objects:
-                raise Failed(
-                    f"{store.url} is not empty: it has {objects[0].name}; {_USED}"
-                )
+            await _require_empty(store)
             lost = await look_elsewhere(store, None, reactor)
             if lost.places:
                 raise Failed(
@@ -94,9 +87,65 @@ async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> No
                 )
             if problem := lost.unchecked or lost.failure:
                 print_note(problem)
-            await try_upload(store, "e2d-init")
+            await try_upload(store, _TEST_OBJECT)
+            return f"The store {store.url} is empty. {await _try_object(store)}."
         except StoreError as error:
             raise Failed(f"{error}. {advice}") from None
+
+
+async def _require_empty(store: ISnapshotStore) -> None:
+    names = [stored.name for stored in (await store.objects_after("", 4)).objects]
+    if store.url.startswith("file://"):
+        names += _closed_folders(Path(store.url.removeprefix("file://")))
+    if not names:
+        return
+    advice = _USED
+    if names == [_TEST_OBJECT]:
+        advice = "an earlier `e2d init` has left it there: delete it"
+    elif all(map(is_foreign, names)):
+        advice = "give --store a new, empty folder, which may be inside this one"
+    raise Failed(f"{store.url} is not empty: it has {names[0]}; {advice}")
+
+
+def _closed_folders(directory: Path) -> Iterator[str]:
+    """The folders that root sees to be empty, but the service's user may not read."""
+    with suppress(OSError):
+        for path in directory.iterdir():
+            mode = path.lstat().st_mode
+            is_closed = stat.S_ISDIR(mode) and not mode & stat.S_IROTH
+            if is_closed and path.name != "lost+found":
+                yield f"{path.name}/"
+
+
+async def _try_object(store: ISnapshotStore) -> str:
+    """
+    Write, read and delete an object, and say what worked.
+
+    An object that stays would keep the nodes from creating a cluster. So none is
+    written if the store refuses to delete it beforehand.
+    """
+    from e2d.snapshots.stores.objects import exists, read_document
+
+    try:
+        await store.remove(_TEST_OBJECT)
+    except RemovalDenied as error:
+        await exists(store, _TEST_OBJECT)
+        print_note(str(error))
+        return (
+            "It accepts uploads, but FORBIDS DELETING, so it will grow without limit"
+            " (`e2d explain E2D-W61`). Reading was not tested, since a test object"
+            " would stay: test the first backup as keep/README says"
+        )
+    try:
+        await store.write(_TEST_OBJECT, _TEST_CONTENT)
+        if await read_document(store, _TEST_OBJECT) != _TEST_CONTENT:
+            raise StoreError(f"{store.url} returns other data than it was given")
+    finally:
+        try:
+            await store.remove(_TEST_OBJECT)
+        except StoreError as error:
+            raise Failed(f"{error}. Delete {_TEST_OBJECT} there yourself") from None
+    return "Writing, reading and deleting work"
 
 
 def prepare(configuration: Configuration) -> Iterator[str]:
@@ -109,11 +158,6 @@ def prepare(configuration: Configuration) -> Iterator[str]:
         yield "there are NO BACKUPS until you set the section snapshot in e2d.yaml"
         return
     if not url.startswith("file://"):
-        source = CREDENTIALS_FILE if url.startswith("az://") else "the machine's role"
-        yield (
-            "the store was tried with your credentials. The service takes its own from"
-            f" {source}, or from variables in /etc/e2d.conf (mode 600)"
-        )
         return
     path = url.removeprefix("file://")
     yield f"all machines must share {path}, and it must survive their loss"
