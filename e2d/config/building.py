@@ -15,7 +15,13 @@ from typing import TypeVar, cast
 from attrs import evolve, frozen
 
 from e2d.config.configuration import Api, Configuration
-from e2d.config.endpoints import Endpoint, WrittenEndpoint, is_loopback, is_unspecified
+from e2d.config.endpoints import (
+    GOSSIP_PORT,
+    Endpoint,
+    WrittenEndpoint,
+    is_loopback,
+    is_unspecified,
+)
 from e2d.config.keys import ALPHA, keys_of, sections_of
 from e2d.config.own_address import NO_ADDRESS, AddressSettings
 from e2d.config.problems import Findings, quoted, suggestion_for
@@ -164,7 +170,7 @@ class _Builder:
             cluster_name=name,
             client=self.endpoint("clientAddr"),
             peer=self.endpoint("peerAddr"),
-            gossip=self.endpoint("gossipAddr"),
+            gossip=self.gossip_endpoint(ring),
             certs=self.certificates(),
             discovery=discovery,
             gossip_ring=ring,
@@ -222,6 +228,13 @@ class _Builder:
         if is_unspecified(written.host):
             listen = Address(self.host_ip, written.port)
         return Endpoint(listen=listen, advertise=listen)
+
+    def gossip_endpoint(self, ring: Gossip) -> Endpoint:
+        """Resolve ``gossipAddr``. If gossip is off, no address was chosen for it."""
+        if ring.enabled or self.settings.given("gossipAddr"):
+            return self.endpoint("gossipAddr")
+        unused = evolve(self.endpoint("peerAddr").listen, port=GOSSIP_PORT)
+        return Endpoint(listen=unused, advertise=unused)
 
     def metrics(self) -> Metrics | None:
         if self.settings.get("metrics.addr") is None:
