@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
+from functools import partial
+from math import inf
 
 from attrs import evolve
 
@@ -43,11 +45,15 @@ def host_facts(host_ip: str | None) -> HostFacts:
     )
 
 
-def this_host() -> HostFacts:
+def this_host(waited: float = inf) -> HostFacts:
     """
     Describe this host for loading a configuration: its real addresses and its plugins.
+
+    :param waited: as for `choose_address`.
     """
-    return evolve(host_facts(None), choose_address=choose_address)
+    return evolve(
+        host_facts(None), choose_address=partial(choose_address, waited=waited)
+    )
 
 
 def host_with(decision: AddressDecision) -> HostFacts:
@@ -57,13 +63,14 @@ def host_with(decision: AddressDecision) -> HostFacts:
 
 def choose_address(
     settings: AddressSettings,
-    waited: float = 0.0,
+    waited: float = inf,
     lookup_seconds: float = _LOOKUP_SECONDS,
 ) -> AddressDecision:
     """
     Examine the host and the data directory, and decide on the node's address. Blocks.
 
-    :param waited: seconds for which the daemon has been asking.
+    :param waited: seconds for which the daemon has been asking. The default gives
+        its final choice, which commands want.
     :param lookup_seconds: the time limit for DNS.
     """
     if not (settings.named or settings.unnamed):
@@ -77,7 +84,9 @@ def choose_address(
     if os.path.exists(os.path.join(settings.data_dir, "member", "wal")):
         network = _with_member(network, settings)
     if settings.unnamed and not (network.member and network.is_running):
-        follows_names = settings.portable or settings.network is not None
+        present = [address.ip for address in network.addresses]
+        is_missing = network.member and network.member.ip not in present
+        follows_names = settings.portable or settings.network or is_missing
         peers = [peer for peer in settings.peers if follows_names or is_ip(peer)]
         resolved = host.resolve(peers, lookup_seconds)
         sources = {

@@ -272,16 +272,24 @@ def waiting_commands(reason: Callable[[], str]) -> dict[str, Command]:
     waiting, and all others are refused.
     """
 
-    async def wait(body: bytes, _by: str) -> Document:
-        goal, _ = parse_wait(body)
-        return dict(to_json(WaitAnswer(reason(), goal)))
+    async def not_yet(*_caller: int) -> str:
+        return reason()
+
+    async def not_backed_up(goal: BackupGoal | None, _waited: float) -> WaitAnswer:
+        return WaitAnswer(reason(), goal)
+
+    async def withdraw(_caller: int) -> None:
+        """Nothing was reserved."""
 
     async def refuse(_body: bytes, _by: str) -> Document:
         raise ClusterChangeRefused(f"e2d is {reason()}")
 
-    conditions = ("serving", "joined", "safe-to-stop", "backed-up")
-    commands = {f"/wait/{name}": Command("wait", wait) for name in conditions}
-    return commands | {"*": Command("control the cluster", refuse)}
+    return {
+        **wait_commands(dict.fromkeys(("serving", "joined", "safe-to-stop"), not_yet)),
+        **backup_wait_commands(not_backed_up),
+        **reservation_commands(not_yet, withdraw),
+        "*": Command("control the cluster", refuse),
+    }
 
 
 async def refuse_as_agent(_body: bytes, _by: str) -> Document:

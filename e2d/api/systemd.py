@@ -96,7 +96,7 @@ class SystemdNotifier(InterruptibleService):
     _notify: Callable[[str], object]
     _watchdog: float | None
     _reload_if_changed: Callable[[], None]
-    _is_replaced: Callable[[], bool] = bool
+    _is_replaced: Callable[[], bool] = lambda: False
     _ready: bool = field(default=False, init=False)
     _sent_status: str = field(default="", init=False)
     _last_accepted: bool = field(default=True, init=False)

@@ -433,8 +433,9 @@ def _check_link_local(node: Configuration, report: _Report) -> None:
     endpoints = {
         "clientAddr": node.client,
         "peerAddr": node.peer,
-        "gossipAddr": node.gossip,
     }
+    if node.gossip_ring.enabled:
+        endpoints["gossipAddr"] = node.gossip
     used = [
         (key, address)
         for key, endpoint in endpoints.items()

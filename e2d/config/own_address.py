@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import IPv4Address, ip_network
 
@@ -32,8 +33,11 @@ _PRIVATE = tuple(
 )
 """The private networks of RFC 1918, RFC 6598 and RFC 4193."""
 
-_LOCAL_BRIDGES = {"docker0", "podman0", "virbr0"}
-"""The default bridges of Docker, Podman and libvirt, which lead to no other host."""
+_IPV4_SECONDS = 10.0
+"""Seconds for which a guess waits for DHCP on a host that has an IPv6 address."""
+
+_LOCAL_BRIDGE = re.compile(r"docker0|br-[0-9a-f]{12}|podman0|cni0|virbr0")
+"""The bridges of Docker, Podman, CNI and libvirt, which lead to no other host."""
 
 _PEERS = "discovery.initialPeers"
 _SET_NETWORK = "set `network` to the subnet or interface that this node should use"
@@ -94,7 +98,7 @@ def decide_address(
 
     :param waited: seconds for which the daemon has been asking.
     """
-    choice = _Choice(settings, host, is_overdue=waited >= PATIENCE_SECONDS)
+    choice = _Choice(settings, host, waited)
     decision = choice.decide() if settings.unnamed else None
     if isinstance(decision, MissingAddress):
         return evolve(decision, stand_in=_first(choice.usable))
@@ -116,7 +120,7 @@ def usable_addresses(addresses: Iterable[InterfaceAddress]) -> list[InterfaceAdd
         address
         for address in addresses
         if not (address.ip.is_loopback or address.ip.is_link_local)
-        and address.interface not in _LOCAL_BRIDGES
+        and not _LOCAL_BRIDGE.fullmatch(address.interface)
     ]
 
 
@@ -124,7 +128,7 @@ def usable_addresses(addresses: Iterable[InterfaceAddress]) -> list[InterfaceAdd
 class _Choice:
     settings: AddressSettings
     host: HostNetwork
-    is_overdue: bool
+    waited: float
 
     def decide(self) -> ChosenAddress | MissingAddress:
         member = self.host.member
@@ -133,12 +137,21 @@ class _Choice:
         if self.settings.network is not None:
             return self._in_network(self.settings.network)
         if self.settings.portable and (listed := self._own_listed()):
-            return ChosenAddress(ip=self._best(listed), reason=f"which {_PEERS} lists")
+            return ChosenAddress(
+                ip=self._best(listed),
+                reason=f"which {_PEERS} lists",
+                is_provisional=member is None
+                and not all(map(is_ip, self.settings.peers)),
+            )
         if member is not None:
             return self._as_before(member)
         if self.settings.portable and (decision := self._towards_peers()):
             return decision
         return self._first_address()
+
+    @property
+    def is_overdue(self) -> bool:
+        return self.waited >= PATIENCE_SECONDS
 
     @property
     def present(self) -> list[InterfaceAddress]:
@@ -170,6 +183,8 @@ class _Choice:
         )
 
     def _in_network(self, network: Subnet | str) -> ChosenAddress | MissingAddress:
+        wanted = "an address"
+        remedy = "bring that network up, or correct `network`"
         if isinstance(network, str):
             where = f"on the interface {network}"
             found = [
@@ -178,17 +193,23 @@ class _Choice:
                 if address.interface == network and not address.ip.is_link_local
             ]
             # An interface often has its IPv6 address long before DHCP answers.
-            if self._expects_ipv4():
+            if found and self._expects_ipv4():
                 found = list(filter(_is_ipv4, found))
+                wanted = "an IPv4 address"
+                remedy += "; for IPv6, give a subnet there"
         else:
             where = f"in {network}"
             found = [address.ip for address in self.present if address.ip in network]
-        if found:
-            return ChosenAddress(ip=self._best(found), reason=f"which is {where}")
-        return MissingAddress(
-            f"waiting for an address {where}{self._instead()}",
-            "bring that network up, or correct `network`",
-        )
+        if not found:
+            return MissingAddress(
+                f"waiting for {wanted} {where}{self._instead()}", remedy
+            )
+        best = self._best(found)
+        member = self.host.member
+        # A floating address may be there before the member's own.
+        if member and member.others and member.ip != best and self._allows(member):
+            return self._replace_later(member, best)
+        return ChosenAddress(ip=best, reason=f"which is {where}")
 
     def _expects_ipv4(self) -> bool:
         member = self.host.member
@@ -250,47 +271,62 @@ class _Choice:
             return True
         if any(other.is_link_local for other in self.host.resolved[name]):
             return False
-        if _is_private(ip):
-            return True
-        if self.host.member is not None and _is_private(self.host.member.ip):
-            return False
         others = _all({**self._peers(), name: []})
-        return len(self.settings.peers) == 1 or not all(map(_is_private, others))
+        beside_others = [
+            own.ip for own in self.present if any(peer in own.subnet for peer in others)
+        ]
+        if (member := self.host.member) is not None:
+            return ip in (member.ip, *beside_others)
+        if beside_others:
+            return ip in beside_others
+        is_alone = len(self.settings.peers) == 1
+        return _is_private(ip) or is_alone or not all(map(_is_private, others))
 
     def _as_before(self, member: MemberAddress) -> ChosenAddress | MissingAddress:
         if any(address.ip == member.ip for address in self.present):
             return ChosenAddress(ip=member.ip, reason="which this member had before")
-        missing = f"waiting for this member's address {member.ip}{self._instead()}"
-        remedy = (
-            f"bring its network up; if the address is gone for good, {_SET_NETWORK}"
-        )
-        family = [
-            address
-            for address in self.usable
-            if address.ip.version == member.ip.version
+        version = member.ip.version
+        old = [ip for ip in member.others or () if ip.version == version]
+        new = [
+            own
+            for own in self.usable
+            if own.ip.version == version and own.ip not in old
         ]
-        new = [address for address in family if address.ip not in (member.others or ())]
-        successors = [address.ip for address in new if _succeeds(address, member)]
-        is_only = len(family) == 1 and not any(
-            ip.version == member.ip.version for ip in member.others or ()
-        )
-        is_certain = is_only and bool(successors)
-        if is_only and not successors and self._may_change_networks(member, family[0]):
-            successors = [family[0].ip]
-        if not successors:
-            return MissingAddress(missing, remedy)
-        if is_certain or self.is_overdue:
-            return ChosenAddress(
-                ip=successors[0], reason=f"which has replaced {member.ip} on this host"
-            )
-        then = f"after {PATIENCE_SECONDS:.0f} s, e2d uses {successors[0]} instead"
-        return MissingAddress(f"{missing}; {then}", remedy)
+        if len(new) == 1 and not old and (decision := self._only(member, new[0])):
+            return decision
+        for address in new:
+            if member.ip in address.subnet:
+                return self._replace_later(member, address.ip)
+        return self._wait_for(member)
 
-    def _may_change_networks(self, member: MemberAddress, to: InterfaceAddress) -> bool:
-        """Whether a disk that seems to be in another machine may use its address."""
-        was_chosen = self.settings.portable and self.settings.peers
-        is_exposed = _is_private(member.ip) and not _is_private(to.ip)
-        return not (was_chosen or is_exposed or member.ip in _all(self.host.resolved))
+    def _only(
+        self, member: MemberAddress, new: InterfaceAddress
+    ) -> ChosenAddress | MissingAddress | None:
+        """The decision if the host's only address has changed; None if unsure."""
+        if _is_private(member.ip) and not _is_private(new.ip):
+            return None
+        is_near = member.ip in new.subnet or new.interface == member.interface
+        is_chosen = self.settings.portable and self.settings.peers
+        if is_chosen or member.ip in _all(self.host.resolved):
+            return self._replace_later(member, new.ip) if is_near else None
+        return (
+            _replace(member, new.ip) if is_near else self._replace_later(member, new.ip)
+        )
+
+    def _replace_later(
+        self, member: MemberAddress, new: IP
+    ) -> ChosenAddress | MissingAddress:
+        if self.is_overdue:
+            return _replace(member, new)
+        return self._wait_for(
+            member, f"; after {PATIENCE_SECONDS:.0f} s, e2d uses {new} instead"
+        )
+
+    def _wait_for(self, member: MemberAddress, outlook: str = "") -> MissingAddress:
+        return MissingAddress(
+            f"waiting for this member's address {member.ip}{self._instead()}{outlook}",
+            f"bring its network up; if the address is gone for good, {_SET_NETWORK}",
+        )
 
     def _towards_peers(self) -> ChosenAddress | MissingAddress | None:
         """For an unlisted node, the address from which it reaches the peers."""
@@ -331,6 +367,9 @@ class _Choice:
             candidates = [own for own in self.present if not own.ip.is_loopback]
         if (first := _first(candidates)) is None:
             return NO_ADDRESS
+        if not _is_ipv4(first) and self.waited < _IPV4_SECONDS:
+            reason = f"waiting {_IPV4_SECONDS:.0f} s for an IPv4 address"
+            return MissingAddress(f"{reason}{self._instead()}", _SET_NETWORK)
         subnet = next(address.subnet for address in candidates if address.ip == first)
         return ChosenAddress(
             ip=first,
@@ -349,10 +388,8 @@ class _Choice:
         return f"; this host has {', '.join(shown) or 'no network address'}"
 
 
-def _succeeds(new: InterfaceAddress, member: MemberAddress) -> bool:
-    """Whether a new address is in the same network as the member's missing one."""
-    is_alike = _is_private(new.ip) == _is_private(member.ip)
-    return member.ip in new.subnet or (new.interface == member.interface and is_alike)
+def _replace(member: MemberAddress, new: IP) -> ChosenAddress:
+    return ChosenAddress(ip=new, reason=f"which has replaced {member.ip} on this host")
 
 
 def _first(addresses: Iterable[InterfaceAddress]) -> IP | None:

@@ -19,6 +19,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from e2d.cluster.announcement import announcement, farewell, own_state
 from e2d.cluster.membership.joining import invitation
+from e2d.cluster.observation import Observation
 from e2d.cluster.peers import own_lineage
 from e2d.cluster.planning import plan
 from e2d.cluster.policy import Policy
@@ -73,6 +74,7 @@ class ConvergenceService(Service):
 
     :param state: receives what each iteration has observed and decided.
     :param ring: the gossip ring; None if this node does not gossip.
+    :param may_act: asked in each turn, which ends there unless it agrees.
     """
 
     _clock: IReactorTime
@@ -84,6 +86,7 @@ class ConvergenceService(Service):
     _server: IEtcdServer
     _policy: Policy
     _ring: IGossipRing | None = None
+    _may_act: Callable[[Observation], bool] = lambda _observation: True
     _repeater: Repeater = field(init=False)
     _adopted: bool = field(default=False, init=False)
     _announced: Announcement | None = field(default=None, init=False)
@@ -164,7 +167,7 @@ class ConvergenceService(Service):
         began = self._clock.seconds()
         observation = await self._observer.observe(self._step_runner.recorded_member)
         look_seconds = self._clock.seconds() - began
-        if not self.running:
+        if not (self.running and self._may_act(observation)):
             return self._policy.turn_interval  # the service is stopping
         situation = Situation(observation, self._policy)
         self._state.publish(situation)

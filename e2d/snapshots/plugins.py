@@ -19,7 +19,7 @@ e2d has its own factory for ``az``. Another package's factory takes precedence.
 from __future__ import annotations
 
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING
 
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.support.files import RunInPool
@@ -80,14 +80,21 @@ def open_plugin(url: str, run_in_pool: RunInPool) -> ISnapshotStore:
     """
     Open a snapshot store with the plugin for its URL scheme.
 
-    If that fails, return a store whose methods all raise `StoreError`, so that etcd can
-    start anyway.
+    If that fails, return a store whose methods try again, and raise `StoreError` while
+    it fails. So etcd can start anyway.
 
     :param url: a URL with a scheme that `has_plugin` knows.
     """
     # Every daemon loads this module, but only backups need cryptography.
     from e2d.snapshots.stores.wrappers import LazyStore  # noqa: PLC0415
 
+    try:
+        return _open(url, run_in_pool)
+    except StoreError:
+        return LazyStore(url, run_in_pool, lambda: _open(url, run_in_pool))
+
+
+def _open(url: str, run_in_pool: RunInPool) -> ISnapshotStore:
     scheme = url.partition("://")[0]
     factory = _factory_for(scheme)
     assert factory is not None
@@ -98,11 +105,7 @@ def open_plugin(url: str, run_in_pool: RunInPool) -> ISnapshotStore:
         problem = f"it returned {store!a}, which is not an ISnapshotStore"
     except Exception as error:  # noqa: BLE001 - others' code may raise anything
         problem = f"{type(error).__name__}: {str(error)!a}"
-
-    def fail() -> NoReturn:
-        raise StoreError(
-            f"the plugin {factory.value} could not open a snapshot store for {scheme}://:"
-            f" {problem}; fix the plugin, or change snapshot.file"
-        )
-
-    return LazyStore(url, run_in_pool, fail)
+    raise StoreError(
+        f"the plugin {factory.value} could not open a snapshot store for {scheme}://:"
+        f" {problem}; fix the plugin, or change snapshot.file"
+    )

@@ -14,7 +14,6 @@ import sys
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from importlib import import_module
 from threading import current_thread, main_thread
 from typing import cast
 
@@ -23,6 +22,7 @@ from attrs import evolve
 from twisted.application.service import IService, Service
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.error import ReactorNotRunning
+from twisted.internet.task import deferLater
 from twisted.logger import (
     ILogObserver,
     LogEvent,
@@ -34,41 +34,42 @@ from twisted.python import usage
 
 from e2d import __version__
 from e2d.advice import Advice, Command, commands_of
-from e2d.config.building import HostFacts
-from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded, read_configuration
-from e2d.config.original_flags import NO_FLAGS, OriginalFlags
+from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded
+from e2d.config.original_flags import NO_FLAGS
 from e2d.config.problems import ConfigurationError
+from e2d.etcd.data.address import recorded_address
 from e2d.host import host_with, remember_address, this_host
 from e2d.interfaces import (
     ConfigurationRefused,
     DataDirectoryError,
     IDaemonReactor,
 )
-from e2d.model.host_addresses import AddressDecision, ChosenAddress, MissingAddress
+from e2d.model.host_addresses import (
+    AddressDecision,
+    ChosenAddress,
+    MemberAddress,
+    MissingAddress,
+)
 from e2d.support.services import start_logged
-from e2d.tap.address import AddressWatch, WaitingComposition
+from e2d.tap.address import POLL_SECONDS, AddressWatch, WaitingComposition
 from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
 from e2d.tap.footprint import import_without, share_one_arena
+from e2d.tap.loading import (
+    EXIT_CONFIGURATION,
+    EXIT_FAILED,
+    composition_for,
+    exit_with,
+    load,
+    load_only,
+    read_file,
+)
 from e2d.tap.log_format import json_line, line_observer, text_line
 from e2d.tap.process import BaseComposition, CompositionError, Parts
 from e2d.tap.reexec import Reexec, own_program, own_trial
 from e2d.tap.threads import SnapshotThreads
 
 __all__ = ["Options", "load_only", "makeService", "run_foreground"]
-
-EXIT_FAILED = 1
-EXIT_CONFIGURATION = 2
-
-
-def _exit_with(message: str, code: int) -> SystemExit:
-    """Print one line to standard error, and return a ``SystemExit`` to raise."""
-    sys.stderr.write(f"e2d: {message}\n")
-    sys.stderr.flush()
-    return SystemExit(code)
-
-
-# -- the configuration ------------------------------------------------------------
 
 
 class Options(usage.Options):
@@ -103,89 +104,9 @@ class Options(usage.Options):
         try:
             super().parseOptions(options)
         except usage.UsageError as error:
-            raise _exit_with(
+            raise exit_with(
                 f"{error} (see twistd e2d --help)", EXIT_CONFIGURATION
             ) from None
-
-
-def _read_configuration(
-    path: str | None, flags: Mapping[str, str], host: HostFacts
-) -> Loaded:
-    return read_configuration(
-        path,
-        opener=lambda name: open(name, "rb"),
-        standard_input=sys.stdin.buffer,
-        host=host,
-        original=OriginalFlags(flags=flags, environment=os.environ),
-    )
-
-
-def load(path: str | None, flags: Mapping[str, str]) -> Loaded:
-    """
-    Read and check the configuration.
-
-    :param path: a file, ``-``, or None for the default places.
-    :param flags: flags of Go e2d, by name.
-    :raises SystemExit: 2, after a line for each problem on standard error, and their
-        number if there are several. 1 if the file may only be late.
-    """
-    try:
-        return _read_configuration(path, flags, this_host())
-    except ConfigurationError as error:
-        message = str(error)
-        if len(error.problems) > 1:
-            for problem in error.problems:
-                sys.stderr.write(f"{problem}\n")
-            message = f"{len(error.problems)} errors in the configuration"
-        code = EXIT_FAILED if _may_be_late(path) else EXIT_CONFIGURATION
-        raise _exit_with(message, code) from None
-
-
-def _may_be_late(path: str | None) -> bool:
-    """Whether systemd should try again, since a mount may still bring the file."""
-    if path is None or path == STANDARD_INPUT or "NOTIFY_SOCKET" not in os.environ:
-        return False
-    return not os.path.exists(path)
-
-
-# -- running it -------------------------------------------------------------------
-
-
-def _composition_for(loaded: Loaded) -> type[BaseComposition]:
-    """
-    Import and return the class that builds either the daemon or the backup agent.
-
-    Only one is imported, so that an agent loads nothing that manages a cluster.
-    """
-    if loaded.configuration.is_agent:
-        from e2d.tap.agent import AgentComposition
-
-        return AgentComposition
-    from e2d.tap.composition import Composition
-
-    return Composition
-
-
-def load_only(path: str | None, flags: Mapping[str, str]) -> None:
-    """
-    Read and check the configuration with `load`, and import the modules that the daemon
-    would need. Start nothing.
-    """
-    from e2d.tap.kept_code import PRELOADED_MODULES
-
-    loaded = load(path, flags)
-    _composition_for(loaded)
-    for name in (*PRELOADED_MODULES, "e2d.api.service", "e2d.tap.ring"):
-        import_module(name)
-    if any(not hook.command for hook in loaded.configuration.hooks):
-        import_module("e2d.hooks.url")
-    if (store := loaded.configuration.snapshot.file) is not None:
-        from e2d.tap.backups.stores import is_s3
-
-        import_module("e2d.tap.backups.building")
-        import_module("e2d.etcd.client.http2")
-        if is_s3(store):
-            import_module("e2d.snapshots.stores.s3")
 
 
 class Daemon(Service):
@@ -224,6 +145,7 @@ class Daemon(Service):
         self._composition = self._compose()
         self._parts: Parts | None = None
         self._failed = False
+        self._recorded: MemberAddress | None = None
         self._trial = DeferredLock()
         self._replacing = DeferredLock()
         self._address_watch = AddressWatch(
@@ -238,7 +160,7 @@ class Daemon(Service):
 
     def _compose(self) -> BaseComposition:
         waits = isinstance(self._loaded.configuration.address, MissingAddress)
-        return (WaitingComposition if waits else _composition_for(self._loaded))(
+        return (WaitingComposition if waits else composition_for(self._loaded))(
             reactor=self._reactor,
             loaded=self._loaded,
             skipped_seconds=lambda: self._clock.skipped_seconds,
@@ -246,6 +168,7 @@ class Daemon(Service):
             reload_configuration=self._reload_on_trial,
             reload_if_changed=self._reload_if_changed,
             reexec=self._reexec,
+            before_member_starts=self._check_volume,
         )
 
     def startService(self) -> None:
@@ -261,17 +184,14 @@ class Daemon(Service):
         try:
             self._start_parts()
         except CompositionError as error:
-            raise _exit_with(str(error), EXIT_CONFIGURATION) from None
+            raise exit_with(str(error), EXIT_CONFIGURATION) from None
         except DataDirectoryError as error:
-            raise _exit_with(str(error), EXIT_FAILED) from None
-        address = self._loaded.configuration.address
-        if isinstance(address, MissingAddress) or (address and address.is_provisional):
-            self._address_watch.startService()
+            raise exit_with(str(error), EXIT_FAILED) from None
         self._reactor.callWhenRunning(
             _handle_signals, self._reactor, self._reload_on_signal
         )
 
-    def _start_parts(self) -> None:
+    def _check_tls_stage(self) -> None:
         node = self._loaded.configuration
         if node.gossip_ring.enabled:
             from e2d.etcd.data.stage_check import skipped_stage
@@ -281,6 +201,10 @@ class Daemon(Service):
                     raise CompositionError(refusal)
             except DataDirectoryError as error:
                 self._log.warn("{reason}", reason=str(error))
+
+    def _start_parts(self) -> None:
+        self._check_tls_stage()
+        node = self._loaded.configuration
         parts = self._composition.build()
         parts.service.startService()
         self._parts = parts
@@ -290,6 +214,11 @@ class Daemon(Service):
             pid=os.getpid(),
             config=self._loaded.source,
         )
+        is_open = isinstance(node.address, MissingAddress) or (
+            node.address and node.address.is_provisional
+        )
+        if is_open and not self._address_watch.running:
+            self._address_watch.startService()
         if isinstance(node.address, MissingAddress):
             return
         if self._loaded.notice:
@@ -308,6 +237,13 @@ class Daemon(Service):
             remember_address(self._loaded.configuration.data_dir, address)
         except DataDirectoryError as error:
             self._log.warn("{reason}", reason=str(error))
+        self._recorded = recorded_address(self._loaded.configuration.data_dir)
+
+    def _check_volume(self) -> None:
+        """Decide on the address again if a late mount has brought a member's data."""
+        node = self._loaded.configuration
+        if node.address and recorded_address(node.data_dir) != self._recorded:
+            self._replace_parts(partial(self._loaded.on_host, this_host(waited=0)))
 
     def _use_address(self, decision: AddressDecision) -> None:
         """Act on a new decision about a missing or provisional address."""
@@ -322,13 +258,15 @@ class Daemon(Service):
 
     def _replace_parts(self, make_loaded: Callable[[], Loaded]) -> None:
         """Stop all services, and start new ones. etcd must not be running."""
+        if (parts := self._parts) is None or not self.running:
+            return
+        self._parts = None
+        self._composition.is_replaced = True
 
         async def replace() -> None:
             async with self._replacing:
-                if (parts := self._parts) is None:
-                    return
-                self._parts = None
-                self._composition.is_replaced = True
+                # The caller may be one of the services.
+                await deferLater(self._reactor, 0)
                 await parts.service.stopService()
                 try:
                     self._loaded = make_loaded()
@@ -360,8 +298,9 @@ class Daemon(Service):
             self._parts = None
         if parts is None:
             return
-        is_agent = self._loaded.configuration.is_agent
-        self._log.info("Stopping" if is_agent else "Stopping; etcd is stopped too")
+        node = self._loaded.configuration
+        has_etcd = not (node.is_agent or isinstance(node.address, MissingAddress))
+        self._log.info("Stopping; etcd is stopped too" if has_etcd else "Stopping")
         await parts.service.stopService()
         self._clock.stop()
         self._log.info("Stopped")
@@ -399,6 +338,9 @@ class Daemon(Service):
         Reload the configuration, as on SIGHUP: apply what can change while running, and
         log other changes and any errors.
         """
+        if self._replacing.locked:
+            self._reactor.callLater(POLL_SECONDS, self._reload_on_signal)
+            return
         if self._parts is not None:
             self._parts.reconnect_store()
         try:
@@ -477,7 +419,7 @@ class Daemon(Service):
             return f"its configuration has errors: {error.problems[0]}"
         if changed:
             return f"its configuration has changed ({changed}); restart e2d instead"
-        return None
+        return "e2d is reloading; try again" if self._replacing.locked else None
 
     def _execute(self, execute: Callable[[], None]) -> None:
         """
@@ -512,13 +454,11 @@ class Daemon(Service):
         was_there = self._loaded.source == path
         address = self._loaded.configuration.address
         host = this_host() if address is None else host_with(address)
-        fresh = _read_configuration(
-            path if was_there else self._path, self._flags, host
-        )
+        fresh = read_file(path if was_there else self._path, self._flags, host)
         if not isinstance(address, MissingAddress):
             return self._apply(fresh)
         if fresh != self._loaded:  # nothing runs yet, so every key can change
-            self._reactor.callLater(0, self._replace_parts, lambda: fresh)
+            self._replace_parts(lambda: fresh)
         return ()
 
     def _apply(self, fresh: Loaded) -> Sequence[str]:

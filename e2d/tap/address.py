@@ -28,6 +28,7 @@ from e2d.tap.process import BaseComposition, Parts
 from e2d.tap.threads import SnapshotThreads
 
 POLL_SECONDS = 1.0
+_IDLE_SECONDS = 5.0
 
 _LOOKUP_SECONDS = 40.0
 """Three name servers are tried twice, for 5 s each: see resolv.conf(5)."""
@@ -61,16 +62,15 @@ class AddressWatch(InterruptibleService):
         return super().stopService()
 
     async def _turn(self) -> float:
-        if self._may_change():
-            loaded = self._loaded()
-            waited = self._clock.seconds() - self._since
-            decision = await self._pool.run(
-                partial(
-                    choose_address, loaded.address_settings, waited, _LOOKUP_SECONDS
-                )
-            )
-            if self._may_change() and loaded is self._loaded():
-                self._on_decision(decision)
+        if not self._may_change():
+            return _IDLE_SECONDS
+        loaded = self._loaded()
+        waited = self._clock.seconds() - self._since
+        decision = await self._pool.run(
+            partial(choose_address, loaded.address_settings, waited, _LOOKUP_SECONDS)
+        )
+        if self._may_change() and loaded is self._loaded():
+            self._on_decision(decision)
         return POLL_SECONDS
 
 

@@ -14,6 +14,7 @@ from attrs import evolve, frozen
 from twisted.application.service import IService
 
 from e2d.cluster.codes import Code
+from e2d.cluster.observation import Observation
 from e2d.cluster.restarts.record import Task
 from e2d.config.configuration import Configuration
 from e2d.convergence.act import StepRunner
@@ -261,6 +262,13 @@ class Composition(BaseComposition):
             and (plan.code == Code.LISTENING.value or not situation.peers)
         )
 
+    def _may_act(self, observation: Observation) -> bool:
+        if isinstance(observation.data, HoldsMember) and isinstance(
+            observation.child, Absent
+        ):
+            self._before_member_starts()
+        return not self.is_replaced
+
     def _current(self) -> Configuration:
         """The daemon's current configuration, which a reload may change."""
         return self._loaded.configuration
@@ -320,6 +328,7 @@ class Composition(BaseComposition):
             server=etcd.server,
             policy=policy,
             ring=ring,
+            may_act=self._may_act,
         )
 
         def make_commands() -> Mapping[str, Command]:

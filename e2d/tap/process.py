@@ -132,6 +132,7 @@ class BaseComposition:
         failed.
     :param reload_if_changed: as for `e2d.api.systemd.SystemdNotifier`.
     :param reexec: re-executes the daemon; None if it can't be.
+    :param before_member_starts: called while there is data, and etcd is not running.
     :ivar not_applied: the keys whose change the last reload could not apply.
     :ivar is_replaced: whether the daemon goes on with other services after these.
     """
@@ -143,6 +144,7 @@ class BaseComposition:
     _reload_configuration: TrialReload
     _reload_if_changed: Callable[[], None] = lambda: None
     _reexec: Reexec | None = None
+    _before_member_starts: Callable[[], None] = lambda: None
     not_applied: Sequence[str] = field(default=(), init=False)
     is_replaced: bool = field(default=False, init=False)
     _warnings: tuple[StatusWarning, ...] | None = field(default=None, init=False)

@@ -72,6 +72,7 @@ class NetworkTests(ChoiceTestCase):
         both = ("wg0 10.9.0.99/24", PRIVATE)
         self.expect("10.9.0.1", *both, network="wg0", member=had("10.9.0.1"))
         self.expect("10.9.0.1", *both, network="wg0", names=NAMES)
+        self.expect(WAITS, both[0], network="wg0", member=had("10.9.0.1"))
 
     def test_ipv6_first(self):
         """An interface's IPv6 address is not taken only because it came first."""
@@ -139,10 +140,23 @@ class MemberTests(ChoiceTestCase):
         self.expect(WAITS, "eth0 192.168.0.2/24", member=member, waited=LONG)
 
     def test_only_address_changed(self):
-        """It moves at once, listed or not."""
+        """It moves at once, or if that lasts where the peers list the old one."""
         member = had("10.9.0.1", "eth0", "")
-        self.expect("10.9.0.7", "eth0 10.9.0.7/24", member=member, peers=PEERS)
         self.expect("192.168.0.7", "eth0 192.168.0.7/24", member=member)
+        self.expect(WAITS, "eth0 10.9.0.7/24", member=member, peers=PEERS)
+        self.expect(
+            "10.9.0.7", "eth0 10.9.0.7/24", member=member, peers=PEERS, waited=60
+        )
+
+    def test_own_name(self):
+        """Its name moves it only into the network of the other peers."""
+        lan = "eth0 192.168.0.1/24"
+        names = NAMES | {"db1": "192.168.0.1"}
+        member = had("10.9.0.1", others="192.168.0.1")
+        self.expect("10.9.0.1", lan, PRIVATE, names=names, member=member)
+        self.expect("10.9.0.1", lan, PRIVATE, names=names)
+        self.expect(WAITS, lan, names=names, member=member, waited=LONG)
+        self.expect("10.9.0.1", lan, PRIVATE, names=NAMES, member=had("192.168.0.1"))
 
     def test_renumbered(self):
         """Among several addresses, the new one is taken if that lasts."""
@@ -170,7 +184,8 @@ class GuessTests(ChoiceTestCase):
     def test_first(self):
         """The first IPv4 address, or else the first IPv6 one that needs no zone."""
         self.expect("198.51.100.1", "eth0 2001:db8::1/64", PUBLIC, PRIVATE)
-        self.expect("2001:db8::1", "eth0 fe80::1/64", "eth0 2001:db8::1/64")
+        self.expect("2001:db8::1", "eth0 fe80::1/64", "eth0 2001:db8::1/64", waited=10)
+        self.expect(WAITS, "eth0 2001:db8::1/64")
 
     def test_none(self):
         """Loopback is never taken, and a local bridge only in the end."""
@@ -218,7 +233,9 @@ class BootTests(SynchronousTestCase):
 
     def test_mutant_guesses(self):
         """A member that takes any address is caught."""
-        self.patch(own_address, "_succeeds", lambda *_: True)
+        self.patch(
+            own_address._Choice, "_wait_for", lambda choice, *_: choice._first_address()
+        )
         self.assertIn("198.51.100.1", outcomes_of_boots())
 
 

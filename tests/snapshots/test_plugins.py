@@ -62,6 +62,13 @@ class PluginTests(SynchronousTestCase):
         self.assertEqual([each.name for each in page.objects], list("bcdefg"))
         self.assertFalse(page.more)
 
+    def test_mended(self) -> None:
+        """A plugin that has failed, as it may during a boot, is tried again."""
+        self.install(f"{__name__}:breaks")
+        store = self.opened()
+        self.install(f"{__name__}:store_at")
+        self.assertEqual(self.successResultOf(store.objects()), ())
+
     def test_broken(self) -> None:
         """Defects of a plugin are reported when the store is used."""
         for factory in [

@@ -64,6 +64,8 @@ class AddressTests(ClusterTestCase):
         await_code(node, "E2D-W63", PUBLIC)
         self.assertIn("NOT serving (E2D-W63)", node.e2d("status").out)
         self.assertIn("waiting for an address", node.e2d("restart", "--yes").err)
+        reboot = node.e2d("wait", "--for=safe-to-stop", "--reserve", "--timeout=2s")
+        self.assertIn("not safe-to-stop after 2s", reboot.err)
         self.assertEqual((node.get("/readyz")[0], node.get("/metrics")[0]), (503, 200))
         ip(node, "address add 10.77.0.1/24 dev eth0")
         self.serves_at(node, "10.77.0.1")
@@ -94,6 +96,7 @@ class AddressTests(ClusterTestCase):
     def test_changed(self):
         """A member follows its machine's only address, but not while etcd runs."""
         node = self.node(self.network.machine(1))
+        node.configure(discovery=None)
         node.serve()
         node.kill()
         self.only(node, "10.78.0.9")
@@ -102,6 +105,23 @@ class AddressTests(ClusterTestCase):
         self.assertEqual(node.stop(), 0)
         node.start()
         self.serves_at(node, "10.78.0.9")
+
+    @long
+    def test_late_volume(self):
+        """Data that comes after a guess does not start at the guessed address."""
+        node = self.node(self.network.machine(1))
+        node.configure(discovery=None)
+        node.serve()
+        self.assertEqual(node.stop(), 0)
+        volume = node.data.rename(node.root / "volume")
+        self.only(node, PUBLIC)
+        node.start()
+        await_code(node, "E2D-W06")
+        subprocess.run(["mount", "--bind", volume, node.data], check=True)
+        self.addCleanup(subprocess.run, ["umount", "--lazy", node.data], check=True)
+        await_code(node, "E2D-W63", "this member's address 10.77.0.1")
+        ip(node, "address add 10.77.0.1/24 dev eth0")
+        self.serves_at(node, "10.77.0.1")
 
     @long
     def test_corrected(self):

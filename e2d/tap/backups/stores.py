@@ -196,7 +196,12 @@ def _is_own_directory(path: str) -> bool:
 
     The answer is cached. Otherwise it could change when a mount is lost, and later
     backups would go to another directory.
+
+    :raises StoreError: the answer is on a volume that is not mounted yet.
     """
+    exists = os.path.exists(path) or os.path.isdir(f"{path}.e2d")
+    if not exists and (problem := missing_mount(path)):
+        raise StoreError(problem)
     return os.path.isdir(path) and not os.path.isdir(f"{path}.e2d")
 
 

@@ -5,7 +5,11 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.interfaces import StoreError
 from e2d.snapshots.stores.mounts import missing_mount
+from e2d.tap.backups.stores import make_store
+from tests.config.loading import loaded
+from tests.snapshots.stores.test_directory import at_once
 
 NFS = "nas:/b @/mnt nfs defaults 0 0"
 
@@ -28,6 +32,16 @@ class MissingMountTests(SynchronousTestCase):
                 lines = "/dev/a / ext4 rw\n" + table.replace("@", str(self.root))
                 (self.root / name).write_text(lines)
         return missing_mount(f"{self.root}/{path}", f"{self.root}/mounts")
+
+    def test_late_mount(self) -> None:
+        """A URL without a final slash gets its meaning only after the mount."""
+        self.missing(NFS)
+        backups = self.root / "mnt/orders"
+        store = make_store(loaded(f"snapshot: {{file: 'file://{backups}'}}"), at_once)
+        self.failureResultOf(store.objects(), StoreError)
+        backups.mkdir(parents=True)
+        self.successResultOf(store.write("a", b"x"))
+        self.assertEqual((backups / "a").read_bytes(), b"x")
 
     def test_missing(self) -> None:
         """The mount point and all below it lack the mount, and its neighbour not."""
