@@ -25,7 +25,7 @@ locals {
     cluster             = { name = var.name }
     caCert              = "/etc/e2d/pki/ca.crt"
     caKey               = "/etc/e2d/pki/ca.key"
-    certs               = { clientCommonName = "e2d" }
+    certs               = { clientCommonName = "e2d", jsonGateway = true }
     discovery           = var.discovery
     recovery            = { mode = "survivor" }
     snapshot            = { file = var.store, encryption = true }

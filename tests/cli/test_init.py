@@ -52,6 +52,7 @@ class InitTests(SynchronousTestCase):
         node = self.written()
         self.assertEqual((node.required_cluster_size, node.tls), (1, True))
         self.assertEqual(node.certs.client_common_name, "e2d")
+        self.assertTrue(node.certs.json_gateway)
 
     def test_store_later(self):
         """The section in the comment gives encrypted backups."""

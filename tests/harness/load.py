@@ -38,6 +38,7 @@ class Gateway:
     def __init__(
         self, port: int, timeout: float = scaled(30), tls: ssl.SSLContext | None = None
     ) -> None:
+        self.headers: dict[str, str] = {}
         self._connection = (
             http.client.HTTPConnection("127.0.0.1", port, timeout=timeout)
             if tls is None
@@ -53,7 +54,7 @@ class Gateway:
         :raises GatewayError: it was not answered with success. It may have been done.
         """
         try:
-            self._connection.request("POST", path, json.dumps(body))
+            self._connection.request("POST", path, json.dumps(body), self.headers)
             response = self._connection.getresponse()
             raw = response.read()
         except (OSError, http.client.HTTPException) as error:

@@ -181,7 +181,7 @@ def cluster_text(name: str | None, members: Members, snapshot: Keys) -> str:
     """
     The text of a cluster's configuration file. ``snapshot`` is empty without a store.
     """
-    certs: dict[str, object] = {"clientCommonName": "e2d"}
+    certs: dict[str, object] = {"clientCommonName": "e2d", "jsonGateway": True}
     if members.host_names:
         certs["altNames"] = sorted(members.host_names)
     backups = _backups(snapshot or {"file": "s3://bucket/path/"}, ESCROW)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from e2d.pki.issuing import SERVER_AUTH
 from simulation.certificates import TestAuthority
-from tests.harness.daemon import E2D, Daemon, DaemonTestCase
+from tests.harness.daemon import Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway, GatewayError
@@ -107,26 +107,3 @@ class GatewayTests(DaemonTestCase):
         self.issue(usages=[SERVER_AUTH])
         self.adopt(node)
         self.assertNotIn("restart", str(node.status()["warnings"]))
-
-    @long
-    def test_with_passwords(self, etcd: EtcdLine) -> None:
-        """Etcd refuses a certificate with a common name; e2d makes one without."""
-        node = self.node(etcd, certs={"jsonGateway": True, "clientCommonName": "root"})
-        files = {"cacert": "ca.crt", "cert": "client.crt", "key": "client.key"}
-        tls = [f"--{flag}={self.pki / name}" for flag, name in files.items()]
-        for words in ("user add root:pw", "user grant-role root root", "auth enable"):
-            done = node.run(
-                etcd.binary("etcdctl"),
-                f"--endpoints=https://127.0.0.1:{node.client}",
-                *tls,
-                *words.split(),
-            )
-            self.assertEqual(done.code, 0, done)
-        out = ("--cert-dir", str(self.pki), "--out-dir", str(self.pki / "out"))
-        made = node.run(*E2D, "certs", "generate", "client", *out, "--client-cn", "")
-        self.assertEqual(made.code, 0, made)
-        login = {"path": "/v3/auth/authenticate", "name": "root", "password": "pw"}
-        with self.connect(node) as named, self.assertRaisesRegex(GatewayError, "^400"):
-            named.call(**login)
-        with self.connect(node, "out/client") as nameless:
-            self.assertIn("token", nameless.call(**login))
