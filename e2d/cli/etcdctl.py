@@ -77,7 +77,7 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
             flags["user"] = logins[0]
         etcd_directory = os.path.dirname(configuration.etcd.binary or "")
         program = shutil.which("etcdctl", path=etcd_directory)
-    program = program or _default_program(version)
+    program = program or default_etcdctl(version)
     os.environ["NO_PROXY"] = _no_proxy(words[0], given.get("endpoints", [urls]))
     if len(logins) > 1 and "user" not in given and _is_refused(program, flags, given):
         flags["user"] = logins[1]
@@ -156,7 +156,7 @@ def _is_refused(
     return flags["user"].partition(":")[2] == "" or _REFUSED in result.stderr
 
 
-def _default_program(version: str | None) -> str:
+def default_etcdctl(version: str | None) -> str:
     """
     The etcdctl to run: the one bundled with this minor version of etcd, else the one on
     PATH, else the newest bundled one.

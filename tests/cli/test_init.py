@@ -13,17 +13,28 @@ from e2d.cli.init import files, instructions, settings, store
 from e2d.cli.init.command import init
 from e2d.cli.init.service_needs import service_needs
 from e2d.config import load
+from e2d.discovery import host
 from e2d.host import host_facts
+from e2d.interfaces import StoreError
 from e2d.support.config_directory import directory_of
 from e2d.support.exposure import exposure_warnings
+from tests.config.machines import machine
 
 
 class InitTests(SynchronousTestCase):
     """The options of a cluster."""
 
     def setUp(self):
-        """Choose a directory that does not exist yet."""
+        """Choose a directory that does not exist yet, on an imagined machine."""
+        self.imagine("eth0 10.0.0.1/24")
         self.out = Path(self.enterContext(TemporaryDirectory())) / "my cluster"
+
+    def imagine(self, *lines, **names):
+        """Have these addresses, and resolve these names."""
+        facts = machine(*lines, peers=tuple(names), names=names)
+        self.patch(host, "interface_addresses", lambda: facts.addresses)
+        self.patch(host, "source_towards", facts.sources.get)
+        self.patch(host, "resolve", lambda *_: facts.resolved)
 
     def init(self, words=""):
         """Run the command."""
@@ -76,6 +87,29 @@ class InitTests(SynchronousTestCase):
         self.assertEqual(node.certs.alt_names, ("a.example",))
         self.assertEqual(str(node.gossip.listen), "10.0.0.1:80")
 
+    def test_network(self):
+        """The key is written while the network is down, and the wait is announced."""
+        self.imagine()
+        self.assertRegex(self.init("--network wg0").output, "waiting.*interface wg0")
+        self.assertEqual(self.written("--network wg0").network, "wg0")
+        node = self.written("--network 10.9.0.0/24 --peers 10.9.0.1,b,c")
+        self.assertEqual(str(node.network), "10.9.0.0/24")
+
+    def test_guess(self):
+        """With two networks and no hint, it names the option."""
+        self.imagine("eth0 198.51.100.1/24", "wg0 10.9.0.1/24")
+        self.assertRegex(self.init().output, "use 198.51.100.1.*--network")
+
+    def test_own_name(self):
+        """The client is not sent to what this machine takes its own name for."""
+        for own in ("127.0.1.1", "::1", "198.51.100.1", "fe80::1 10.9.0.1"):
+            self.out /= "next"
+            lines = ("eth0 198.51.100.1/24", "wg0 10.9.0.1/24")
+            self.imagine(*lines, a=own, b="10.9.0.2", c="10.9.0.3")
+            said = self.init("--peers a,b,c --network wg0").output
+            self.assertIn("would use 10.9.0.1", said)
+            self.assertIn(" https://10.9.0.1:2379,https://b:2379,https://c:2379 ", said)
+
     def test_discovery(self):
         """Each provider gets the key that it needs."""
         for option, key, value in (
@@ -105,6 +139,11 @@ class InitTests(SynchronousTestCase):
             "--discovery dns=a": "needs --size",
             "--discovery dns --size 3": "dns=NAME",
             "--discovery aws --size 3": "--discovery: .*aws/tags",
+            "--network 10.9.0.1": "--network: .*prefix",
+            "--network 10.9.0.0/33": "--network: ",
+            "--network=": "--network: ",
+            "--network 10.9.0.0/24 --peers 10.8.0.1": "outside.*--network",
+            "--agent --network wg0": "takes no",
             "--name a/b": "--name: ",
             "--store ftp://a": "--store: ",
             "--agent": "needs --store",
@@ -211,6 +250,12 @@ class EnvironmentTests(SynchronousTestCase):
         self.assertEqual(self.keys()["s3"]["endpoint"], "http://variable.test")
         self.variables["AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"] = "true"
         self.assertNotIn("endpoint", self.keys()["s3"])
+
+    def test_damaged_profile(self):
+        """It is refused."""
+        for text in ("junk", "[default]\ns3=junk"):
+            self.profile.write_text(text)
+            self.assertRaises(StoreError, self.keys)
 
     def test_ca_bundle(self):
         """Its certificates go into node/, but not a key beside them."""

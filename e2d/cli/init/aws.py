@@ -13,6 +13,7 @@ from botocore.configprovider import ConfiguredEndpointProvider
 from botocore.session import Session
 
 from e2d.config.sections.snapshot import Snapshots
+from e2d.interfaces import StoreError
 from e2d.snapshots.stores.s3 import as_store_error
 from e2d.snapshots.stores.s3_session import open_session, shared_loader
 
@@ -34,6 +35,8 @@ def s3_settings(url: str) -> dict[str, object]:
     keys: dict[str, object] = {}
     with as_store_error(url, "read the AWS profile"):
         setting = core.get_config_variable
+        if isinstance(core.get_scoped_config().get("s3"), str):  # botocore would crash
+            raise StoreError("in your AWS profile, indent the settings below `s3 =`")
         if url.startswith("s3://"):  # any other URL names its server
             if not setting("ignore_configured_endpoint_urls"):
                 keys["endpoint"] = ConfiguredEndpointProvider(

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from e2d.cli.init import files, instructions, settings, store
+from e2d.cli.init import files, instructions, settings, store, this_machine
 from e2d.cli.init.service_needs import service_needs
 from e2d.cli.options import path_option
 from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
@@ -39,6 +39,12 @@ from e2d.status.text import printable
     help="How many members the cluster has. Default: the number of peers.",
 )
 @click.option(
+    "--network",
+    metavar="SUBNET|INTERFACE",
+    help="The network that the nodes use, such as 10.9.0.0/24 or wg0. Default: that of"
+    " the peers, or else each machine's first.",
+)
+@click.option(
     "--store",
     "url",
     metavar="URL",
@@ -60,6 +66,7 @@ def init(
     peers: str | None,
     discovery: str | None,
     size: int | None,
+    network: str | None,
     url: str | None,
     agent: bool,
     out_dir: str,
@@ -70,8 +77,8 @@ def init(
     Run it once for the whole cluster. node/ is the same for every machine, and keep/
     has all that you need if they are lost. Nothing is overwritten or started.
     """
-    if agent and (peers, discovery, size) != (None, None, None):
-        raise WrongUsage("--agent takes no --peers, --discovery or --size")
+    if agent and {peers, discovery, size, network} != {None}:
+        raise WrongUsage("--agent takes no --peers, --discovery, --size or --network")
     if agent and url is None:
         raise WrongUsage("--agent needs --store, such as --store s3://bucket/path/")
     directory = Path(out_dir)
@@ -83,8 +90,9 @@ def init(
         text, configuration, secrets = run_with_reactor(configure)
     else:
         members = settings.members(peers, discovery, size)
-        text = settings.cluster_text(name, members, snapshot)
+        text = settings.cluster_text(name, members, snapshot, network)
         configuration = settings.checked(text)
+        settings.require_peers_in_network(configuration)
         secrets = files.cluster_secrets()
         if url is not None:
             run_with_reactor(partial(_try_store, configuration))
@@ -93,10 +101,17 @@ def init(
     if needs is not None:
         secrets |= needs.files
         secrets["keep/README"] += instructions.needs_in_readme(needs).encode()
+    machine = this_machine.examine(text)
     files.write(directory, text, secrets)
-    notes = [*settings.peer_notes(configuration), *store.prepare(configuration)]
+    notes = [
+        *machine.notes(),
+        *settings.peer_notes(configuration),
+        *store.prepare(configuration),
+    ]
     _print(*(f"Note: {note}." for note in notes), "")
     _print(*instructions.next_steps(directory, configuration, needs))
+    if not agent:
+        _print(*instructions.client_step(machine.client_hosts))
 
 
 @contextmanager

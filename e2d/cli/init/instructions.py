@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+import shutil
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from textwrap import wrap
 
 from e2d.advice import Command, quoted
+from e2d.cli.etcdctl import default_etcdctl
 from e2d.cli.init.service_needs import SECRET, ServiceNeeds
 from e2d.config import Configuration
+from e2d.config.endpoints import CLIENT_PORT
 from e2d.config.portable import SERVICE_DATA, SERVICE_DIRECTORY
 from e2d.model import Address
 from e2d.status.text import printable
@@ -56,10 +59,7 @@ def needs_in_readme(needs: ServiceNeeds) -> str:
 def next_steps(
     directory: Path, configuration: Configuration, needs: ServiceNeeds | None
 ) -> Iterator[str]:
-    """
-    The instructions that ``e2d init`` prints: how to install the new files, start e2d
-    and connect to etcd.
-    """
+    """How to install the new files, start e2d and check it."""
     node = directory / "node"
     keep = directory / "keep"
     yield f"Wrote {node}/ and {keep}/. Both contain secret keys."
@@ -87,19 +87,21 @@ def next_steps(
     yield "3. Check it:"
     yield _pasted("e2d status")
     yield "   Then delete unused copies of node/, but never the one in keep/."
-    if configuration.is_agent:
-        return
-    peers = configuration.discovery.initial_peers
-    if peers or not configuration.gossip_ring.enabled:
-        host = peers[0].host if peers else "127.0.0.1"
-        address = Address(host, configuration.client.listen.port)
-        yield "4. Connect as a client, in keep/client/:"
-        yield _pasted(
-            "NO_PROXY='*' etcdctl --cacert ca.crt --cert client.crt --key client.key",
-            *("--endpoints", f"https://{address}", "member", "list"),
-        )
-    else:
+
+
+def client_step(hosts: Sequence[str]) -> Iterator[str]:
+    """The last step for a cluster: how to connect to etcd at these hosts."""
+    if not hosts:
         yield "4. keep/client/ has the certificate for a first client."
+        return
+    program = "etcdctl" if shutil.which("etcdctl") else default_etcdctl(None)
+    urls = ",".join(f"https://{Address(host, CLIENT_PORT)}" for host in hosts)
+    yield "4. Connect as a client, in keep/client/:"
+    yield _pasted(
+        "NO_PROXY='*'",
+        *(program, "--cacert", "ca.crt", "--cert", "client.crt", "--key", "client.key"),
+        *("--endpoints", urls, "member", "list"),
+    )
 
 
 def cluster_readme() -> str:

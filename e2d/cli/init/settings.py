@@ -26,6 +26,7 @@ from e2d.config.sections.discovery import NEEDED_BY_TYPE
 from e2d.config.writing import as_yaml
 from e2d.host import host_facts
 from e2d.model import Address
+from e2d.model.host_addresses import parse_ip
 from e2d.pki.issuing import alt_name
 
 Keys = Mapping[str, object]
@@ -45,6 +46,7 @@ _OPTIONS = {
     "discovery.initialPeers": "--peers",
     "gossipAddr": "--peers",
     "certs.altNames": "--peers",
+    "network": "--network",
     "discovery": "--discovery",
     "snapshot.s3": "your AWS profile or variables",
     "snapshot": "--store",
@@ -158,6 +160,19 @@ def _provider(option: str) -> Keys:
     return {"type": kind, key: {tag: tag_value} if key == "matches" else value}
 
 
+def require_peers_in_network(configuration: Configuration) -> None:
+    """Refuse a listed address at which no node would listen."""
+    network = configuration.network
+    if network is None or isinstance(network, str):
+        return
+    for peer in configuration.discovery.initial_peers:
+        if is_ip(peer.host) and parse_ip(peer.host) not in network:
+            raise WrongUsage(
+                f"--peers: {peer.host} is outside the subnet of --network; list the"
+                " machines' addresses in that subnet"
+            )
+
+
 def peer_notes(configuration: Configuration) -> Iterator[str]:
     """Say what the nodes need in order to reach each other."""
     if not configuration.gossip_ring.enabled:
@@ -177,18 +192,21 @@ def peer_notes(configuration: Configuration) -> Iterator[str]:
     )
 
 
-def cluster_text(name: str | None, members: Members, snapshot: Keys) -> str:
+def cluster_text(
+    name: str | None, members: Members, snapshot: Keys, network: str | None = None
+) -> str:
     """
     The text of a cluster's configuration file. ``snapshot`` is empty without a store.
     """
     certs: dict[str, object] = {"clientCommonName": "e2d", "jsonGateway": True}
     if members.host_names:
         certs["altNames"] = sorted(members.host_names)
+    keys = members.keys if network is None else {**members.keys, "network": network}
     backups = _backups(snapshot or {"file": "s3://bucket/path/"}, ESCROW)
     return f"""\
 {_head(KIND, name)}
 # How many members the cluster has, and how they find each other.
-{as_yaml(members.keys)}
+{as_yaml(keys)}
 # Each node issues its own certificates, and clients need one too. The CA's key
 # also encrypts gossip and backups, and signs the backups.
 {as_yaml({"caCert": CA_CERT, "caKey": CA_KEY, "certs": certs})}
