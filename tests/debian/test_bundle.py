@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import platform
 import shutil
 from functools import cache
@@ -21,7 +22,6 @@ GET = f"{BIN}/etcdctl get kept --print-value-only"
 KEEP = "-o Dpkg::Options::=--force-confold"
 NEXT_BUILD = f"{__version__}.1-next"
 PROGRAMS = "find /opt /usr -name '*e2d' -o -name 'e2d*' -o -lname '/opt/e2d/*'"
-DRILL_EACH_SNAPSHOT = f"sed -i 's/delay: 1s/&, every: 1/' {CONFIG}"
 OLD_CODE = "find /usr/lib/python3 -name 'e2d*'"
 METRICS = r"""python3 -c '
 import socket
@@ -86,9 +86,10 @@ def next_build(kind: str) -> str:
     return built.out.strip().replace(str(workshop()), SHARED)
 
 
-def add_store(host: Host, store: str = "/srv/backups") -> None:
-    """Configure backups and drills."""
-    setting = f'snapshot: {{file: "file://{store}/", drill: {{delay: 1s}}}}'
+def add_store(host: Host, store: str = "/srv/backups", **drill: int) -> None:
+    """Configure backups, and drills with these further settings."""
+    drills = json.dumps({"delay": "1s", **drill})
+    setting = f'snapshot: {{file: "file://{store}/", drill: {drills}}}'
     host.sh(f"install -d -o e2d {store}; printf '\\n%s\\n' '{setting}' >>{CONFIG}")
 
 
@@ -274,8 +275,7 @@ class TakeoverTests(BundleTestCase):
         """A daemon of 1.1.0 keeps working when dpkg has deleted its files."""
         host = self.installed(deb=package_of(RELEASE_1_1_0))
         host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
-        add_store(host)
-        host.sh(DRILL_EACH_SNAPSHOT)
+        add_store(host, every=1)
         start(host)
         self.drill_while_unpacked(host, deb())
         self.replace(host, "dpkg --configure e2d", "/opt/e2d/releases/")
@@ -300,7 +300,9 @@ class TakeoverTests(BundleTestCase):
         """The old code stays while the old daemon runs, and a removal deletes it."""
         host = self.running(package_of(RELEASE_1_1_0))
         host.sh(f"echo 'misspelled: 1' >>{CONFIG}")
-        self.assertIn("not running yet", host.sh(f"{APT} install {deb()}"))
+        said = host.sh(f"{APT} install {deb()}")
+        self.assertRegex(said, "(?s)not running yet.*its code stays")
+        self.assertNotIn("can fail", said)
         self.assertIn('version="1.1.0"', host.sh(METRICS))
         host.sh("dpkg --remove e2d")
         self.assertEqual(host.sh(OLD_CODE), "")
@@ -338,9 +340,17 @@ class TakeoverTests(BundleTestCase):
         host.write("/etc/systemd/system/e2d.service", PLAIN_UNIT)
         host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}; systemctl daemon-reload")
         host.sh("systemctl start e2d")
-        self.assertIn("cannot keep the code", host.sh(f"dpkg --unpack {deb()} 2>&1"))
+        said = host.sh(f"dpkg --unpack {deb()} 2>&1")
+        self.assertRegex(said, "cannot keep the code.*namespace.*dpkg --configure e2d")
         self.assertEqual(host.sh(OLD_CODE), "")
         self.assertIn("has taken over", host.sh("dpkg --configure e2d"))
+
+    def test_reexec_refused_without_copy(self) -> None:
+        """Debian's own package keeps no old code, and says what can fail."""
+        host = self.running(package_of(RELEASE_1_1_0))
+        host.sh(f"echo 'misspelled: 1' >>{CONFIG}")
+        said = host.sh(f"{APT} install {package()}")
+        self.assertRegex(said, "(?s)not running yet.*restore drills can fail")
 
     def running(self, debians: str) -> Host:
         """A host on which Debian's own package runs a cluster of one."""
@@ -374,8 +384,8 @@ class TakeoverTests(BundleTestCase):
         host = self.host()
         host.install("etcd-server")
         host.install(package_of(RELEASE_1_1_0).replace("/e2d_", "/e2d-agent_"))
-        add_store(host)
-        host.sh(f"{DRILL_EACH_SNAPSHOT}; systemctl enable --now e2d-agent")
+        add_store(host, every=1)
+        host.sh("systemctl enable --now e2d-agent")
         self.drill_while_unpacked(host, deb("e2d-agent"))
         host.sh("dpkg --configure e2d-agent")
         self.assertEqual(host.sh(OLD_CODE), "")
