@@ -5,6 +5,7 @@ PYTHON ?= python3
 VENV ?= .venv
 CONFIG ?=
 OPTIONS :=
+ETCD :=
 # How many processes of tests run at once. By default that depends on the cores.
 JOBS ?=
 # The tests start Python hundreds of times: each module is compiled once.
@@ -195,8 +196,8 @@ bench: $(VENV)/.installed-test  ## each promise about speed, measured side by si
 	@$(with_etcd) && export PATH && for script in $(benchmarks); do \
 		echo "== $$script"; $(bin)/python $$script || exit 1; done
 
-package:  ## one package for this machine, in build/dist (OPTIONS=--help)
-	@$(build_dist) --package $(OPTIONS)
+package:  ## one package for this machine, in build/dist (ETCD="3.6 3.7")
+	@$(build_dist) --package $(if $(ETCD),--lines $(ETCD)) $(OPTIONS)
 
 dist:  ## tarballs, debs and rpms for any Linux, in build/dist (OPTIONS=--help)
 	@$(build_dist) $(OPTIONS)

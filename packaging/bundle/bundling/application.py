@@ -31,6 +31,7 @@ _MANUAL_SOURCES = "docs/config_reference.py scripts/build-manuals"
 _FILES = {
     "libexec": "packaging/libexec",
     "libexec/activate": "packaging/bundle/activate",
+    "libexec/check-lines": "packaging/bundle/check-lines",
     "libexec/start-agent": "packaging/agent/start-agent",
     "licenses/e2d/LICENSE": "LICENSE",
     "runtime/libexec/e2d/launch.py": "packaging/bundle/launch.py",

@@ -3,7 +3,7 @@ Builds the tarballs, debs and rpms of a release in build/dist.
 
 Each tarball's folder is left in build/bundle/ARCH. A build of less than everything goes
 to build/partial, and has a file named PARTIAL. Stages are kept in build/bundle-cache.
-With --package, build/dist gets only one of the release's files.
+With --package, build/dist gets one package, by default with only the newest etcd.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def _parse_options() -> argparse.Namespace:
     add("--format", choices=("deb", "rpm", "tarball"), help="of that package")
     add("--agent", action="store_true", help="make that package the backup agent's")
     add("--arch", choices=MACHINES, help="only this architecture")
-    add("--lines", nargs="+", choices=LINES, default=LINES, help="only these etcds")
+    add("--lines", nargs="+", choices=LINES, help="only these etcds")
     add("--only", choices=("folder", "tarball"), help="stop after this")
     add("--dest", type=Path, help="replace DEST/dist and DEST/bundle/ARCH instead")
     add("--tag", help="fail unless this is the tag of e2d's version")
@@ -65,6 +65,11 @@ def _check(options: argparse.Namespace) -> None:
 
 def _make_one(options: argparse.Namespace, lines: tuple[str, ...]) -> list[Path]:
     arch, suffix = options.arch or host(), options.format or native_format()
+    if lines != LINES:
+        say(
+            f"this package gets only etcd {' and '.join(lines)}; for a cluster or"
+            f' backups of another line, run: make package ETCD="{" ".join(LINES)}"'
+        )
     folder = release.make_folder(arch, lines)
     if suffix == "tarball":
         return files(release.make_tarball(folder, arch, lines))
@@ -89,11 +94,12 @@ def _make_all(
 
 
 def _build(options: argparse.Namespace) -> None:
-    # One package has all lines too: members and backups stay on their line.
-    lines = tuple(line for line in LINES if line in options.lines)
-    complete = lines == LINES and (
-        options.package or not (options.arch or options.only)
-    )
+    # Compiling etcd takes most of the time, and a new cluster needs only the newest.
+    # An agent meets an etcd of any line.
+    only_newest = options.package and not options.agent
+    wanted = options.lines or (LINES[-1:] if only_newest else LINES)
+    lines = tuple(line for line in LINES if line in wanted)
+    complete = options.package or not (lines != LINES or options.arch or options.only)
     dest = options.dest or ROOT / ("build" if complete else "build/partial")
     if options.package:
         made = _make_one(options, lines)

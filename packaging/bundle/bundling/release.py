@@ -76,7 +76,7 @@ def make_folder(arch: str, lines: tuple[str, ...]) -> Path:
         )
         mark = ""
         if lines != LINES:
-            (folder / "PARTIAL").write_text(PARTIAL)
+            (folder / "PARTIAL").write_text(f"This build has only etcd {etcds}.\n")
             mark = "partial"
         (folder / "BUILD").write_text(f"{VERSION}-{mark}{_seal(folder)}\n")
         os.utime(folder / "BUILD", (epoch(), epoch()))

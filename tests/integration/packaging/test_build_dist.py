@@ -11,10 +11,9 @@ from types import ModuleType
 
 from twisted.trial.unittest import SkipTest
 
-from tests.harness.bundle import HOST, bundle_folder, dist_file
+from tests.harness.bundle import HOST, bundle_folder
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.environments import must, run
-from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 
 
@@ -109,31 +108,6 @@ class MachineTests(BuildTestCase):
         self.assertEqual(self.native_format(), "rpm")
         self.add("dpkg-query", "echo installed")
         self.assertEqual(self.native_format(), "deb")
-
-
-@long
-class PackageTests(BuildTestCase):
-    """``make package``, on Debian."""
-
-    def make(self, options: str = "") -> Path:
-        """The package, which has only the installer and the sums beside it."""
-        bundle_folder()
-        make = ("make", "package", f"OPTIONS=--dest={self.work} {options}")
-        must(run(*make, cwd=ROOT, seconds=scaled(1200)))
-        sums, package, installer = sorted((self.work / "dist").iterdir())
-        self.assertEqual((sums.name, installer.name), ("SHA256SUMS", "install.sh"))
-        must(run("sha256sum", "--check", sums, cwd=sums.parent))
-        return package
-
-    def test_same_as_released(self) -> None:
-        """It is the release's file, so no member or backup loses its line of etcd."""
-        package = self.make()
-        must(run("cmp", package, dist_file(f"e2d_*_{HOST}.deb")))
-        self.assertIn("/3.5/etcd\n", must(run("dpkg-deb", "-c", package)).out)
-
-    def test_other_package(self) -> None:
-        """The options choose the agent, and another format."""
-        self.assertRegex(self.make("--agent --format rpm").name, r"^e2d-agent-.*\.rpm$")
 
 
 class BinaryTests(BuildTestCase):

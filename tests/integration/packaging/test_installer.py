@@ -17,6 +17,7 @@ from tests.harness.environments import TIMEOUT, Outcome, must, run, workshop
 from tests.harness.installer import SCRIPT, ReleaseServer, publish, tiny_tarball
 from tests.harness.installing import script
 from tests.options import long
+from tests.packaging.tree import ROOT
 
 PROGRAMS = """
 cat chmod cp curl cut diff dirname flock getconf grep gzip ldd ln ls mkdir mv od
@@ -118,6 +119,20 @@ class InstallerTests(SynchronousTestCase):
         for expected in ("2 run\n", "2 reexec\n"):
             last = must(self.install(self.tarball.name)).out.splitlines()[-1]
             self.assertEqual(self.sh("-c", last).out, expected)
+
+    def with_lines(self, version: str, *lines: str) -> Path:
+        """A tarball with only these lines of etcd."""
+        check = (ROOT / "packaging/bundle/check-lines").read_text()
+        more = {f"runtime/libexec/e2d/etcd/{line}/etcd": "" for line in lines}
+        more |= {"PARTIAL": "", "libexec/check-lines": check}
+        return tiny_tarball(self.top / version, version, more=more)
+
+    def test_fewer_lines(self) -> None:
+        """An upgrade may add a line of etcd, but takes none away."""
+        must(self.install(self.with_lines("1", "3.6")))
+        self.refused('make package ETCD="3.6 3.7"', self.with_lines("2", "3.7"))
+        must(self.install(self.with_lines("3", "3.6", "3.7")))
+        self.assertEqual(self.version(), "3")
 
     def test_agent(self) -> None:
         """Its commands begin with the agent's configuration."""
