@@ -86,8 +86,10 @@ class RebootTests(WaitTestCase):
         cluster = self.cluster(etcd={"quotaBackendBytes": 16 << 20})
         holder, other, _ = cluster.found()
         command(holder, *RESERVE)
-        while other.etcdctl("put", "large", "x" * 120_000).code == 0:
-            pass
+        for number in range(200):
+            if other.etcdctl("put", f"large/{number}", "x" * 120_000).code:
+                break
+        other.ctl("del", "--prefix", "large/")
         self.assertIn("NOSPACE", other.etcdctl("alarm", "list").out)
         command(holder, *RESERVE, "--timeout", "3s", code=1)
         holder.stop()
@@ -101,6 +103,7 @@ class RebootTests(WaitTestCase):
         cluster = self.backed_up()
         holder, other, _ = nodes = cluster.found()
         command(holder, *RESERVE)
+        cluster.write(holder)
         holds(holder, "backed-up")
         lose(*nodes)
         start(*nodes)
@@ -125,10 +128,15 @@ class RebootTests(WaitTestCase):
         holds(old, "safe-to-stop")
 
         command(second, *RESERVE)
-        self.spawn(old, *old.program, "defrag", "--yes", "-c", str(old.config))
+        self.assertIn("not back", command(old, "defrag", "--yes", code=1).err)
+        rolling = ("restart", "--rolling")
+        self.spawn(first, *first.program, *rolling, "--yes", "-c", str(first.config))
         until("the order is written", lambda: second.status()["restart"], scaled(60))
         cluster.await_looks(5, *nodes)
-        self.assertEqual(first.status()["reserved_by"], second.name)
         self.assertEqual(old.status()["restart"]["restarted"], [])
+        command(old, *rolling, "--cancel")
+        self.assertNotIn("boot_id", old.etcdctl("get", "/.e2d/restart").out)
+        cluster.await_looks(5, *nodes)
+        self.assertEqual(first.status()["reserved_by"], second.name)
         install(old)
         self.assertIn("older", command(old, *RESERVE, code=1).err)

@@ -16,6 +16,7 @@ from e2d.cluster.membership.evidence import is_close_to_leader
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer
+from e2d.cluster.restarts.reservation import reserved_by
 from e2d.cluster.restarts.steps import AbortDefrag, DefragSpare
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
@@ -340,6 +341,8 @@ def cluster_obstacle(view: MemberView, membership: Membership) -> str | None:
         for voter in membership.voters
         if voter.member_id != view.member_id and not _is_healthy(voter, membership)
     ]
+    if (holder := reserved_by(membership)) is not None:
+        return f"waiting for {title(holder.member)} to come back from its reboot"
     if unfit:
         return f"waiting until etcd and e2d are healthy on {list_names(unfit)}"
     wants_voter = len(membership.voters) < membership.size or membership.replacing

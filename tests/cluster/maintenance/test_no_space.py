@@ -4,7 +4,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.maintenance.defrag import disk_needed
+from e2d.cluster.maintenance.defrag import cluster_obstacle, disk_needed
 from e2d.cluster.maintenance.no_space import (
     Compact,
     Defragment,
@@ -90,11 +90,13 @@ class StepTests(SynchronousTestCase):
     """What one node does."""
 
     def test_reboot_first(self):
-        """The repair stops no member while another has the turn to stop."""
+        """No member is repaired or defragmented while another has the turn to stop."""
         seen = seen_by()
         keys = evolve(seen.keys, restart=RestartRecord().reserved(member_id(2), "boot"))
         for step in steps(evolve(seen, keys=keys), 3):
             self.assertIn("reboot", str(step))
+        membership = Situation(evolve(seen, keys=keys), THREE).membership
+        self.assertIn("reboot", cluster_obstacle(membership.voters[0], membership))
 
     def assert_holds(self, word, seen, **options) -> None:
         """It waits before it would defragment, and says why."""
