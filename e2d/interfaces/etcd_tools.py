@@ -23,12 +23,15 @@ class FirstMember:
 
     :param cluster: etcd's ``--initial-cluster``; None if it is the only member.
     :param token: etcd's ``--initial-cluster-token``; None for a random one.
+    :param first_index: the Raft index at which all initial members begin. None chooses
+        one above those of earlier clusters; 0 keeps that of etcd's restore tool.
     """
 
     name: NodeName
     peer_url: str
     cluster: str | None = None
     token: str | None = None
+    first_index: int | None = None
 
 
 SCRATCH_MEMBER = FirstMember(name=NodeName("scratch"), peer_url="http://127.0.0.1:0")

@@ -8,6 +8,7 @@ from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_each_line
 from tests.harness.releases import LAST, install
 from tests.harness.restores import RestoreTestCase, command, lose, save
+from tests.harness.tokens import assert_refused, log_in
 from tests.options import long
 
 LOGIN = {"auth": {"user": "root", "password": "secret"}}
@@ -28,9 +29,12 @@ class SetBackTests(RestoreTestCase):
             each.options = ("--user=root:secret",)
         cluster.await_looks(2, *nodes)
         save(cluster, first)
+        token = log_in(first.client)
         done = command(first, "snapshot", "restore", "--yes")
         self.assertEqual(done.out, "restored as generation 2: etcd serves\n")
         self.assert_restored(cluster, *nodes)
+        for each in nodes:
+            assert_refused(each.client, token)
 
     def test_one(self, etcd: EtcdLine) -> None:
         """A single node logs in to its new etcd."""

@@ -5,9 +5,12 @@ an etcd cluster that e2d backs up but does not run.
 Note [One attempt]: the command is run once for each member, at different times, while
 the store changes. So the first run decides everything, and prints the arguments for the
 other runs. Among them is ``--attempt``, which holds a random label, the revision that
-etcd's revision bump starts from, and a checksum of these, the backup and the member
-list. That value is also etcd's cluster token. So members only accept each other if they
-were built from the same arguments.
+etcd's revision bump starts from, the first Raft index, and a checksum of these, the
+backup and the member list. That value is also etcd's cluster token. So members only
+accept each other if they were built from the same arguments.
+
+An attempt of e2d 1.2 has no index, and its members keep that of etcd's tool. An attempt
+with an index has a longer checksum, so that 1.2 refuses it.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ import re
 import secrets
 from collections.abc import Iterator
 from contextlib import suppress
+from datetime import UTC, datetime
 from functools import partial
 from glob import glob
 from pathlib import Path
@@ -25,6 +29,7 @@ from pathlib import Path
 from attrs import evolve, frozen
 
 from e2d.advice import Command
+from e2d.archive.manifest import ClusterHeartbeat
 from e2d.cli.backups.agent import initial_cluster, last_heartbeat
 from e2d.cli.backups.drilling import stage_printer
 from e2d.cli.backups.restoring import fetch_given
@@ -36,6 +41,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.sections.etcd import EtcdLine
 from e2d.etcd.client.access import own_etcd_address
 from e2d.etcd.data.database import read_stored_line
+from e2d.etcd.data.first_index import choose_first_index
 from e2d.etcd.process.versions import LINES, RELEASES_URL
 from e2d.interfaces import SCRATCH_MEMBER, FirstMember, JobFailed
 from e2d.model import GIVEN_FILE, NodeName, RestoredData, RestoreRequest, SnapshotSource
@@ -101,10 +107,7 @@ class RestoreToDirectory:
                 if cluster is None:
                     raise Failed(f"{problem}: {_LIST_MEMBERS}")
                 echo(f"WARNING: {problem}", err=True)
-            token = (
-                attempt
-                or f"{secrets.token_hex(4)}-{heartbeat.revision if heartbeat else 0}-"
-            )
+            token = attempt or _new_attempt(heartbeat)
             own = evolve(
                 own, token=await self._pool.run(lambda: self._with_checksum(token, own))
             )
@@ -138,7 +141,8 @@ class RestoreToDirectory:
             with open(self._file, "rb") as file:
                 state = hashlib.file_digest(file, "sha256").hexdigest()
         checksum = hashlib.sha256(ascii((start, state, own.cluster)).encode())
-        return f"{start}-{checksum.hexdigest()[:8]}"
+        digits = 8 if start.count("-") == 1 else 10
+        return f"{start}-{checksum.hexdigest()[:digits]}"
 
     async def _check(self) -> Document:
         unchecked = "the data, the free space and etcd's quota"
@@ -154,7 +158,8 @@ class RestoreToDirectory:
         if self._dry_run:
             return await self._check()
         directory = os.path.realpath(self._directory)
-        label, above, _ = str(own.token).split("-")
+        label, above, *index, _ = str(own.token).split("-")
+        own = evolve(own, first_index=int(index[0]) if index else 0)
         request = RestoreRequest(
             source=SnapshotSource(GIVEN_FILE),
             name=SCRATCH_MEMBER.name,
@@ -256,6 +261,14 @@ class RestoreToDirectory:
             yield f"a member that has run and lost its data {add}."
         for name in sorted(former):
             yield f"The former member {name} {add} afterwards."
+
+
+def _new_attempt(heartbeat: ClusterHeartbeat | None) -> str:
+    """A value for ``--attempt``, without its checksum; see Note [One attempt]."""
+    revision = heartbeat.revision if heartbeat else 0
+    known = heartbeat.raft_index if heartbeat else 0
+    index = choose_first_index(datetime.now(UTC), known)  # noqa: TID251 - a command
+    return f"{secrets.token_hex(4)}-{revision}-{index}-"
 
 
 def _require_unused(directory: Path) -> None:

@@ -37,6 +37,9 @@ from e2d.etcd.data.wal import WalError, opened
 from e2d.model import EtcdMember, EtcdRole, MemberID
 from e2d.model.etcd import MinorVersion
 
+APPLIED_INDEX = b"consistent_index"
+"""The key in the bucket ``meta`` that has the index of the last applied Raft entry."""
+
 _MEMBER_KEY = re.compile(rb"[0-9a-f]{1,16}")
 _MAXIMUM_MEMBERS = 1000
 _SHOWN_KEY_BYTES = 40
@@ -227,13 +230,22 @@ def read_stored_line(path: str) -> MinorVersion | None:
     return None if line == _MINIMUM_CLUSTER_VERSION else line
 
 
+def read_applied_index(path: str) -> int:
+    """The Raft index of a database or snapshot; 0 if it can't be read. Blocks."""
+    try:
+        return _read_unlocked(path).applied_index
+    except (OSError, BboltError):
+        return 0
+
+
 @frozen
 class _StoredCluster:
-    """The member list and the versions that etcd has stored in its database."""
+    """The members, versions and Raft index that etcd has stored in its database."""
 
     members: tuple[EtcdMember, ...]
     cluster_version: MinorVersion | None
     storage_version: MinorVersion | None
+    applied_index: int
 
 
 def _read_unlocked(path: str) -> _StoredCluster:
@@ -253,8 +265,11 @@ def _read_unlocked(path: str) -> _StoredCluster:
                 members = members_in_database(database)
                 cluster = _stored_version(database, b"cluster", b"clusterVersion")
                 storage = _stored_version(database, b"meta", b"storageVersion")
+                index = _stored_value(database, b"meta", APPLIED_INDEX)[:8]
                 if newest().meta == database.meta:
-                    return _StoredCluster(members, cluster, storage)
+                    return _StoredCluster(
+                        members, cluster, storage, int.from_bytes(index, "big")
+                    )
     raise BboltError("the database is damaged")
 
 
@@ -272,12 +287,15 @@ def _schemes_differ(stored: Iterable[EtcdMember], logged: Iterable[EtcdMember]) 
     )
 
 
+def _stored_value(database: Database, bucket: bytes, key: bytes) -> bytes:
+    pairs = zip(database.pairs(bucket), range(_MAXIMUM_KEYS), strict=False)
+    return next((value for (found, value), _ in pairs if found == key), b"")
+
+
 def _stored_version(
     database: Database, bucket: bytes, key: bytes
 ) -> MinorVersion | None:
-    pairs = zip(database.pairs(bucket), range(_MAXIMUM_KEYS), strict=False)
-    value = next((value for (found, value), _ in pairs if found == key), b"")
-    found = _VERSION.fullmatch(value)
+    found = _VERSION.fullmatch(_stored_value(database, bucket, key))
     return None if found is None else (int(found[1]), int(found[2]))
 
 

@@ -14,7 +14,7 @@ in ``server/etcdserver/api/membership/cluster.go``).
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 
 from attrs import frozen
@@ -80,7 +80,8 @@ def commit_whole_log(path: str) -> None:
     records = [(ENTRY_RECORD, entry.encode()) for entry in entries]
     # HardState is {term, vote, commit}. Terms after the last entry's, and the vote,
     # matter only to peers.
-    _append(path, [*records, (STATE_RECORD, _message(last.term, 0, entries[-1].index))])
+    state = _message(last.term, 0, entries[-1].index)
+    append_records(path, [*records, (STATE_RECORD, state)])
 
 
 def _make_voter(member_id: MemberID, last: LogPosition) -> Iterator[_Entry]:
@@ -139,7 +140,7 @@ def _pending_entries(path: str) -> list[_Entry]:
     return entries[::-1]
 
 
-def _append(path: str, records: Iterable[tuple[int, bytes]]) -> None:
+def append_records(path: str, records: Iterable[tuple[int, bytes]]) -> None:
     """
     Append records to a WAL after its last valid one, overwriting a torn record and free
     space.
@@ -166,9 +167,14 @@ def _frame(record: bytes) -> bytes:
 
 def _message(*values: int | bytes) -> bytes:
     """Encode a protobuf message whose fields are numbered from 1."""
+    return encode_fields(dict(enumerate(values, 1)))
+
+
+def encode_fields(fields: Mapping[int, int | bytes]) -> bytes:
+    """Encode a protobuf message from its fields, whose numbers are below 16."""
     return b"".join(
         bytes([tag << 3]) + encode_varint(value)
         if isinstance(value, int)
         else bytes([tag << 3 | 2]) + encode_varint(len(value)) + value
-        for tag, value in enumerate(values, 1)
+        for tag, value in fields.items()
     )

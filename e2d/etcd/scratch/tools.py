@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from datetime import datetime
 
 from attrs import define, field
 
@@ -18,9 +19,11 @@ from e2d.archive.bump import bump_revision
 from e2d.etcd.data.database import (
     DatabaseSummary,
     DataFormat,
+    read_applied_index,
     read_data_format,
     summarize_database,
 )
+from e2d.etcd.data.first_index import choose_first_index, set_first_index
 from e2d.etcd.data.wal import WalError, read_newest_head
 from e2d.etcd.process.binary import Binary, LaunchFailed
 from e2d.etcd.process.choice import BinaryChooser
@@ -73,6 +76,7 @@ class EtcdTools:
     _runner: ProgramRunner
     _server: ScratchServer
     _settings: EtcdSettings
+    _wall_clock: Callable[[], datetime]
     _is_agent: bool = False
     _as_root: bool = False
     _found: tuple[Binary, RestoreTool] | None = field(default=None, init=False)
@@ -125,6 +129,10 @@ class EtcdTools:
             first = max(old.revision, above_revision) + ADDED_REVISIONS
             with _as_job_failure(database, "write"):
                 await self._run_in_pool(lambda: _raise_revision(database, first))
+        with _as_job_failure(directory, "write"):
+            await self._run_in_pool(
+                lambda: self._raise_index(snapshot, directory, member.first_index)
+            )
         new = await self._summarize(database)
         wal = os.path.join(directory, "member", "wal")
         with _as_job_failure(wal, "read"):
@@ -192,6 +200,15 @@ class EtcdTools:
         alone = self._server.without_peer_tls()
         async with alone.serving(etcd, directory, ["--force-new-cluster"]) as client:
             yield client
+
+    def _raise_index(self, snapshot: str, directory: str, index: int | None) -> None:
+        """Raise the Raft index of freshly restored data; see `FirstMember`. Blocks."""
+        if index is None:
+            replaced = os.path.join(self._settings.data_dir, "member", "snap", "db")
+            known = map(read_applied_index, (snapshot, replaced))
+            index = choose_first_index(self._wall_clock(), *known)
+        if index:
+            set_first_index(os.path.join(directory, "member"), index)
 
     def _require_fit(self, version: EtcdVersion, written: DataFormat | None) -> None:
         """

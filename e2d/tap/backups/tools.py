@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from datetime import UTC, datetime
 from functools import partial
 
 from e2d.config.configuration import Configuration
@@ -61,6 +62,7 @@ def make_tools(
             clock=pool.reactor, runner=runner, settings=settings, connect=connect
         ),
         settings=settings,
+        wall_clock=partial(datetime.now, UTC),
         is_agent=configuration.is_agent,
         as_root=as_root or configuration.is_agent,
     )

@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from attrs import evolve
+
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SkipTest
 
@@ -14,7 +16,7 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.tls import ClientTLS
 from e2d.etcd.data.database import open_unused_database
 from e2d.etcd.process.procfs import Processes
-from e2d.interfaces import EtcdUnavailable, JobFailed
+from e2d.interfaces import SCRATCH_MEMBER, EtcdUnavailable, JobFailed
 from e2d.model import Address
 from tests.harness.etcds import EtcdLine, Security
 from tests.harness.lines import line_at_hand, on_each_line, on_newest_line
@@ -58,7 +60,8 @@ class RestoreTests(ScratchTestCase):
         for number in range(20):
             last = await old.put(b"%d" % number, bytes(3000), None)
         saved, ours, theirs = self.save(), f"{self.root}/ours", f"{self.root}/theirs"
-        await self.tools().restore(saved, ours, above_revision=last)
+        member = evolve(SCRATCH_MEMBER, first_index=0)
+        await self.tools().restore(saved, ours, member, above_revision=last)
         command = [etcd.binary("etcdutl"), "snapshot", "restore", saved]
         flags = ["--bump-revision=1000000000", "--mark-compacted", "--data-dir", theirs]
         subprocess.run([*command, *flags], check=True, capture_output=True)
