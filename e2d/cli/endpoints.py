@@ -14,6 +14,7 @@ from e2d.cli.config import file_or_packaged, json_option, load_quietly
 from e2d.cli.daemon.access import (
     DaemonLocation,
     configured_candidates,
+    require_address,
     socket_candidates,
 )
 from e2d.cli.daemon.finding import SocketCandidate, find_daemon
@@ -31,6 +32,7 @@ from e2d.config.needs import ENDPOINTS
 from e2d.model import EtcdMember, EtcdRole, MemberID, format_id
 from e2d.model.etcd import endpoints_of
 from e2d.status.document import Status
+from e2d.status.health import lacks_address
 from e2d.status.text import printable
 
 if TYPE_CHECKING:
@@ -126,7 +128,9 @@ def _find(
         if status.cluster.members is not None and status.loop.problem is None:
             return members_of(status), True
         configuration = given or _daemon_file(status)
-        own = [status.etcd.client_url]
+        own = [] if lacks_address(status) else [status.etcd.client_url]
+        if not _has_discovery(configuration):
+            require_address(status)
     from e2d.tap.member_search import search_members
 
     _check_certificates(configuration)

@@ -13,7 +13,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from e2d.cli.daemon.access import DaemonLocation, daemon_options, read_status
+from e2d.cli.daemon.access import (
+    DaemonLocation,
+    daemon_options,
+    read_status,
+    require_address,
+)
 from e2d.cli.endpoints import load_for_client, member_url, members_of
 from e2d.cli.terminal import Failed, NotForAgent, WrongUsage
 from e2d.etcd.bundled import bundled_tool
@@ -57,9 +62,12 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
     """  # noqa: D301 - click's mark of a paragraph that is not wrapped
     if "ETCDCTL_ENDPOINTS" in os.environ:
         raise WrongUsage("ETCDCTL_ENDPOINTS may name another cluster: unset it")
+    given = _connection_flags(words)
     version = None
     try:
         status = read_status(where)
+        if "endpoints" not in given:
+            require_address(status)
         version = status.etcd.version
         path = status.node.config
         urls = ",".join(endpoints_of(members_of(status))) or status.etcd.client_url
@@ -69,7 +77,6 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
     flags = {"endpoints": urls}
     program = None
     logins: list[str] = []
-    given = _connection_flags(words)
     if where.config or os.path.isfile(path):
         configuration = load_for_client(where.config or path)
         flags |= _tls_files(configuration)

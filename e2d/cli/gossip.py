@@ -15,6 +15,7 @@ from e2d.cli.daemon.access import (
     ask_daemon,
     daemon_options,
     read_status,
+    require_address,
 )
 from e2d.cli.daemon.following import Interrupted
 from e2d.cli.options import path_option
@@ -249,6 +250,7 @@ def members(where: DaemonLocation, *, everybody: bool, as_json: bool) -> None:
     but etcd still lists its member; or left, if it announced that it was leaving.
     """
     status = read_status(where)
+    require_address(status)
     if status.gossip is None:
         raise click.ClickException("this node does not take part in a gossip ring")
     if as_json:

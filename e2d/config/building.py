@@ -91,6 +91,14 @@ def build(settings: Settings, host: HostFacts, findings: Findings) -> Configurat
             f"the address {address.ip} is a guess, since this host also has {others}",
             "set `network` to the subnet or interface that this node should use",
         )
+    elif address is not None and address.beside_peers:
+        findings.warn(
+            settings.place("network"),
+            "network",
+            f"`network` chooses {address.ip}, but this host's address in the subnet of"
+            f" the peers is {address.beside_peers}",
+            "correct `network` or `discovery.initialPeers`",
+        )
     elif address is None and settings.given("network"):
         message = "`network` has no effect, since every address names its host"
         findings.warn(settings.place("network"), "network", message)

@@ -209,7 +209,12 @@ class _Choice:
         # A floating address may be there before the member's own.
         if member and member.others and member.ip != best and self._allows(member):
             return self._replace_later(member, best)
-        return ChosenAddress(ip=best, reason=f"which is {where}")
+        beside = self._beside(_all(self._peers()))
+        return ChosenAddress(
+            ip=best,
+            reason=f"which is {where}",
+            beside_peers=beside[0] if beside and best not in beside else None,
+        )
 
     def _expects_ipv4(self) -> bool:
         member = self.host.member
@@ -272,9 +277,7 @@ class _Choice:
         if any(other.is_link_local for other in self.host.resolved[name]):
             return False
         others = _all({**self._peers(), name: []})
-        beside_others = [
-            own.ip for own in self.present if any(peer in own.subnet for peer in others)
-        ]
+        beside_others = self._beside(others)
         if (member := self.host.member) is not None:
             return ip in (member.ip, *beside_others)
         if beside_others:
@@ -332,7 +335,7 @@ class _Choice:
         """For an unlisted node, the address from which it reaches the peers."""
         own = [address.ip for address in self.host.addresses]
         peers = [ip for ip in _all(self._peers()) if ip not in own]
-        for peer in sorted(peers, key=lambda ip: not self._is_on_link(ip)):
+        for peer in sorted(peers, key=lambda ip: not self._beside([ip])):
             source = self.host.sources.get(peer)
             # Until the private network is up, the default route claims its addresses.
             if source is not None and (_is_private(source) or not _is_private(peer)):
@@ -358,8 +361,11 @@ class _Choice:
             f"check DNS and /etc/hosts, or {_SET_NETWORK}",
         )
 
-    def _is_on_link(self, peer: IP) -> bool:
-        return any(peer in address.subnet for address in self.usable)
+    def _beside(self, peers: Sequence[IP]) -> list[IP]:
+        """The host's addresses that share a subnet with any of these peers."""
+        return [
+            own.ip for own in self.usable if any(peer in own.subnet for peer in peers)
+        ]
 
     def _first_address(self) -> ChosenAddress | MissingAddress:
         candidates = self.usable

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from difflib import SequenceMatcher
 
@@ -181,10 +182,12 @@ def _order(problem: Problem) -> Place:
 
 def quoted(text: str) -> str:
     """
-    A value as messages show it: in back quotes, short, in one line.
+    A value as messages show it: in back quotes, short, in one line, and without the
+    login of a URL.
 
     :param text: any text, also one that is meant to confuse a terminal.
     """
+    text = re.sub(r"(?<=://)[^\s/]+(?=@)", "***", text)
     shown = text if len(text) <= _SHOWN_LENGTH else text[: _SHOWN_LENGTH - 3] + "..."
     return "`" + "".join(c if c.isprintable() else repr(c)[1:-1] for c in shown) + "`"
 

@@ -12,6 +12,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from e2d.cluster.policy import Policy, pause_in_force
+from e2d.cluster.restarts.reservation import reserved_by
 from e2d.convergence.observe import Observer
 from e2d.convergence.restarts import TrialReload, restart_refusal
 from e2d.interfaces import (
@@ -21,6 +22,7 @@ from e2d.interfaces import (
     IEtcdServer,
 )
 from e2d.model import Pause
+from e2d.status.text import turn_text
 from e2d.support.loop_state import LoopState
 
 
@@ -81,6 +83,12 @@ class NodeControl:
         :param by: who asked for the restart, for the log.
         :return: the changed settings that need a restart of e2d itself.
         """
+        situation = self._loop.last_situation()
+        holder = None if situation is None else reserved_by(situation.membership)
+        if holder is not None and not holder.local:
+            raise ConfigurationRefused(
+                f"etcd was not restarted: {turn_text(holder.member.name)}"
+            )
         async with self._reload_configuration() as not_applied:
             if refusal := await restart_refusal(self._server, upgrade=True):
                 raise ConfigurationRefused(refusal)

@@ -56,6 +56,7 @@ class ChosenAddress:
 
     :param reason: why, to follow the address in a sentence.
     :param alternatives: for a guess, the host's addresses in its other networks.
+    :param beside_peers: another address, if only that is in the peers' subnet.
     :param is_provisional: whether the node's real address may still appear.
     :param is_unlisted: whether a list of all nodes does not have this address.
     """
@@ -63,6 +64,7 @@ class ChosenAddress:
     ip: IP
     reason: str
     alternatives: tuple[IP, ...] = ()
+    beside_peers: IP | None = None
     is_provisional: bool = False
     is_unlisted: bool = False
 

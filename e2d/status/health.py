@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from e2d.status.document import Cluster, Member
+from e2d.cluster.codes import Code
+from e2d.status.document import Cluster, Member, Status
 from e2d.status.report import SnapshotReport
 from e2d.status.text import format_count
 
@@ -17,6 +18,11 @@ CHILD_WORDS = {
 
 _ANSWERING_STANDINGS = ("well", "unmanaged")
 """The health states of a voter in which its etcd answers."""
+
+
+def lacks_address(status: Status) -> bool:
+    """Whether the node waits for its address, so that only its plan is known."""
+    return status.plan.code == Code.NO_ADDRESS.value
 
 
 def is_degraded(cluster: Cluster) -> bool:

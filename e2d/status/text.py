@@ -39,4 +39,7 @@ def format_count(number: int, noun: str) -> str:
 
 def turn_text(holder: str) -> str:
     """Say which member has reserved the turn to stop."""
-    return f"{holder} has the turn to stop, until it has rebooted and caught up"
+    return (
+        f"{holder} has the turn to stop, until it has rebooted and caught up; an unused"
+        " turn expires after 10 minutes"
+    )

@@ -457,7 +457,11 @@ class Daemon(Service):
         fresh = read_file(path if was_there else self._path, self._flags, host)
         if not isinstance(address, MissingAddress):
             return self._apply(fresh)
-        if fresh != self._loaded:  # nothing runs yet, so every key can change
+        # Nothing runs yet, so every key can change.
+        if (fresh.configuration, fresh.address_settings) != (
+            self._loaded.configuration,
+            self._loaded.address_settings,
+        ):
             self._replace_parts(lambda: fresh)
         return ()
 

@@ -272,6 +272,12 @@ class FileTests(SynchronousTestCase):
         one = (PRIVATE, "wg0 10.9.0.9/32", "wg0 fd00::1/64", "docker0 172.17.0.1/16")
         self.assertEqual(loaded("{}", *one).warnings, ())
 
+    def test_other_network_than_peers(self):
+        """A ``network`` that contradicts the peers is obeyed, with a warning."""
+        [warning] = loaded("network: eth0", PUBLIC, PRIVATE, peers=PEERS).warnings
+        self.assertIn("the peers is 10.9.0.1", str(warning))
+        self.assertFalse(loaded("network: wg0", PUBLIC, PRIVATE, peers=PEERS).warnings)
+
     def test_named(self):
         """A named host is waited for."""
         missing = frozenset([parse_ip("10.9.0.1")])

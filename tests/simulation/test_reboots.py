@@ -111,6 +111,13 @@ class TurnTests(SynchronousTestCase):
         self.assertIn("turn", str(cluster.answer(daemon(other).checks.safe_to_stop())))
         self.assertIsNone(cluster.answer(daemon(holder).checks.safe_to_stop()))
 
+    def test_nothing_waits(self) -> None:
+        """No node reports a wait while the membership needs no change."""
+        cluster, _, _ = self.reserved()
+        cluster.run(10.0)
+        codes = [daemon(host).view.report().plan.code for host in cluster.hosts]
+        self.assertEqual(codes, [None] * 3)
+
     def test_service_restarted(self) -> None:
         """A new e2d and etcd in the same boot keep the turn."""
         cluster, holder, other = self.reserved()

@@ -78,6 +78,7 @@ class RebootTests(WaitTestCase):
         waiting.send_signal(signal.SIGINT)
         self.assertNotEqual(waiting.wait(), 0)
         fails(other, "safe-to-stop", "has the turn")
+        self.assertIn("has the turn", other.e2d("restart", "--yes").err)
         command(holder, *RESERVE)
 
     @long

@@ -24,6 +24,7 @@ from e2d.api.page.elements import (
 from e2d.api.page.timeline import LATE_SECONDS, Hole, current_spans, draw, holes_of
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Drill, Snapshots, Status
+from e2d.status.health import lacks_address
 from e2d.status.sentences import copy_text, doubt_rows, loss_phrases
 from e2d.status.text import format_size, format_time
 from e2d.status.timeline import RestorableSpan, Timeline
@@ -43,6 +44,8 @@ def backups_section(status: Status, timeline: Timeline | None, *, warned: bool) 
     now = status.at
     if snapshots is None or timeline is None:
         words = "This node takes no backups: snapshot.file is not set."
+        if lacks_address(status):
+            words = "The backups are not known until this node has its address."
         return section("Backups", aside=state(Tone.CAUTION, words))
     if status.loop.problem is not None:
         snapshots = evolve(snapshots, loss_seconds=None)  # the value is stale

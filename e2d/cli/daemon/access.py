@@ -19,8 +19,9 @@ from e2d.advice import Advice, Command, target
 from e2d.api import listen_addresses
 from e2d.cli.daemon.finding import SocketCandidate, find_daemon
 from e2d.cli.options import config_option, path_option
-from e2d.cli.terminal import WrongUsage, run_with_reactor, understood
+from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor, understood
 from e2d.status.document import Status
+from e2d.status.health import lacks_address
 from e2d.status.text import printable
 
 if TYPE_CHECKING:
@@ -82,6 +83,12 @@ def read_status(where: DaemonLocation) -> Status:
     """Find the daemon, and read its status. This needs no reactor."""
     _path, sent = find_daemon(socket_candidates(where))
     return evolve(understood(Status, sent), sent=sent)
+
+
+def require_address(status: Status) -> None:
+    """End a command that needs etcd or gossip, if the node waits for its address."""
+    if lacks_address(status):
+        raise Failed(f"e2d is {printable(status.plan.reason)} ({status.plan.code})")
 
 
 def socket_candidates(where: DaemonLocation) -> list[SocketCandidate]:

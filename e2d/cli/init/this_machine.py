@@ -56,6 +56,10 @@ class ThisMachine:
         note = f"{start} use {address.ip}, {address.reason}"
         if address.is_unlisted:
             note += ". That address is not in --peers"
+        if address.beside_peers:
+            note += (
+                f". But the peers are beside {address.beside_peers}: check --network"
+            )
         if address.alternatives:
             note += (
                 f". That is a GUESS, since it also has {address.alternatives[0]}: to"

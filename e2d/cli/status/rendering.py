@@ -15,7 +15,7 @@ from e2d.cli.text import Line, Tone, aligned, section, truncated
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Cluster, Drill, Member, Snapshots, Status
 from e2d.status.headline import headline
-from e2d.status.health import CHILD_WORDS, voters_text
+from e2d.status.health import CHILD_WORDS, lacks_address, voters_text
 from e2d.status.report import (
     EMPTY_DATA,
     ChangeLogReport,
@@ -66,6 +66,8 @@ def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
 
     :param verbose: whether to add paths, process IDs, peer URLs and Raft's numbers.
     """
+    if lacks_address(status):
+        return list(_verdict(status))
     return [
         *_verdict(status),
         *[

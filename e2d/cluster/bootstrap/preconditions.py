@@ -340,7 +340,8 @@ def _wait_for_seeds(
         own = silent[0].host if len(silent) == 1 else "one of them"
         remedy = (
             f"if {own} is this node behind NAT, give that address as `advertise` in"
-            f" clientAddr, peerAddr and gossipAddr, and restart e2d; otherwise {remedy}"
+            " clientAddr, peerAddr and gossipAddr, and restart e2d; if it is this"
+            f" node's name, make it resolve to {unlisted_address}; otherwise {remedy}"
         )
     return Wait(code=Code.LISTENING, reason=reason, remedy=remedy)
 

@@ -165,7 +165,10 @@ def _next_change(membership: Membership) -> Step | None:
 
 def _change_in_progress(membership: Membership) -> Wait | None:
     # A reservation outlasts the lease, and its holder must not be counted on.
-    if membership.keys.change is None and about_to_stop(membership) is None:
+    if about_to_stop(membership) is not None:
+        if not (_stale_records(membership) or _next_change(membership)):
+            return None
+    elif membership.keys.change is None:
         return None
     for view in membership.members:
         if view.member_id == membership.keys.restart.holder:

@@ -24,6 +24,9 @@ from e2d.support.services import PeriodicService
 
 MAX_INTERVAL_SECONDS = 60.0
 
+_RETRY_SECONDS = 5.0
+"""During a boot, a wrong clock or a missing mount does not last."""
+
 
 @define(eq=False, repr=False, kw_only=True)
 class CertificateRenewer(PeriodicService):
@@ -46,11 +49,12 @@ class CertificateRenewer(PeriodicService):
         """
         Renew the certificates that are due; return the seconds until the next check.
 
-        That is a minute, or less for short-lived certificates.
+        That is a minute, or less for short-lived certificates and after a failure.
         """
         await self._run_in_pool(self.renew)
         certs = self._configuration.certs
-        return min(MAX_INTERVAL_SECONDS, certs.lifetime / 30, certs.renew_before / 10)
+        most = _RETRY_SECONDS if self.warnings else MAX_INTERVAL_SECONDS
+        return min(most, certs.lifetime / 30, certs.renew_before / 10)
 
     def renew(self) -> None:
         """Issue the certificates that are due now. Blocks."""

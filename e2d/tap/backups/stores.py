@@ -50,7 +50,7 @@ def make_store(
     def open_store() -> ISnapshotStore:
         if url.startswith("file://"):
             if url == configuration.snapshot.copy.file and (problem := unmounted(url)):
-                raise StoreError(problem)  # only the backups themselves must go on
+                raise StoreError(problem)  # only the backups may go below the mount
             root, original = _paths_of(url)
             data_dir = configuration.data_dir
             return DirectoryStore(

@@ -1,0 +1,6 @@
+class LoginTests(SynchronousTestCase):
+    """A refused value may hold a password."""
+
+    def test_hidden(self) -> None:
+        """The login of a URL is not shown."""
+        self.assertEqual(quoted("https://me:p@ss@s3.test/"), "`https://***@s3.test/`")
