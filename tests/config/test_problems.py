@@ -1,3 +1,10 @@
+"""Tests of `e2d.config.problems`."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.config.problems import quoted
+
+
 class LoginTests(SynchronousTestCase):
     """A refused value may hold a password."""
 
