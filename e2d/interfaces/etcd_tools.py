@@ -71,6 +71,7 @@ class IEtcdTools(Interface):
         member: FirstMember = SCRATCH_MEMBER,
         *,
         above_revision: int | None = None,
+        above_index: int = 0,
         verified: bool = False,
         written_by: str = "",
     ) -> RestoredData:
@@ -85,6 +86,7 @@ class IEtcdTools(Interface):
         :param above_revision: the restored data starts a billion revisions above this
             revision or the snapshot's, whichever is higher. All earlier revisions count
             as compacted. None keeps the snapshot's revision and history.
+        :param above_index: a Raft index that an earlier cluster has reached.
         :param verified: whether the caller has just verified the file's checksum, so
             that etcd's restore tool need not.
         :param written_by: the etcd version of the member that sent the snapshot; empty

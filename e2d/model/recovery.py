@@ -16,6 +16,9 @@ from e2d.model.bootstrap import InitialMember
 from e2d.model.etcd import EtcdMember, LogPosition
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 
+MIN_RESTORED_INDEX = 10**11
+"""Restored data begins at this Raft index or above, except with e2d 1.2 and older."""
+
 GIVEN_FILE = "file"
 """
 The source name, in a restore, of a snapshot file that an operator's command has put
@@ -105,6 +108,7 @@ class RestoreRequest:
         operator or from e2d; None if e2d restores without one.
     :param above_revision: the highest revision that clients may have seen, as far as it
         is known. It grows while an old cluster serves, and ``==`` ignores it.
+    :param above_index: likewise, the highest Raft index.
     :param old_serves: whether the cluster that is to be replaced still serves. The
         restore then makes all checks, also the slow ones. ``==`` ignores it.
     """
@@ -115,6 +119,7 @@ class RestoreRequest:
     generation: int
     order_id: str | None = None
     above_revision: int = field(default=0, eq=False)
+    above_index: int = field(default=0, eq=False)
     old_serves: bool = field(default=False, eq=False)
 
 

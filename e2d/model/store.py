@@ -79,6 +79,7 @@ class StoredCluster:
         if it has neither.
     :param raft_term: the Raft term at the cluster's last heartbeat; 0 if it is not
         known.
+    :param raft_index: likewise, the Raft index.
     :param cluster_name: None if it is not known.
     :param interval: seconds between two heartbeats; None if it is not known.
     :param is_logged: whether its change log was up to date at its last heartbeat.
@@ -106,6 +107,7 @@ class StoredCluster:
     backup_revision: int = 0
     backup_at: datetime | None = field(default=None, eq=False)
     raft_term: int = 0
+    raft_index: int = field(default=0, eq=False)
     cluster_name: str | None = None
     interval: float | None = None
     is_logged: bool = False

@@ -373,6 +373,7 @@ def _cluster(history: History) -> StoredCluster:
         backup_revision=saved,
         backup_at=backup_at,
         raft_term=0 if heartbeat is None else heartbeat.raft_term,
+        raft_index=0 if heartbeat is None else heartbeat.raft_index,
         cluster_name=None if heartbeat is None else heartbeat.cluster_name,
         interval=None if heartbeat is None else heartbeat.interval,
         has_snapshot=newest is not None,

@@ -17,6 +17,7 @@ from e2d.cluster.restarts.rules import next_to_restart, restart_obstacle, restar
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import list_names
 from e2d.model import JobKind, MemberID, NodeStatus
+from e2d.model.recovery import MIN_RESTORED_INDEX
 from e2d.model.warning_codes import WarningCode
 from e2d.status.report import RecoveryReport, RestartReport
 from e2d.status.warnings import StatusWarning
@@ -36,6 +37,7 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
     return RecoveryReport(
         generation=None if keys is None else keys.generation,
         as_of=None if keys is None else keys.restored_as_of,
+        old_tokens_may_hang=old_tokens_may_hang(situation),
         committed=view.committed_generation or None,
         restores=restores,
         two_clusters=two_clusters(situation) is not None
@@ -47,6 +49,19 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
         waits_for=None if awaits is None else explain_cut_off(awaits, situation).reason,
         remedy=None if awaits is None or serves_elsewhere(situation) else awaits.remedy,
     )
+
+
+def old_tokens_may_hang(situation: Situation) -> bool:
+    """
+    Whether the cluster was restored by an e2d that did not raise its Raft index.
+
+    See Note [Old tokens] in ``e2d/etcd/data/first_index.py``.
+    """
+    keys = situation.observation.keys
+    status = situation.observation.status
+    if keys is None or status is None or keys.restored != status.cluster_id:
+        return False
+    return 0 < status.raft_index < MIN_RESTORED_INDEX
 
 
 def recovery_warnings(

@@ -364,6 +364,8 @@ class RecoveryReport:
     :param waits_for: what a restore waits for, if anything.
     :param as_of: the time up to which the restored backup had all writes; None if
         unknown.
+    :param old_tokens_may_hang: whether an older e2d made the last restore, so that etcd
+        may never answer a client that logged in before it.
     """
 
     generation: int | None = None
@@ -377,6 +379,7 @@ class RecoveryReport:
     waits_for: str | None = None
     remedy: str | None = None
     as_of: datetime | None = None
+    old_tokens_may_hang: bool = False
 
 
 @frozen(kw_only=True)

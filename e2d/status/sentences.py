@@ -250,14 +250,23 @@ def doubt_rows(status: Status) -> Iterator[str]:
         )
 
 
+RESTART_CLIENTS = (
+    "Restart any client that last logged in with a password before the restore, such as"
+    " Patroni: etcd may never answer its old token"
+)
+"""The advice after a restore that did not raise the Raft index."""
+
+
 def restored_rows(status: Status) -> Iterator[str]:
     """
-    Yield a status line on the writes that the last restore, if any, may have lost.
+    Yield status lines on what the last restore, if any, means for clients.
     """
     recovery = status.recovery
     if (recovery.generation or 1) > 1:
         restored = f"the cluster was restored; this is generation {recovery.generation}"
         yield f"{restored}. {restore_loss(recovery.as_of)}"
+    if recovery.old_tokens_may_hang:
+        yield f"e2d 1.2 or older made that restore. {RESTART_CLIENTS}"
 
 
 def restore_loss(as_of: datetime | None) -> str:

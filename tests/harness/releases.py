@@ -15,13 +15,15 @@ from tests.harness.daemon import Daemon
 from tests.packaging.tree import ROOT
 from tests.tarballs import extract
 
-__all__ = ["FIRST", "LAST", "install", "roll_back", "upgrade"]
+__all__ = ["FIRST", "LAST", "RELEASE_1_2", "install", "roll_back", "upgrade"]
 
 FIRST = "91e9ebc"
 """The first release. It takes no snapshots, and has no ``e2d reexec``."""
 
 LAST = "ba3a8d1"
 """The last release without a change log."""
+
+RELEASE_1_2 = "fb4ffc6"
 
 
 @cache

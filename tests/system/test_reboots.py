@@ -7,13 +7,12 @@ import signal
 import uuid
 
 from tests.harness.bundle import unavailable
-from tests.harness.releases import install
+from tests.harness.releases import RELEASE_1_2, install
 from tests.harness.restores import command, lose, start
 from tests.harness.watching import until
 from tests.options import long, scaled
 from tests.system.test_wait import WaitTestCase, fails, holds
 
-RELEASE_1_2 = "fb4ffc6"
 RESERVE = ("wait", "--for", "safe-to-stop", "--reserve")
 
 

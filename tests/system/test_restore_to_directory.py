@@ -13,6 +13,7 @@ from tests.harness.agents import SECONDS, keys_of, swap_in, wipe
 from tests.harness.daemon import E2D
 from tests.harness.disks import mount_disk
 from tests.harness.lines import line_at_hand, on_each_line
+from tests.harness.releases import RELEASE_1_2, install
 from tests.harness.watching import until
 from tests.options import long
 from tests.system import test_agent_commands as by_hand
@@ -52,8 +53,8 @@ class Case(by_hand.Case):
             self.sh(machine, swap_in(printed))
             machine.member.start()
 
-    def assert_one_cluster(self, members) -> None:
-        """It takes writes, and its members agree."""
+    def assert_one_cluster(self, members, *, raised=True) -> None:
+        """It takes writes, and its members agree, on a Raft index that is raised."""
         revision = self.put("after", "x")
         self.assertGreater(revision, 10**9)
         for member in members:
@@ -61,6 +62,8 @@ class Case(by_hand.Case):
         found = self.ctl("endpoint", "hashkv", "--cluster", f"--rev={revision}")
         hashes = [answer["HashKV"]["hash"] for answer in found]
         self.assertEqual(hashes, hashes[:1] * len(members))
+        for answer in self.ctl("endpoint", "status", "--cluster"):
+            self.assertEqual(answer["Status"]["raftIndex"] > 10**15, raised)
         self.assertNotIn("alarms", self.ctl("alarm", "list"))
 
     def outgrow_quota(self, agent) -> None:
@@ -146,7 +149,36 @@ class OtherTests(Case):
         (agent,) = self.guarded(*members)
         self.outgrow_quota(agent)
         self.restore_as_printed(agent, members, "snapshot", "restore")
-        self.assert_one_cluster(members)
+        self.assert_one_cluster(members, raised=False)
+
+    def test_beside_1_2(self) -> None:
+        """That release refuses our attempt, and we build the same data for its own."""
+        members = self.plain(size=2)
+        (agent,) = self.guarded(members[0])
+        old = self.agent(members[1])
+        install(old, RELEASE_1_2)
+        words = re.search("^  e2d (.*)", agent.command(*BUILD), re.MULTILINE)[1]
+        self.refused(old, "another state", *shlex.split(re.sub(r" -c \S+", "", words)))
+        shutil.rmtree(agent.root / "new dir")
+        self.swap([old, agent], self.build_others(old.command(*BUILD), [agent]))
+        self.assert_one_cluster(members, raised=False)
+
+    def test_clients_to_restart(self) -> None:
+        """With passwords, they are named unless the Raft index is raised."""
+        (member,) = self.plain()
+        agent = self.agent(member)
+        file = str(agent.root / "saved.db")
+        self.etcds.etcdctl("user", "add", "root:secret")
+        self.etcds.etcdctl("auth", "enable")
+        self.etcds.etcdctl("--user=root:secret", "snapshot", "save", file)
+        two = f"--initial-cluster=n1={member.peer_url},n2={self.etcds.new_peer_url()}"
+        install(agent, RELEASE_1_2)
+        attempt = re.search(r"--attempt \S+", agent.command(*BUILD, file, two))[0]
+        install(agent)
+        shutil.rmtree(agent.root / "new dir")
+        self.assertIn("Patroni", agent.command(*BUILD, file, two, *attempt.split()))
+        shutil.rmtree(agent.root / "new dir")
+        self.assertNotIn("Patroni", agent.command(*BUILD, file, two))
 
     def test_other_addresses(self) -> None:
         """The flags in etcd's file show that the old list does not fit."""

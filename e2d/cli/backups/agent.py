@@ -17,6 +17,7 @@ from e2d.interfaces import EtcdUnavailable, ISnapshotStore
 from e2d.model.etcd import parse_line
 from e2d.snapshots.fetching import Backup
 from e2d.snapshots.stores.listing import catalogue_in, heartbeat_in
+from e2d.status.sentences import RESTART_CLIENTS
 from e2d.status.text import printable
 
 _STEPS = """\
@@ -30,7 +31,8 @@ Copy the file to each member, and run this there with the member's own --name,
 --initial-advertise-peer-urls and --initial-cluster (copy etcdutl too, if need be):
   {restore}
 Before etcd 3.5.10, use a later etcdutl 3.5. Delete the file: it is not encrypted.
-{swap}"""
+{swap}
+Only after a restore by hand: {clients}."""
 
 _SHRINK = """\
 The file has history that may exceed etcd's quota, and etcd then refuses writes. So once
@@ -129,6 +131,7 @@ async def restore_steps(store: ISnapshotStore, backup: Backup, given: list[str])
     line = parse_line(backup.etcd_version)
     return _STEPS.format(
         build=Command("e2d snapshot restore", *given, "--to-dir", "restored.etcd"),
+        clients=RESTART_CLIENTS,
         fetch=fetch.line,
         restore="\n  ".join(lines) or restore.line,
         swap="\n".join(EtcdSetup().steps("restored.etcd", name, line, _SHRINK)),

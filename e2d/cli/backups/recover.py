@@ -33,7 +33,7 @@ from e2d.cli.terminal import (
     require_terminal,
 )
 from e2d.model.recovery import CANCELLING
-from e2d.status.sentences import job_row
+from e2d.status.sentences import RESTART_CLIENTS, job_row
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
@@ -321,6 +321,8 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
     if status.ready and recovery.generation == generation:
         alarms = {alarm.alarm for alarm in status.cluster.alarms or ()}
         message = f"{done}: {_READS_ONLY if 'NOSPACE' in alarms else 'etcd serves'}"
+        if recovery.old_tokens_may_hang:
+            message += f". {RESTART_CLIENTS}"
         return {"generation": generation, "ready": True, "message": message}
     alone = plan.code == "E2D-W25" and plan.remedy is not None
     if not (alone or plan.kind == "halt" or plan.code in _LASTING_CODES):

@@ -40,7 +40,7 @@ from e2d.cluster.quota import DEFAULT_QUOTA_BYTES, why_too_large
 from e2d.config.configuration import Configuration
 from e2d.config.sections.etcd import EtcdLine
 from e2d.etcd.client.access import own_etcd_address
-from e2d.etcd.data.database import read_stored_line
+from e2d.etcd.data.database import read_applied_index, read_stored_line
 from e2d.etcd.data.first_index import choose_first_index
 from e2d.etcd.process.versions import LINES, RELEASES_URL
 from e2d.interfaces import SCRATCH_MEMBER, FirstMember, JobFailed
@@ -49,6 +49,7 @@ from e2d.model.etcd import MinorVersion, line_text, parse_line
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.status.json_form import Document
+from e2d.status.sentences import RESTART_CLIENTS
 from e2d.status.text import format_size, printable
 from e2d.support.files import explain_error, require_room, sync_directory
 from e2d.support.temporary import temporary_directory
@@ -159,7 +160,8 @@ class RestoreToDirectory:
             return await self._check()
         directory = os.path.realpath(self._directory)
         label, above, *index, _ = str(own.token).split("-")
-        own = evolve(own, first_index=int(index[0]) if index else 0)
+        first_index = int(index[0]) if index else 0
+        own = evolve(own, first_index=first_index)
         request = RestoreRequest(
             source=SnapshotSource(GIVEN_FILE),
             name=SCRATCH_MEMBER.name,
@@ -173,6 +175,7 @@ class RestoreToDirectory:
             work = WorkDirectory(temporary, beside_etcd=True)
             with work.locked():
                 await fetch_given(self._fetcher, self._backup, work)
+            old_index = read_applied_index(work.given_snapshot)
             line = read_stored_line(work.given_snapshot)
             line = line or parse_line(self._backup.etcd_version)
             settings = await self._for_line(line)
@@ -190,6 +193,8 @@ class RestoreToDirectory:
             *(() if attempt else self._for_others(own, data)),
             *setup.steps(directory, label, line),
         ]
+        if auth == "on" and first_index <= old_index:
+            steps.append(f"{RESTART_CLIENTS}.")
         return {"first_revision": data.first_revision, "steps": steps}
 
     async def _for_line(self, line: MinorVersion | None) -> Configuration:

@@ -396,6 +396,7 @@ def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
         generation=view.next_generation,
         order_id=None if order is None else order.order_id,
         above_revision=view.highest_revision,
+        above_index=max((cluster.raft_index for cluster in view.stored), default=0),
         old_serves=_old_serves(situation),
     )
     job = job_for(observation, request)

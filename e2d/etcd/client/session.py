@@ -21,9 +21,10 @@ Note [Tokens of another cluster]
 --------------------------------
 A token ends with the Raft index of its login, and etcd waits until it has applied that
 index before it checks the token (``isValidSimpleToken`` in its ``simple_token.go``). A
-restored cluster counts from the start again, so it does not refuse an old token: the
-call hangs (etcd#11377). A token is therefore forgotten with its connection, and all
-tokens are forgotten when a member answers a login with another cluster id than before.
+cluster that etcdutl or e2d 1.2 has restored counts from the start again, so it does not
+refuse an old token: the call hangs (etcd#11377). A token is therefore forgotten with
+its connection, and all tokens are forgotten when a member answers a login with another
+cluster id than before.
 
 gRPC may also connect again unnoticed. So a call without an answer puts its token in
 doubt, and the next call tries to log in first. If that takes long, the old token is

@@ -30,8 +30,9 @@ from e2d.etcd.data.wal import (
 )
 from e2d.etcd.data.wal_commit import append_records, encode_fields
 from e2d.etcd.data.wal_tail import records_backwards
+from e2d.model.recovery import MIN_RESTORED_INDEX
 
-_UNSEEN_ENTRIES = 10**11
+_UNSEEN_ENTRIES = MIN_RESTORED_INDEX
 """How far a cluster may be beyond its last known index: a month of 38,000 a second."""
 
 _MAX_KNOWN_INDEX = 1 << 62
@@ -47,7 +48,7 @@ def choose_first_index(now_at: datetime, *known: int) -> int:
     """
     by_clock = int(now_at.timestamp() * 1_000_000)
     highest = max((index for index in known if index < _MAX_KNOWN_INDEX), default=0)
-    if by_clock > max(highest, _UNSEEN_ENTRIES):
+    if by_clock > max(highest, MIN_RESTORED_INDEX):
         return by_clock
     return highest + _UNSEEN_ENTRIES
 

@@ -105,6 +105,7 @@ class EtcdTools:
         member: FirstMember = SCRATCH_MEMBER,
         *,
         above_revision: int | None = None,
+        above_index: int = 0,
         verified: bool = False,
         written_by: str = "",
     ) -> RestoredData:
@@ -131,7 +132,7 @@ class EtcdTools:
                 await self._run_in_pool(lambda: _raise_revision(database, first))
         with _as_job_failure(directory, "write"):
             await self._run_in_pool(
-                lambda: self._raise_index(snapshot, directory, member.first_index)
+                lambda: self._raise_index(snapshot, directory, member, above_index)
             )
         new = await self._summarize(database)
         wal = os.path.join(directory, "member", "wal")
@@ -201,12 +202,15 @@ class EtcdTools:
         async with alone.serving(etcd, directory, ["--force-new-cluster"]) as client:
             yield client
 
-    def _raise_index(self, snapshot: str, directory: str, index: int | None) -> None:
+    def _raise_index(
+        self, snapshot: str, directory: str, member: FirstMember, above: int
+    ) -> None:
         """Raise the Raft index of freshly restored data; see `FirstMember`. Blocks."""
+        index = member.first_index
         if index is None:
             replaced = os.path.join(self._settings.data_dir, "member", "snap", "db")
             known = map(read_applied_index, (snapshot, replaced))
-            index = choose_first_index(self._wall_clock(), *known)
+            index = choose_first_index(self._wall_clock(), above, *known)
         if index:
             set_first_index(os.path.join(directory, "member"), index)
 

@@ -402,6 +402,7 @@ class Restorer:
             self._restored,
             FirstMember(name=request.name, peer_url=request.peer_url),
             above_revision=request.above_revision,
+            above_index=request.above_index,
             verified=verified,
             written_by=written_by,
         )

@@ -29,6 +29,7 @@ from e2d.model import (
 )
 from e2d.model.etcd import endpoints_of
 from e2d.model.maintenance import DefragRequest
+from e2d.status.order_status import old_tokens_may_hang
 from e2d.status.report import PlanReport
 from e2d.status.verdict import BackupVerdict
 from e2d.status.warnings import StatusWarning
@@ -51,6 +52,7 @@ class ClusterSummary:
         log.
     :param restored_here: whether this node restored the cluster from a backup or from a
         surviving member's data.
+    :param old_tokens_may_hang: as in `e2d.status.report.RecoveryReport`.
     :param full: whether the alarm NOSPACE is raised; None if that is not known.
     :param keys: e2d's own keys in etcd; None if they are not known.
     :param restart: the record of rolling restarts; None if it is not known.
@@ -65,6 +67,7 @@ class ClusterSummary:
     silent: frozenset[MemberID]
     down: frozenset[MemberID] = frozenset()
     restored_here: bool = False
+    old_tokens_may_hang: bool = False
     full: bool | None = None
     keys: ClusterKeys | None = None
     restart: RestartRecord | None = None
@@ -190,6 +193,7 @@ def _cluster(situation: Situation) -> ClusterSummary | None:
             if voter.asked and not voter.answer
         ),
         restored_here=restored_here,
+        old_tokens_may_hang=old_tokens_may_hang(situation),
         full=None
         if observation.alarms is None
         else bool(observation.alarmed(Alarm.NO_SPACE)),

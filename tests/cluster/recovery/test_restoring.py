@@ -61,6 +61,12 @@ class StepTests(SynchronousTestCase):
         start = step(lost(IN_PLACE), POLICY)
         self.assertEqual((start, start.request.above_revision), (StartJob(REQUEST), 9))
 
+    def test_prepares_above_the_heartbeat(self):
+        """The Raft index in the store counts, in case that the clock is behind."""
+        old = evolve(IN_PLACE.clusters[0], raft_index=77)
+        start = step(lost(evolve(IN_PLACE, clusters=(old,))), POLICY)
+        self.assertEqual(start.request.above_index, 77)
+
     def test_proposes(self):
         """It proposes the next generation, and waits for each promise."""
         self.assertEqual(step(prepared(IN_PLACE), POLICY).record.promises, (PROPOSAL,))
