@@ -9,7 +9,7 @@ output "ca_cert" {
 }
 
 output "clients" {
-  description = "By each client's name: its cert and key in PEM, and when the certificate expires."
+  description = "By each client's name: its cert and key in PEM, and when the certificate expires. e2d does not renew it."
   sensitive   = true
   value       = module.common.clients
 }

@@ -16,6 +16,7 @@ from e2d.config import load
 from e2d.discovery import host
 from e2d.host import host_facts
 from e2d.interfaces import StoreError
+from e2d.pki.certificates import certificates_in
 from e2d.support.config_directory import directory_of
 from e2d.support.exposure import exposure_warnings
 from tests.config.machines import machine
@@ -64,6 +65,13 @@ class InitTests(SynchronousTestCase):
         self.assertEqual((node.required_cluster_size, node.tls), (1, True))
         self.assertEqual(node.certs.client_common_name, "e2d")
         self.assertTrue(node.certs.json_gateway)
+
+    def test_client_expiry(self):
+        """The output and the README have the last day of the client's certificate."""
+        said = self.init().output
+        [client] = certificates_in((self.out / "keep/client/client.crt").read_bytes())
+        for text in (said, (self.out / "keep/README").read_text()):
+            self.assertRegex(text, f"{client.not_valid_after_utc:%F}.*\n.*not renew")
 
     def test_store_later(self):
         """The section in the comment gives encrypted backups."""

@@ -46,6 +46,10 @@ output "client_cert" {
   sensitive = true
 }
 
+output "client_cert_expires" {
+  value = "${nonsensitive(module.etcd.clients["client"].expires)}. e2d will not renew it: apply again in its last 120 days."
+}
+
 output "client_key" {
   value     = module.etcd.clients["client"].key
   sensitive = true

@@ -15,8 +15,9 @@ from attrs import evolve
 from cryptography import x509
 
 from e2d import config
-from e2d.advice import Advice, Command
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cli.certs.ca_rotation import rotate
+from e2d.cli.certs.expiry import expiring, valid_for_option
 from e2d.cli.certs.tls_migration import migration
 from e2d.cli.config import file_or_packaged, load_or_refuse
 from e2d.cli.options import config_option, path_option
@@ -58,6 +59,12 @@ _OWN_USERS = ("etcd-client", "e2d")
 The names that e2d may have as a user of etcd: the default, and the name that ``e2d
 init`` configures.
 """
+
+_NOT_RENEWED = Advice(
+    "e2d will not renew a client's certificate: issue a new one before that day.\n"
+    "A timer on the client can check it with ",
+    Command("e2d certs show --cert-dir DIR --valid-for 30d", where=ELSEWHERE),
+)
 
 _directory_option = path_option(
     "--cert-dir",
@@ -315,8 +322,7 @@ def generate(
         )
         if out_dir is not None:
             configuration = _with_options(_configuration(None, out_dir), **options)
-            if kind != "client":
-                _warn_without_names(configuration)
+            _warn_without_names(configuration, kind)
             _copy_ca(cert_path, configuration)
         leaves = leaves_of(configuration, None if out_dir else available_addresses())
         chosen = {
@@ -328,6 +334,8 @@ def generate(
             _generate(leaf, authority, key_type)
             if leaf.needs.kind is LeafKind.CLIENT:
                 _warn_of_user(leaf, own_users)
+    if kind == "client":
+        click.echo(_NOT_RENEWED)
 
 
 def _own_users(configuration: Configuration, asked: str | None) -> Sequence[str]:
@@ -381,8 +389,8 @@ certs.add_command(
 )
 
 
-def _warn_without_names(other_host: Configuration) -> None:
-    if not (
+def _warn_without_names(other_host: Configuration, kind: str) -> None:
+    if kind != "client" and not (
         other_host.certs.alt_names or os.path.exists(other_host.certs.peer_cert or "")
     ):
         click.echo(
@@ -448,11 +456,19 @@ def _with_options(
 @_directory_option
 @_config_option
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
-def show(*, cert_dir: str | None, path: str | None, as_json: bool) -> None:
+@valid_for_option
+def show(
+    *,
+    cert_dir: str | None,
+    path: str | None,
+    as_json: bool,
+    valid_for: timedelta | None,
+) -> None:
     """
     Show the names and the expiry of certificates, and what is wrong with them.
 
-    The exit code is 1 if one of them would be refused now.
+    The exit code is 1 if one of them would be refused now, or expires within
+    --valid-for.
     """
     from e2d.etcd.client.certificates import certificate_paths, examine_certificates
 
@@ -474,6 +490,8 @@ def show(*, cert_dir: str | None, path: str | None, as_json: bool) -> None:
         for problem in examine_certificates(configuration, now)
         if problem.path not in absent
     ]
+    if valid_for is not None:
+        problems += expiring(configuration, now, valid_for)
     shown = [
         document
         for kind, file in paths.items()

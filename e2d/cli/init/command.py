@@ -112,6 +112,7 @@ def init(
     _print(*instructions.next_steps(directory, configuration, needs))
     if not agent:
         _print(*instructions.client_step(machine.client_hosts))
+        _print("", *instructions.client_expiry(secrets[files.CLIENT_CERT]))
 
 
 @contextmanager

@@ -31,6 +31,7 @@ CA_CERT = "pki/ca.crt"
 CA_KEY = "pki/ca.key"
 ESCROW = "pki/escrow.pub"
 BACKUP_KEY = "pki/backup.key"
+CLIENT_CERT = "keep/client/client.crt"
 _PASSWORD = "pki/password"  # noqa: S105 - a path
 
 _CA_LIFETIME = timedelta(days=3650)
@@ -61,9 +62,9 @@ def cluster_secrets() -> dict[str, bytes]:
         ),
         "keep/escrow.key": key_pem(escrow),
         "keep/client/ca.crt": certificate_pem(authority.certificate),
-        "keep/client/client.crt": certificate_pem(client),
+        CLIENT_CERT: certificate_pem(client),
         "keep/client/client.key": key_pem(client_key),
-        "keep/README": instructions.cluster_readme().encode(),
+        "keep/README": instructions.cluster_readme(certificate_pem(client)).encode(),
     }
 
 

@@ -16,7 +16,8 @@ from e2d.config import Configuration
 from e2d.config.endpoints import CLIENT_PORT
 from e2d.config.portable import SERVICE_DATA, SERVICE_DIRECTORY
 from e2d.model import Address
-from e2d.status.text import printable
+from e2d.pki.certificates import certificates_in
+from e2d.status.text import format_time, printable
 
 _COPY = "cp -r --backup=numbered"
 _VERIFY = "e2d snapshot verify -c node/e2d.yaml"
@@ -104,16 +105,29 @@ def client_step(hosts: Sequence[str]) -> Iterator[str]:
     )
 
 
-def cluster_readme() -> str:
+def client_expiry(certificate: bytes) -> list[str]:
+    """Say when the first client's certificate, given as PEM, must be replaced."""
+    end = certificates_in(certificate)[0].not_valid_after_utc
+    return [
+        f"The client's certificate is valid until {format_time(end)}.",
+        "e2d will not renew it. A timer can check it, in its directory:",
+        _pasted(Command("e2d certs show --cert-dir . --valid-for 30d").line),
+    ]
+
+
+def cluster_readme(client: bytes) -> str:
     """The text of the ``keep/README`` that ``e2d init`` writes for a cluster."""
     issue = Command("e2d certs generate client --cert-dir node/pki").line
+    expiry = "\n".join(client_expiry(client))
     return f"""\
 Keep this directory secret, and away from the machines and the store.
 
 node/       What every machine has in /etc/e2d. If you change the configuration
             or the CA there, bring this copy up to date.
 escrow.key  Decrypts the backups without the CA's key. No node needs it.
-client/     A certificate for the user "admin", valid for a year.
+client/     A certificate for the user "admin".
+
+{expiry}
 
 To issue a certificate for another client:
 {_pasted(issue, "--out-dir", "shop", "--client-cn", "shop")}

@@ -209,3 +209,41 @@ class GenerateTests(CertsTestCase):
         said = self.certs("show", code=1)
         self.assertIn("364 days left", said)
         self.assertIn("peer.crt is signed by CN=e2d CA", said)
+
+
+class ValidForTests(CertsTestCase):
+    """``e2d certs show --valid-for``."""
+
+    def setUp(self) -> None:
+        """A client's certificate for 20 days, of a CA for 100."""
+        super().setUp()
+        self.shop = self.pki.parent / "shop"
+        self.certs("init", "--days=100")
+        self.said = self.certs("gen", "client", "--days=20", f"--out-dir={self.shop}")
+
+    def test_told(self) -> None:
+        """Whoever issues it learns its last day, and how to check it."""
+        day = self.shown("expires_at", self.shop)["client"][:10]
+        self.assertRegex(self.said, f"(?s){day}.*not renew.*--valid-for")
+
+    def test_client(self) -> None:
+        """The exit code says whether it lasts long enough."""
+        self.certs("show", "--valid-for=19d", where=self.shop)
+        said = self.certs("show", "--valid-for=21d", "--json", where=self.shop, code=1)
+        self.assertIn("client.crt expires", json.loads(said)["problems"][0])
+
+    def test_ca(self) -> None:
+        """A CA's own directory can be checked, too."""
+        self.certs("show", "--valid-for=99d")
+        self.assertIn("ca.crt expires", self.certs("show", "--valid-for=101d", code=1))
+
+    def test_other_name(self) -> None:
+        """A certificate that was not found has not passed."""
+        (self.shop / "client.crt").rename(self.shop / "shop.crt")
+        said = self.certs("show", "--valid-for=1d", where=self.shop, code=1)
+        self.assertIn("only certificate", said)
+
+    def test_bad_durations(self) -> None:
+        """They are wrong usage."""
+        for text in ("30", "", "-1d", "999999d"):
+            self.assertIn("30d", self.certs("show", f"--valid-for={text}", code=2))
