@@ -189,6 +189,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has had no snapshot for more than a day."
           manual: backups
+      - alert: E2dClientsRefused
+        # The warning outlasts the refusals by five minutes.
+        expr: e2d_warning_code{code="E2D-W64"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients cannot connect to etcd on {{ $labels.instance }} because of a certificate."
+          manual: runbook/E2D-W64
       - alert: E2dBackupLagging
         expr: min by (job) (e2d_backup_lag_seconds) > 120
         for: 5m

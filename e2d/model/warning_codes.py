@@ -37,6 +37,7 @@ class WarningCode(Enum):
     PUBLIC_KEYS = "E2D-W59"
     APPEND_ONLY = "E2D-W61"
     COPY = "E2D-W62"
+    REFUSED_CLIENTS = "E2D-W64"
 
 
 STANDING = {

@@ -14,6 +14,7 @@ from e2d.cluster.codes import Code
 from e2d.cluster.peers import Peer
 from e2d.model import GossipMember, GossipState
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning, Paused
+from e2d.model.warning_codes import WarningCode
 from e2d.status.document import target_of
 from e2d.status.node_status import plan_in_force
 from e2d.status.report import OtherNode, Report
@@ -62,7 +63,12 @@ def summary_of(report: Report, lasted: float = 0.0) -> NodeSummary:
     :param lasted: for how many seconds the control loop has been waiting or halted with
         the same reason code.
     """
-    warnings = [warning.published() for warning in report.warnings]
+    # See Note [Anybody can be refused].
+    warnings = [
+        warning.published()
+        for warning in report.warnings
+        if warning.code is not WarningCode.REFUSED_CLIENTS
+    ]
     plan = plan_in_force(report.plan, report.loop)
     if plan is not report.plan:
         lasted = inf

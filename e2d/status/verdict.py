@@ -154,7 +154,9 @@ def verdict_of(status: Status) -> Verdict:
             remedies=remedies,
             code=plan.code if has_failed else Code.STANDS_STILL.value,
         )
-    notices = notices_of(status)
+    # See Note [Anybody can be refused].
+    refused = WarningCode.REFUSED_CLIENTS.value
+    notices = [notice for notice in notices_of(status) if notice.code != refused]
     verdict = evolve(_judge(status, notices), backups=_backups(status, notices))
     if status.recovery.two_clusters:
         sentence = "There are two clusters with this name."

@@ -34,6 +34,7 @@ from e2d.etcd.process.launcher import Launcher
 from e2d.etcd.process.lifecycle import SupervisionLimits
 from e2d.etcd.process.supervisor import EtcdSupervisor
 from e2d.etcd.process.upgrades import PeerEtcd
+from e2d.etcd.refusals import Refusals
 from e2d.interfaces import (
     IDaemonReactor,
     IGossipRing,
@@ -85,6 +86,7 @@ class EtcdParts(Feature):
     on_disk: RunInPool
     peer_port: PeerPort | None
     launcher: Launcher
+    _refusals: Refusals
 
     def report(self, report: Report) -> Report:
         """Add the certificates' expiry dates to the status report."""
@@ -93,7 +95,7 @@ class EtcdParts(Feature):
     def warnings(self) -> Iterator[StatusWarning]:
         """
         Yield warnings about e2d's state files or certificates that cannot be written,
-        and about an unrestricted etcd peer port.
+        an unrestricted etcd peer port, and refused clients.
         """
         yield from coded(WarningCode.NOT_RECORDED, *self.directory.warnings)
         if self.renewer is not None:
@@ -101,6 +103,7 @@ class EtcdParts(Feature):
         if self.peer_port is not None:
             access = self.launcher.peer_access
             yield from self.peer_port.warnings(access, self.server.state())
+        yield from self._refusals.warnings()
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""
@@ -162,6 +165,7 @@ def etcd_parts(
         peers=lambda: neighbouring_etcds(ring, configuration.cluster_name),
         may_restrict=None if peer_port is None else peer_port.may_restrict,
     )
+    refusals = Refusals(reactor, wall_clock, configuration.ca_key)
     server = EtcdSupervisor(
         reactor,
         client.status,
@@ -169,6 +173,7 @@ def etcd_parts(
         launcher,
         random=SystemRandom(),
         expected_member=lambda: directory.member_id,
+        on_log_line=refusals.observe,
         limits=SupervisionLimits(
             health_check_seconds=configuration.health_check_interval
         ),
@@ -207,6 +212,7 @@ def etcd_parts(
         on_disk,
         peer_port,
         launcher,
+        refusals,
     )
 
 

@@ -15,6 +15,7 @@ from e2d.model.warning_codes import STANDING, WarningCode
 from e2d.status.document import Status, status_of
 from e2d.status.json_form import from_json, to_json
 from e2d.status.report import AgentReport, ChangeLogReport, RecoveryReport
+from e2d.status.summary import summary_of
 from e2d.status.timeline import Timeline
 from e2d.status.verdict import verdict_of
 from e2d.status.warnings import coded
@@ -48,13 +49,20 @@ class VerdictTests(SynchronousTestCase):
 
     def test_every_warning(self) -> None:
         """Only one about settings leaves the cluster healthy, on whichever node."""
-        settings = {*STANDING, "E2D-W37", "E2D-W43"}
+        settings = {*STANDING, "E2D-W37", "E2D-W43", "E2D-W64"}
         for code in WarningCode:
             here = evolve(HEALTHY, warnings=coded(code, "x"))
             there = beside(HEALTHY, n2={"warnings": (f"{code.value}: x",)})
             for line in (self.agreed(here), self.agreed(there)):
                 self.assertRegex(line, "^serving: ")
                 self.assertEqual("healthy" in line, code.value in settings, code)
+
+    def test_refused_clients(self) -> None:
+        """They are shown, but change no verdict, here or on an older node."""
+        report = evolve(HEALTHY, warnings=coded(WarningCode.REFUSED_CLIENTS, "x"))
+        self.assertIn("E2D-W64: x", printed(report))
+        self.assertEqual(verdict_of(status_of(report)), verdict_of(status_of(HEALTHY)))
+        self.assertEqual(summary_of(report), summary_of(HEALTHY))
 
     def test_backups_fail(self) -> None:
         """The first line says so, with or without a warning."""

@@ -137,7 +137,8 @@ class EtcdOptions:
         default="error",
         zero_is_default=True,
         since=ALPHA,
-        about="etcd's log level.",
+        about="etcd's log level. With TLS, `etcd.log` always includes warnings, which "
+        "tell e2d of refused clients.",
     )
     compaction_interval: float = key(
         "compactionInterval",

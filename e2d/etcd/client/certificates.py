@@ -183,8 +183,8 @@ def tls_error_findings(
             remedy="issue both again with a key type that e2d's gRPC client supports:"
             " RSA, or EC on the curve P-256 or P-384"
             if any(map(_has_unusual_key, (server.cert, client)))
-            else "check both with `openssl verify`; etcd logs the reason only with"
-            " EtcdLogLevel: warn",
+            else "check both with `openssl verify`; etcd logs the reason in"
+            " e2d/etcd.log in its data directory",
             stops=True,
         )
 

@@ -42,6 +42,7 @@ from e2d.config.etcd_flags import OWNED_FLAGS, known_as
 from e2d.config.sections.certificates import CertificatePair
 from e2d.config.sections.etcd import EtcdOptions, Metrics
 from e2d.config.sections.membership import MOST_SPARES
+from e2d.etcd.process.log_lines import LogLevel
 from e2d.etcd.process.versions import (
     INITIAL_CHECK_FLAG,
     INITIAL_CHECK_GATE,
@@ -414,20 +415,36 @@ def quota_bytes_in(command: Sequence[str]) -> int:
     return quota or DEFAULT_QUOTA_BYTES
 
 
-def _log_level(options: EtcdOptions, version: EtcdVersion) -> str:
+def hidden_levels(settings: EtcdSettings) -> tuple[LogLevel, ...]:
+    """
+    The levels below ``EtcdLogLevel`` that etcd logs only for e2d.
+
+    With TLS e2d needs the warnings, since nothing else tells of refused clients.
+    """
+    level = settings.options.log_level
+    if settings.client_tls is None or level in {"debug", "info", "warn"}:
+        return ()
+    return (LogLevel.WARN,) if level == "error" else (LogLevel.WARN, LogLevel.ERROR)
+
+
+def _log_level(settings: EtcdSettings, version: EtcdVersion) -> str:
     """
     Etcd's ``--log-level``: as configured, but info in place of debug from 3.5 on.
 
-    See Note [No debug level].
+    See Note [No debug level], and `hidden_levels`.
     """
+    options = settings.options
+    if hidden_levels(settings):
+        return "warn"
     if options.log_level == "debug" and version.line > (3, 4):
         return "info"
     return options.log_level
 
 
 def _behaviour_flags(
-    options: EtcdOptions, version: EtcdVersion
+    settings: EtcdSettings, version: EtcdVersion
 ) -> dict[str, str | None]:
+    options = settings.options
     flags: dict[str, str | None] = {
         "strict-reconfig-check": "true",
         "pre-vote": "true" if options.pre_vote else "false",
@@ -435,7 +452,7 @@ def _behaviour_flags(
         "auto-compaction-retention": _duration(options.compaction_interval),
         "logger": "zap",
         "log-outputs": "stderr",
-        "log-level": _log_level(options, version),
+        "log-level": _log_level(settings, version),
     }
     if options.quota_backend_bytes is not None:
         flags["quota-backend-bytes"] = str(options.quota_backend_bytes)
@@ -462,7 +479,7 @@ def etcd_arguments(
         **({} if settings.gateway else {GATEWAY_FLAG: "false"}),
         **_metrics_flags(settings),
         **learner_flags(settings, version),
-        **_behaviour_flags(settings.options, version),
+        **_behaviour_flags(settings, version),
         **(NO_QUOTA if start.quarantined else {}),
         **dict(corruption_check_flags(version)),
     }

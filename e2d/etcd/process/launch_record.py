@@ -29,6 +29,7 @@ from e2d.etcd.process.command_line import (
     address_flags,
     etcd_arguments,
     flags_in,
+    hidden_levels,
     peer_access_in,
     quarantine_host,
 )
@@ -299,6 +300,14 @@ def settings_warning(
     flags = list(
         dict.fromkeys(argument.partition("=")[0] for argument in sorted(changed))
     )
+    is_as_configured = (
+        flags_in(launch.command).get("log-level") == settings.options.log_level
+    )
+    if is_as_configured and hidden_levels(settings) and flags == ["--log-level"]:
+        return (
+            "an older e2d started this etcd, so refused clients are not reported until"
+            " etcd's next start"
+        )
     return Advice(
         "etcd is running with settings that differ from the configuration"
         f" ({', '.join(flags[:5])}): restart to apply (",

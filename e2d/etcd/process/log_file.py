@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import BinaryIO
 
 from attrs import define, field, frozen
@@ -255,6 +255,9 @@ class LogFollower:
     `start` and `stop` may overlap: each waits for the one before.
 
     :param listener: called with each line, after it was logged.
+    :param hidden: returns the levels of etcd's logger that are neither logged nor
+        passed to ``listener``.
+    :param on_any_line: called with each line, even a hidden one.
     """
 
     _clock: IReactorTime
@@ -262,6 +265,8 @@ class LogFollower:
     _run_in_pool: RunInPool
     _listener: Callable[[LogLine], None]
     _log: Logger = field(factory=lambda: Logger(namespace="etcd"))
+    _hidden: Callable[[], Collection[LogLevel]] = tuple
+    _on_any_line: Callable[[LogLine], None] = lambda _line: None
     _read_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _start_stop_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _repeater: Repeater | None = field(default=None, init=False)
@@ -346,14 +351,17 @@ class LogFollower:
                 " faster than e2d can read it; set a less verbose EtcdLogLevel",
                 bytes=batch.skipped_bytes,
             )
-        if batch.lines:
-            self._quiet_from = self._clock.seconds() + _QUIET_SECONDS
         for line in batch.lines:
             self._log_line(line)
         return batch.more
 
     def _log_line(self, raw: bytes) -> None:
         line = parse_line(raw)
+        self._on_any_line(line)
+        # gRPC writes plain text, whatever the level of etcd's logger is.
+        if raw.startswith(b"{") and line.level in self._hidden():
+            return
+        self._quiet_from = self._clock.seconds() + _QUIET_SECONDS
         # Other text is usage or the trace of a panic: for developers.
         severity = Severity.levelWithName((line.level or LogLevel.DEBUG).value)
         is_shutdown = (line.field("error") or "").endswith(_SHUTDOWN_ERRORS)

@@ -31,6 +31,7 @@ from e2d.etcd.process.binary import LaunchFailed
 from e2d.etcd.process.child import Child
 from e2d.etcd.process.command_line import (
     EtcdSettings,
+    hidden_levels,
     settings_warnings,
     stop_timeout_seconds,
 )
@@ -93,6 +94,7 @@ class EtcdSupervisor:
     :param run_in_pool: runs blocking functions.
     :param expected_member: returns the member whose data the directory holds, None if
         it is not known.
+    :param on_log_line: called with each line of etcd's log.
     """
 
     _log = Logger()
@@ -106,6 +108,7 @@ class EtcdSupervisor:
         *,
         random: Random,
         expected_member: Callable[[], MemberID | None] = lambda: None,
+        on_log_line: Callable[[LogLine], None] = lambda _line: None,
         backoff: Backoff | None = None,
         limits: SupervisionLimits | None = None,
     ) -> None:
@@ -122,6 +125,8 @@ class EtcdSupervisor:
             LogFile(log_path(self._settings.data_dir)),
             run_in_pool,
             self._last_lines.append,
+            on_any_line=on_log_line,
+            hidden=lambda: hidden_levels(self._settings),
         )
         self._launcher = launcher
         self._process = SupervisedProcess(

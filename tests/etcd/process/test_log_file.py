@@ -7,12 +7,15 @@ import os
 from collections.abc import Callable
 from io import BytesIO
 
+from attrs import evolve
+
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.logger import Logger
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.etcd.process.log_file import LogFile, LogFollower, copy_at_most, open_log
+from e2d.etcd.process.log_lines import LogLevel
 
 _LONG = b"x" * 300_000 + b"\n"
 
@@ -180,6 +183,18 @@ class LogFollowerTests(SynchronousTestCase):
         self.assertEqual(event["etcd_fields"], {"took": "2s"})
         self._finish(self.follower.stop())
         self.assertEqual(self.clock.getDelayedCalls(), [])
+
+    def test_hidden(self) -> None:
+        """A hidden level reaches only the observer of all lines. gRPC's text stays."""
+        seen = []
+        follower = evolve(
+            self.follower, hidden=lambda: [LogLevel.WARN], on_any_line=seen.append
+        )
+        self._finish(follower.start())
+        os.write(self.writer, b'{"level":"warn","msg":"slow"}\nWARNING: grpc\n')
+        self._finish(follower.stop())
+        self.assertEqual([line.message for line in seen], ["slow", "grpc"])
+        self.assertEqual((self.lines, len(self.events)), (["grpc"], 1))
 
     def test_quiet(self) -> None:
         """A quiet log is read every three seconds, and each second after a line."""
