@@ -98,12 +98,13 @@ coverage: $(VENV)/.installed-test  ## the lines that `make test` runs, in build/
 test-integration: $(VENV)/.installed-test  ## tests with real etcds, peers and clusters
 	@$(with_etcd) $(run_tests) $(filter-out $(smoke),$(real))
 
-# The tests of the package share a process, which builds it once.
+# The tests of the package share a process, which builds it once. The untidy machines
+# would take most of its time limit.
 release = $(shell grep '^tests' tests/release.txt)
+packaged = $(filter-out %.test_untidy,$(filter tests.debian.%,$(release)))
 test-release: $(VENV)/.installed-test long-programs  ## what a release must pass (as root)
 	@$(with_etcd) E2D_LONG=1 E2D_SOAK_MINUTES=12 LARGE_GB=0.5 $(run_tests) \
-		--no-skips --limit 45 "$(filter tests.debian.%,$(release))" \
-		$(filter-out tests.debian.%,$(release))
+		--no-skips --limit 45 "$(packaged)" $(filter-out $(packaged),$(release))
 
 test-long:  ## every test at its full length, and fuzzing (hours)
 	@$(MAKE) --no-print-directory --keep-going RUNS=1000000 $(parts:%=test-long-%) fuzz
@@ -117,6 +118,7 @@ test-integration test-release $(waiting:%=test-long-%): per_core = 2
 # Each long simulation spreads its seeds over all cores.
 test-long-simulations test-long-recoveries: JOBS = 2
 minutes = 60
+test-long-package: minutes = 90
 test-long-large: minutes = 240
 $(parts:%=test-long-%): test-long-%: $(VENV)/.installed-test long-programs
 	@echo "== $@"

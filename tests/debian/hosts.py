@@ -123,9 +123,13 @@ class Host:
         self.attempt("systemctl poweroff")
         self._process.wait(timeout=scaled(120))
 
+    def is_on(self) -> bool:
+        """Whether it runs. One that reboots by itself is off until `boot`."""
+        return self._process.poll() is None
+
     def cut_power(self) -> None:
         """End all its processes at once."""
-        if self._process.poll() is None:
+        if self.is_on():
             os.kill(self._init, signal.SIGKILL)
         self._process.wait(timeout=scaled(60))
 

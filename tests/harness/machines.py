@@ -197,6 +197,42 @@ class Network:
         _run(*within.command(*(_nft() or ()), "-f", "-"), stdin=rules)
         return Machine(outside, own, name)
 
+    def public(self, number: int) -> Machine:
+        """
+        One on a second bridge, at 198.51.100.NUMBER and 2001:db8::NUMBER.
+
+        Its default routes lead to number 254 there, which forwards nothing. It lacks
+        its address on the first bridge until `add_private`.
+        """
+        name = self._namespace(str(number))
+        own, port = f"198.51.100.{number}", f"public{number}"
+        self._ip(name, f"link add eth0 type veth peer name {port} netns {self._switch}")
+        self._ip(self._switch, f"link set {port} master br1 up")
+        self._ip(name, f"address add {own}/24 dev eth0")
+        self._ip(name, f"address add 2001:db8::{number}/64 dev eth0 nodad")
+        self._ip(name, "link set eth0 up")
+        if number != 254:
+            self._ip(name, "route add default via 198.51.100.254")
+            self._ip(name, "route add default via 2001:db8::254")
+        return Machine(f"10.77.0.{number}", own, name)
+
+    def add_private(self, machine: Machine) -> None:
+        """Give a `public` machine an interface with 10.77.0.NUMBER and fd77::NUMBER."""
+        name, port = machine.namespace, _port(machine.host)
+        assert name is not None
+        number = int(machine.host.rpartition(".")[2])
+        # Neighbours remember the hardware address, so it is the same each time.
+        link = f"eth1 address 02:00:00:00:00:{number:02x}"
+        self._ip(name, f"link add {link} type veth peer {port} netns {self._switch}")
+        self._ip(self._switch, f"link set {port} master br0 up")
+        self._ip(name, "link set eth1 up")
+        self._ip(name, f"address add {machine.host}/24 dev eth1")
+        self._ip(name, f"address add fd77::{number}/64 dev eth1")
+
+    def remove_private(self, machine: Machine) -> None:
+        """Take that interface away."""
+        self._ip(self._switch, f"link delete {_port(machine.host)}")
+
     def cut(self, machine: Machine) -> None:
         """Carry nothing to a machine or from it; its own link stays up."""
         self._ip(self._switch, f"link set {_port(machine.host)} nomaster")
@@ -221,12 +257,12 @@ class Network:
 
     @property
     def _switch(self) -> str:
-        """The namespace of the bridge, which is made for the first machine."""
+        """The namespace of the bridges, which is made for the first machine."""
         name = f"{self._prefix}-switch"
         if name not in self._names:
             self._namespace("switch")
-            self._ip(name, "link add br0 type bridge")
-            self._ip(name, "link set br0 up")
+            for bridge in ("br0", "br1"):
+                self._ip(name, f"link add {bridge} up type bridge")
         return name
 
     def _namespace(self, what: str) -> str:

@@ -10,18 +10,21 @@ from itertools import cycle
 from queue import SimpleQueue
 
 from e2d.model import Address
+from tests.harness.machines import HERE, Machine
 
 
 class Tunnel:
     """
     Passes each connection on to one address, or to several in turn.
 
+    :param via: the machine from which it connects.
     :ivar delay: seconds that data takes in each direction.
     """
 
     delay = 0.0
 
-    def __init__(self, *targets: Address) -> None:
+    def __init__(self, *targets: Address, via: Machine = HERE) -> None:
+        self._via = via
         self.lead_to(*targets)
         self._listener = socket.create_server(("127.0.0.1", 0))
         self._sockets: list[socket.socket] = []
@@ -46,9 +49,11 @@ class Tunnel:
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
             while True:
-                near, far = self._listener.accept()[0], socket.socket()
+                near, target = self._listener.accept()[0], next(self._targets)
+                family = socket.AF_INET6 if ":" in target.host else socket.AF_INET
+                with self._via.entered():
+                    far = socket.socket(family)
                 self._sockets += [near, far]
-                target = next(self._targets)
                 far.connect_ex((target.host, target.port))
                 for pair in ((near, far), (far, near)):
                     threading.Thread(target=self._copy, args=pair, daemon=True).start()
