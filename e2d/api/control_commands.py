@@ -233,11 +233,13 @@ def wait_commands(
 def reservation_commands(
     reserve: Callable[[int], Awaitable[str | None]],
     withdraw: Callable[[int], Awaitable[None]],
+    warning: Callable[[], str | None] = lambda: None,
 ) -> dict[str, Command]:
     """The control commands of ``e2d wait --reserve``."""
 
     async def take(body: bytes, _by: str) -> Document:
-        return dict(to_json(WaitAnswer(await reserve(parse_caller(body)))))
+        reason = await reserve(parse_caller(body))
+        return dict(to_json(WaitAnswer(reason, warning=warning())))
 
     async def give_back(body: bytes, _by: str) -> Document:
         await withdraw(parse_caller(body))

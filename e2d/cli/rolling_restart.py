@@ -281,5 +281,5 @@ def _news(kind: Round, order: int, status: Status) -> Iterator[str]:
         yield f"{name} was {kind.done} and serves"
     if restart.restarting is not None:
         yield f"{restart.restarting} is {kind.doing}"
-    elif kind is DEFRAG and restart.state == "running":  # it may wait for minutes
-        yield str(restart.reason)
+    elif restart.state == "running" and (kind is DEFRAG or status.reserved_by):
+        yield str(restart.reason)  # it may wait for minutes

@@ -52,11 +52,17 @@ class _Reservation:
     def __init__(self) -> None:
         self._body: Document = {"caller": secrets.randbits(48)}
         self._path: str | None = None
+        self._has_warned = False
 
     def ask(self, path: str) -> Document:
         """Ask the daemon at a socket once."""
         self._path = path
-        return exchange.post(path, "wait/reserve", self._body)
+        sent = exchange.post(path, "wait/reserve", self._body)
+        warning = understood(WaitAnswer, sent).warning
+        if warning and not self._has_warned:
+            echo("warning: " + warning, err=True)
+            self._has_warned = True
+        return sent
 
     def __enter__(self) -> None:
         pass
@@ -104,7 +110,7 @@ def wait(
 
     safe-to-stop: a majority serves without this node, and its member is not waiting to
     be removed or replaced. With --reserve, other nodes then wait until this machine has
-    rebooted and caught up, or has not rebooted for 10 minutes.
+    rebooted and caught up, or the unused turn has expired.
 
     backed-up: the snapshot store has all keys that were written before this command.
 

@@ -196,6 +196,7 @@ def own_state(
         recovery=state_to_report(situation),
         follows_restarts=True,
         knows_clones=True,
+        knows_reservations=True,
         trust=None if observation.ca_file is None else observation.ca_file.report,
         instance_id=observation.instances.own_id,
         maintenance=own_report(situation),

@@ -11,8 +11,11 @@ from attrs import define, field
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d.advice import Advice
+from e2d.cluster.membership.evidence import is_close_to_leader
 from e2d.cluster.policy import Policy, pause_in_force
 from e2d.cluster.restarts.reservation import reserved_by
+from e2d.cluster.stopping import member_serves
 from e2d.convergence.observe import Observer
 from e2d.convergence.restarts import TrialReload, restart_refusal
 from e2d.interfaces import (
@@ -83,15 +86,10 @@ class NodeControl:
         :param by: who asked for the restart, for the log.
         :return: the changed settings that need a restart of e2d itself.
         """
-        situation = self._loop.last_situation()
-        holder = None if situation is None else reserved_by(situation.membership)
-        if holder is not None and not holder.local:
-            raise ConfigurationRefused(
-                f"etcd was not restarted: {turn_text(holder.member.name)}"
-            )
         async with self._reload_configuration() as not_applied:
             if refusal := await restart_refusal(self._server, upgrade=True):
                 raise ConfigurationRefused(refusal)
+            self._respect_turn()  # one may have begun during the trial start
         self._log.info("Restart of etcd requested by {by}", by=by)
         self._server.allow_upgrade()
         self._server.reset_failures()
@@ -99,3 +97,23 @@ class NodeControl:
         self._loop.decisions.show_restart()
         self._loop.wake()
         return not_applied
+
+    def _respect_turn(self) -> None:
+        """Refuse during another node's turn, unless a majority serves without both."""
+        situation = self._loop.last_situation()
+        membership = None if situation is None else situation.membership
+        holder = reserved_by(membership)
+        if membership is None or holder is None or holder.local:
+            return
+        serving = sum(
+            member_serves(view, membership) and is_close_to_leader(view, membership)
+            for view in membership.voters
+            if not view.local and view is not holder
+        )
+        if serving <= len(membership.voters) // 2:
+            raise ConfigurationRefused(
+                Advice(
+                    "etcd was not restarted, because the quorum needs it: ",
+                    turn_text(holder.member.name, answers=holder.answer is not None),
+                )
+            )

@@ -14,6 +14,7 @@ from e2d.cluster.restarts.record import Task
 from e2d.cluster.restarts.reservation import has_rebooted, reserved_by
 from e2d.cluster.restarts.rules import restart_obstacle, restart_record
 from e2d.cluster.situation import Situation
+from e2d.cluster.wording import list_names
 from e2d.convergence.membership_changes import StepRefused, or_refuse
 from e2d.convergence.restarts import RestartRunner
 from e2d.convergence.waiting import NodeChecks
@@ -46,6 +47,7 @@ class Reservations:
         factory=lambda: deque(maxlen=_MAX_WITHDRAWN), init=False
     )
     _only_caller: int | None = field(default=None, init=False)
+    _last_replaced: tuple[int, int] | None = field(default=None, init=False)
 
     async def reserve(self, caller: int) -> str | None:
         """
@@ -74,20 +76,40 @@ class Reservations:
         """
         Give back the turn of a command that was interrupted.
 
-        :raises ClusterChangeRefused: etcd does not answer.
+        :raises ClusterChangeRefused: this node may still have the turn.
         """
         self._withdrawn.append(caller)  # its request may still wait for the loop
         async with self._requests:
             if caller != self._only_caller:
                 return
             membership = (await self._loop.next_situation()).membership
+            if membership is None or membership.observation.keys is None:
+                raise ClusterChangeRefused(_UNKNOWN)
             holder = reserved_by(membership)
-            if membership is None or holder is None or not holder.local:
+            if holder is None or not holder.local:
                 return
             record = membership.keys.restart.released()
-            if await or_refuse(self._runner.release(record)):
-                self._log.info("The turn to stop was given back unused")
-                self._loop.wake()
+            if not await or_refuse(self._runner.release(record)):
+                raise ClusterChangeRefused(
+                    "the turn was not given back: the restart lock has just changed"
+                )
+            self._log.info("The turn to stop was given back unused")
+            self._loop.wake()
+
+    def warning(self) -> str | None:
+        """Name the nodes whose e2d is too old to know reservations, if any."""
+        situation = self._loop.last_situation()
+        older = sorted(
+            peer.name
+            for peer in (situation.peers if situation else ())
+            if peer.alive and peer.state and not peer.state.knows_reservations
+        )
+        if not older:
+            return None
+        return (
+            f"e2d 1.2 or older runs on {list_names(older)}, where safe-to-stop may"
+            " ignore the turn: reboot such nodes separately"
+        )
 
     async def _take(self, situation: Situation, caller: int) -> str | None:
         if caller in self._withdrawn:
@@ -98,14 +120,18 @@ class Reservations:
         record = restart_record(situation.observation)
         assert membership is not None
         assert record is not None
-        is_first = record.holder is None or caller == self._only_caller
+        # Requests share situations, so this one may not show another caller's yes yet.
+        version = record.generation, record.writes
+        is_free = record.holder is None and version != self._last_replaced
+        is_first = is_free or caller == self._only_caller
         reserved = record.reserved(membership.local_id, situation.observation.boot_id)
-        self._only_caller = None
+        # Even an attempt that fails may have written the lock.
+        self._only_caller = caller if is_first else None
         try:
             await self._runner.lock(reserved, membership.member_ids)
         except (StepRefused, EtcdError) as error:
             return f"the turn to stop could not be reserved: {error}"
-        self._only_caller = caller if is_first else None
+        self._last_replaced = version
         self._log.info("The turn to stop is reserved for this node until its reboot")
         self._loop.wake()
         return None

@@ -11,6 +11,7 @@ from attrs import frozen
 from e2d.cluster.etcd_keys import ClusterKeys
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.members import title
+from e2d.cluster.restarts.reservation import reserved_by
 from e2d.cluster.situation import Situation
 from e2d.convergence.etcd_queries import Answers, EtcdQueries
 from e2d.interfaces import IDaemonView, ILoop
@@ -97,7 +98,7 @@ class NodeChecks:
         report = self._view.report()
         observation = situation.observation
         if observation.quorum:
-            return _why_member_stays(report)
+            return _why_member_stays(situation, report)
         if isinstance(observation.data, Empty) and not report.jobs:
             return None
         cluster = await self._ask_cluster(situation)
@@ -156,18 +157,19 @@ def _other_turn(situation: Situation, cluster: Answers) -> str | None:
     for voter in _voters(cluster):
         is_local = situation.policy.peer_url in voter.peer_urls
         if voter.member_id == cluster.keys.restart.holder and not is_local:
-            return turn_text(voter.name)
+            answers = cluster.others.get(voter.member_id) is not None
+            return turn_text(voter.name, answers=answers)
     return None
 
 
-def _why_member_stays(report: Report) -> str | None:
+def _why_member_stays(situation: Situation, report: Report) -> str | None:
     cluster = report.cluster
     if cluster.status is not None and cluster.status.member_id in cluster.leaving:
         return "this member is waiting to be removed or replaced; " + _reason(report)
     if report.safe_to_stop:
         return None
-    if report.reserved_by and report.reserved_by != report.node.name:
-        return turn_text(report.reserved_by)
+    if (holder := reserved_by(situation.membership)) and not holder.local:
+        return turn_text(holder.member.name, answers=holder.answer is not None)
     return _NO_MAJORITY if report.writable else _reason(report)
 
 

@@ -168,6 +168,7 @@ class PeerState:
     :param summary: the sender's status, for other nodes to display; None from an older
         e2d.
     :param knows_clones: whether its e2d follows ``recover --keep`` beside a clone.
+    :param knows_reservations: whether its e2d respects another node's turn to stop.
     """
 
     data: DataKind | None
@@ -191,6 +192,7 @@ class PeerState:
     change_log: ChangeLogState | None = None
     summary: NodeSummary | None = None
     knows_clones: bool = False
+    knows_reservations: bool = False
 
 
 @frozen(kw_only=True)

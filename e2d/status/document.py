@@ -41,6 +41,7 @@ from e2d.status.report import (
     SpaceReport,
 )
 from e2d.status.ring_report import RingReport
+from e2d.status.text import turn_text
 from e2d.status.warnings import for_display
 
 if TYPE_CHECKING:
@@ -262,10 +263,22 @@ class WaitAnswer:
     :param reason: why the condition does not hold; None if it does.
     :param goal: the revision whose backup is awaited. The client sends it back with its
         next request, since the daemon may restart.
+    :param warning: what the user should know even if the condition holds.
     """
 
     reason: str | None
     goal: BackupGoal | None = None
+    warning: str | None = None
+
+
+def turn_of(status: Status) -> str | None:
+    """Say which member has the turn to stop, if any."""
+    if not status.reserved_by:
+        return None
+    answering = {
+        member.name for member in status.cluster.members or () if member.version
+    }
+    return turn_text(status.reserved_by, answers=status.reserved_by in answering)
 
 
 def target_of(status: Report | Status) -> Target:

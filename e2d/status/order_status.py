@@ -8,7 +8,7 @@ from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.cut_off import explain_cut_off, serves_elsewhere
 from e2d.cluster.guards import paused_anywhere, two_clusters
-from e2d.cluster.membership.members import title
+from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.recovery.generations import generation_of
 from e2d.cluster.recovery.rules import what_recovery_awaits
 from e2d.cluster.recovery.two_clusters import other_generation
@@ -20,6 +20,7 @@ from e2d.model import JobKind, MemberID, NodeStatus
 from e2d.model.recovery import MIN_RESTORED_INDEX
 from e2d.model.warning_codes import WarningCode
 from e2d.status.report import RecoveryReport, RestartReport
+from e2d.status.text import turn_text
 from e2d.status.warnings import StatusWarning
 
 
@@ -144,10 +145,17 @@ def _state(record: RestartRecord, membership: Membership) -> tuple[str, str | No
             Command("e2d status", where=first.peer.name),
             " there",
         )
+    return "running", _awaited(first, record, membership)
+
+
+def _awaited(first: MemberView, record: RestartRecord, membership: Membership) -> str:
+    name = title(first.member)
+    if record.is_reserved:
+        turn = turn_text(first.member.name, answers=first.answer is not None)
+        return Advice("waiting: ", turn)
     if record.holder is not None:
-        return "running", f"waiting for {name} to finish {record.absence}"
-    obstacle = restart_obstacle(first, record.task, record, membership)
-    return "running", obstacle or f"{name} is next"
+        return f"waiting for {name} to finish {record.absence}"
+    return restart_obstacle(first, record.task, record, membership) or f"{name} is next"
 
 
 def _names(member_ids: frozenset[MemberID], membership: Membership) -> tuple[str, ...]:

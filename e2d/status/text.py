@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from datetime import datetime
 
+from e2d.advice import Advice, Command
 from e2d.advice import printable as printable  # noqa: PLC0414 - its usual import
+from e2d.cluster.restarts.record import UNUSED_SECONDS
 from e2d.cluster.wording import duration_text
 
 
@@ -37,9 +39,15 @@ def format_count(number: int, noun: str) -> str:
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
-def turn_text(holder: str) -> str:
-    """Say which member has reserved the turn to stop."""
+def turn_text(holder: str, *, answers: bool) -> str:
+    """Say which member has reserved the turn to stop, and how that turn ends."""
+    if not answers:
+        return Advice(
+            f"{holder} has the turn to stop, and is not back from its reboot; if it is"
+            " gone for good, run ",
+            Command("e2d member remove", holder),
+        )
     return (
         f"{holder} has the turn to stop, until it has rebooted and caught up; an unused"
-        " turn expires after 10 minutes"
+        f" turn expires after {UNUSED_SECONDS / 60:.0f} minutes"
     )

@@ -130,7 +130,9 @@ class _WaitParts(Feature):
         from e2d.api.control_commands import reservation_commands, wait_commands
 
         return wait_commands(self._checks.by_condition()) | reservation_commands(
-            self._reservations.reserve, self._reservations.withdraw
+            self._reservations.reserve,
+            self._reservations.withdraw,
+            self._reservations.warning,
         )
 
 

@@ -90,6 +90,11 @@ class FollowTests(SynchronousTestCase):
         self.assertRegex(self.failure(), "why; .*--cancel")
         self.assertEqual(self.printed.getvalue(), "n2 is restarting\n")
 
+    def test_turn(self) -> None:
+        """The wait for a reboot is shown at once."""
+        self.show(evolve(status("running"), reserved_by="n2"))
+        self.assertEqual(self.printed.getvalue(), "why\n")
+
     def test_failure_is_no_progress(self) -> None:
         """Why etcd fails here is shown once, and does not extend the time limit."""
         seen = status("running")

@@ -88,6 +88,7 @@ class OwnStateTests(SynchronousTestCase):
             PeerState(
                 follows_restarts=True,
                 knows_clones=True,
+                knows_reservations=True,
                 data=DataKind.EMPTY,
                 member=None,
                 required_size=3,

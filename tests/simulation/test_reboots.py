@@ -5,10 +5,20 @@ from __future__ import annotations
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from twisted.internet.defer import Deferred
+from attrs import evolve
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.restarts.reservation import UNUSED_SECONDS
+from e2d.cluster.restarts.record import UNUSED_SECONDS
+from e2d.cluster.restarts.reservation import reservation_conditions
+from e2d.cluster.situation import Situation
+from e2d.convergence import node_control
+from e2d.convergence.membership_changes import StepRefused
+from e2d.convergence.restarts import RestartRunner
+from e2d.interfaces import ClusterChangeRefused, ConfigurationRefused
+from e2d.status.document import status_of, turn_of
 from simulation.cluster.daemon import Host
 from simulation.cluster.fault_injector import FaultInjector
 from simulation.cluster.parts import REAL_PARTS, DaemonParts
@@ -27,9 +37,11 @@ class Reboots(Roll):
 
     def answer(self, request: Coroutine[Any, Any, _T]) -> _T:
         """Let time pass until a daemon has answered."""
-        answers: list[_T] = []
-        Deferred.fromCoroutine(request).addCallback(answers.append)
+        answers: list[_T | Failure] = []
+        Deferred.fromCoroutine(request).addBoth(answers.append)
         self.until(lambda: answers)
+        if isinstance(answers[0], Failure):
+            answers[0].raiseException()
         return answers[0]
 
     def reserve(self, host: Host, caller: int = 1) -> str | None:
@@ -149,6 +161,95 @@ class TurnTests(SynchronousTestCase):
             self.assertIsNone(cluster.holder(), caller)
         self.assertIn("withdrawn", str(answers[0]))
         self.assertIn(None, answers)
+
+    def test_withdrawn_after_a_failure(self) -> None:
+        """A turn is given back even if its request failed after the write."""
+        cluster, lock = Reboots(3), RestartRunner.lock
+
+        async def fail_late(*arguments: object) -> None:
+            await lock(*arguments)
+            raise StepRefused("late")
+
+        self.patch(RestartRunner, "lock", fail_late)
+        self.assertIn("late", str(cluster.reserve(cluster.hosts[0])))
+        cluster.answer(daemon(cluster.hosts[0]).reservations.withdraw(1))
+        self.assertIsNone(cluster.holder())
+
+    def test_not_withdrawn(self) -> None:
+        """The caller learns if another write came first, or etcd is down."""
+        cluster, holder, _ = self.reserved()
+        withdraw = daemon(holder).reservations.withdraw
+        self.patch(RestartRunner, "release", lambda *_: succeed(False))
+        with self.assertRaisesRegex(ClusterChangeRefused, "changed"):
+            cluster.answer(withdraw(1))
+        cluster.simulation.world.kill(holder.name)
+        with self.assertRaisesRegex(ClusterChangeRefused, "cannot read"):
+            cluster.answer(withdraw(1))
+
+    def test_two_commands_at_once(self) -> None:
+        """The loser of a race does not give back the winner's turn."""
+        cluster = Reboots(3)
+        cluster.simulation.latency = 0.2
+        node = daemon(cluster.hosts[0])
+        node.wake()
+        first = Deferred.fromCoroutine(node.reservations.reserve(1))
+        self.assertIn("could not", str(cluster.reserve(cluster.hosts[0], 2)))
+        self.assertIsNone(self.successResultOf(first))
+        cluster.answer(node.reservations.withdraw(2))
+        self.assertIsNotNone(cluster.holder())
+
+    def test_holder_down(self) -> None:
+        """The status and the refusals name the way out."""
+        cluster, holder, other = self.reserved()
+        node = daemon(other)
+        self.assertIn("expires", str(cluster.reserve(other)))
+        self.assertIn("expires", str(turn_of(status_of(node.view.report()))))
+        cluster.switch_off(holder)
+        cluster.run(15.0)
+        advice = f"not back.*`e2d member remove {holder.name}`"
+        self.assertRegex(str(cluster.reserve(other)), advice)
+        self.assertRegex(str(turn_of(status_of(node.view.report()))), advice)
+        with self.assertRaisesRegex(ConfigurationRefused, advice):
+            cluster.answer(node.control.restart_etcd("me"))
+
+    def test_restart_with_majority(self) -> None:
+        """Five voters can spare a second one."""
+        cluster, holder, other = self.reserved(5)
+        cluster.switch_off(holder)
+        cluster.run(15.0)
+        cluster.answer(daemon(other).control.restart_etcd("me"))
+        cluster.until(lambda: cluster.stopped == [other])
+
+    def test_reserved_during_trial_start(self) -> None:
+        """A restart respects a turn that began after its request."""
+        cluster = Reboots(3)
+        trial: Deferred[None] = Deferred()
+        self.patch(node_control, "restart_refusal", lambda *_, **__: trial)
+        control = daemon(cluster.hosts[2]).control
+        restart = Deferred.fromCoroutine(control.restart_etcd("me"))
+        cluster.reserve(cluster.hosts[0])
+        self.assertIsNotNone(cluster.holder())
+        trial.callback(None)
+        self.failureResultOf(restart, ConfigurationRefused)
+
+    def test_holder_lags(self) -> None:
+        """The time for catching up does not count as unused."""
+        cluster, holder, _ = self.reserved()
+        situation = cluster.answer(daemon(holder).loop.next_situation())
+        self.assertTrue(reservation_conditions(situation))
+        seen = situation.observation
+        ahead = {who: evolve(e, raft_index=10**6) for who, e in seen.answers.items()}
+        own = evolve(seen.status, raft_index=10**6, raft_applied_index=1)
+        lagging = Situation(evolve(seen, status=own, answers=ahead), situation.policy)
+        self.assertEqual(reservation_conditions(lagging), ())
+
+    @thorough
+    def test_older_nodes(self) -> None:
+        """Only nodes that do not know reservations are named in a warning."""
+        self.assertIsNone(daemon(Reboots(3).hosts[0]).reservations.warning())
+        older = ("cluster.announcement", "reservations=True", "reservations=False")
+        first, second, _ = Reboots(3, parts=changed(older)).hosts
+        self.assertIn(second.name, str(daemon(first).reservations.warning()))
 
     def test_two_commands(self) -> None:
         """Neither gives back a turn that the other relies on."""

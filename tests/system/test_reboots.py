@@ -120,7 +120,7 @@ class RebootTests(WaitTestCase):
         start(*nodes)
         cluster.await_voters(*(node.name for node in nodes))
         command(old, *RESERVE, code=2)
-        command(first, *RESERVE)
+        self.assertIn(f"runs on {old.name},", command(first, *RESERVE).err)
         fails(old, "safe-to-stop", "majority")
         self.assertEqual(old.status()["restart"]["restarting"], first.name)
         first.stop()

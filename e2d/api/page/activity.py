@@ -22,9 +22,9 @@ from e2d.api.page.elements import (
 from e2d.model.events import EventKind
 from e2d.model.warning_codes import WarningCode
 from e2d.status import sentences
-from e2d.status.document import Status
+from e2d.status.document import Status, turn_of
 from e2d.status.events import Event
-from e2d.status.text import format_days_left, turn_text
+from e2d.status.text import format_days_left
 from e2d.status.verdict import Tone
 
 EVENTS_SHOWN = 6
@@ -112,8 +112,8 @@ def _orders(status: Status) -> Iterator[Content]:
         name = "Defragmentation" if restart.task == "defrag" else "Rolling restart"
         bar = meter(len(restart.restarted) / total) if total else None
         yield [element("b", name), " ", marked(joined("; ", rows)), bar]
-    if status.reserved_by:
-        yield [element("b", "Reboot"), " ", marked(turn_text(status.reserved_by))]
+    if turn := turn_of(status):
+        yield [element("b", "Reboot"), " ", marked(turn)]
     if rotation is not None and not rotation.finished:
         words = joined("; ", (f"step {rotation.step}", *rotation.waits_for))
         yield [element("b", "Rotation of the CA"), " ", marked(words)]

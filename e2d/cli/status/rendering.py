@@ -13,7 +13,7 @@ from e2d.advice import Advice
 from e2d.cli.status.ring import ring_lines
 from e2d.cli.text import Line, Tone, aligned, section, truncated
 from e2d.cluster.wording import duration_text
-from e2d.status.document import Cluster, Drill, Member, Snapshots, Status
+from e2d.status.document import Cluster, Drill, Member, Snapshots, Status, turn_of
 from e2d.status.headline import headline
 from e2d.status.health import CHILD_WORDS, lacks_address, voters_text
 from e2d.status.report import (
@@ -43,7 +43,6 @@ from e2d.status.text import (
     format_days_left,
     format_size,
     printable,
-    turn_text,
 )
 from e2d.status.verdict import printed_warnings, verdict_of
 
@@ -97,7 +96,7 @@ def _agent(status: Status) -> Iterator[Line]:
 def _cluster(status: Status, *, verbose: bool) -> list[Line]:
     cluster = status.cluster
     ring = status.gossip
-    turn = [turn_text(status.reserved_by)] if status.reserved_by else []
+    turn = [text] if (text := turn_of(status)) else []
     return [
         *section("members", member_rows(cluster, verbose=verbose)),
         *section("alarms", _alarms(cluster), Tone.BAD),

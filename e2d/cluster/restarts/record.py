@@ -33,6 +33,12 @@ The pid that marks a reservation; no process has it. e2d 1.2 keeps the pid when 
 rewrites the record, but drops new fields and cannot decode a new `Task`.
 """
 
+UNUSED_SECONDS = 600.0
+"""
+The life of an unused reservation: enough for a slow shutdown, in which e2d is the last
+service to stop.
+"""
+
 
 class Task(Enum):
     """

@@ -4,21 +4,19 @@ Decides when a reservation ends: the restart lock as ``e2d wait --reserve`` take
 Only a new boot counts as the holder's return. A new etcd or e2d does not, because an
 upgrade of packages may restart both just before the reboot.
 
-A reservation expires only while its holder serves. One that is down keeps the lock
-until it returns or is removed, as in a rolling restart.
+A reservation expires only while its holder serves. One that is down or behind keeps the
+lock until it has caught up or is removed, as in a rolling restart.
 """
 
 from __future__ import annotations
 
 from e2d.cluster.conditions import Condition, ReservationUnused
+from e2d.cluster.membership.evidence import is_close_to_leader
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.observation import Observation
-from e2d.cluster.restarts.record import RestartRecord
+from e2d.cluster.restarts.record import UNUSED_SECONDS, RestartRecord
 from e2d.cluster.restarts.steps import WriteRestartRecord
 from e2d.cluster.situation import Membership, Situation
-
-UNUSED_SECONDS = 600.0
-"""Enough for a slow shutdown, in which e2d is the last service to stop."""
 
 
 def reserved_by(membership: Membership | None) -> MemberView | None:
@@ -46,7 +44,8 @@ def has_rebooted(record: RestartRecord, observation: Observation) -> bool:
 def reservation_conditions(situation: Situation) -> tuple[Condition, ...]:
     """The condition whose duration lets a reservation expire, if it holds."""
     membership = situation.membership
-    if membership is None or about_to_stop(membership) is None:
+    holder = None if membership is None else about_to_stop(membership)
+    if not (membership and holder and is_close_to_leader(holder, membership)):
         return ()
     return (ReservationUnused(membership.keys.restart.writes),)
 

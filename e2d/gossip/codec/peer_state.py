@@ -162,6 +162,7 @@ def _optional_values(state: PeerState) -> Sequence[object]:
         None if state.change_log is None else state.change_log.values(),
         None if state.summary is None else state.summary.values(),
         state.knows_clones,
+        state.knows_reservations,
     ]
     while values and (values[-1] is None or values[-1] is False):
         values.pop()
@@ -201,6 +202,7 @@ def read_peer_state(value: object) -> PeerState:
         change_log=ChangeLogState.from_values(fields.pull()),
         summary=NodeSummary.from_values(fields.pull()),
         knows_clones=fields.pull() is True,
+        knows_reservations=fields.pull() is True,
     )
 
 

@@ -157,6 +157,12 @@ class ReadingTests(SynchronousTestCase):
         self.assertEqual(peer_state_values(state)[20:], [True])
         self.assertEqual(read_peer_state(peer_state_values(state)), state)
 
+    def test_knows_reservations(self) -> None:
+        """It comes after all that e2d 1.2 reads."""
+        state = evolve(PEER_STATE, knows_reservations=True)
+        self.assertEqual(peer_state_values(state)[21:], [True])
+        self.assertEqual(read_peer_state(peer_state_values(state)), state)
+
     def test_names_that_cannot_be_told(self) -> None:
         """A node that holds data is listed even if its name is not printable."""
         odd = evolve(
