@@ -2,6 +2,7 @@
 
 import errno
 import os
+import pwd
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -72,6 +73,12 @@ class InitTests(SynchronousTestCase):
         [client] = certificates_in((self.out / "keep/client/client.crt").read_bytes())
         for text in (said, (self.out / "keep/README").read_text()):
             self.assertRegex(text, f"{client.not_valid_after_utc:%F}.*\n.*not renew")
+
+    def test_discovery_with_proxy(self):
+        """The user learns that a cloud's API is not asked through it."""
+        self.patch(os, "environ", {"https_proxy": "http://proxy.test"})
+        said = self.init("--discovery aws/tags=a=b --size 3").output
+        self.assertIn("IGNORES your proxy", said)
 
     def test_store_later(self):
         """The section in the comment gives encrypted backups."""
@@ -281,6 +288,36 @@ class EnvironmentTests(SynchronousTestCase):
         proxy = self.needs().variables["https_proxy"]
         self.assertEqual(proxy, "http://SECRET@proxy.test:3128")
         self.assertIsNone(self.needs("/mnt/backups"))
+
+    def test_paths(self):
+        """They become absolute, and those that the service cannot see are named."""
+        self.patch(os, "getcwd", lambda: "/srv")
+        self.variables |= {
+            "SSL_CERT_DIR": "cas:/home/me/cas",
+            "AZURE_STORAGE_ACCOUNT": "own",
+            "AZURE_CLIENT_ID": "a",
+            "AZURE_TENANT_ID": "b",
+            "AZURE_FEDERATED_TOKEN_FILE": "../home/me/token",
+        }
+        needs = self.needs("az://box/a")
+        self.assertEqual(needs.variables["SSL_CERT_DIR"], "/srv/cas:/home/me/cas")
+        self.assertRegex(needs.credentials, "CANNOT see /home/me/cas.* /home/me/token")
+        self.assertNotIn("/srv", needs.credentials)
+
+    def test_closed_folder(self):
+        """The service needs both r and x, as the owner, in the group or as anybody."""
+        user = pwd.struct_passwd(("e2d", "", 700, 700, "", "", ""))
+        self.patch(pwd, "getpwnam", lambda _: user)
+
+        def may_list(mode, uid=0, gid=0):
+            info = os.stat_result((mode, 0, 0, 0, uid, gid, 0, 0, 0, 0))
+            return store.service_may_list(info)
+
+        self.assertTrue(may_list(0o755))
+        self.assertTrue(may_list(0o700, uid=700))
+        self.assertTrue(may_list(0o750, gid=700))
+        self.assertFalse(may_list(0o744))
+        self.assertFalse(may_list(0o705, gid=700))
 
     def test_temporary_key(self):
         """The operator learns that it is no use to copy it."""

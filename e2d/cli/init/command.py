@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 
 from e2d.cli.init import files, instructions, settings, store, this_machine
-from e2d.cli.init.service_needs import service_needs
+from e2d.cli.init.service_needs import proxy_notes, service_needs
 from e2d.cli.options import path_option
 from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
 from e2d.config import Configuration
@@ -106,6 +106,7 @@ def init(
     notes = [
         *machine.notes(),
         *settings.peer_notes(configuration),
+        *proxy_notes(configuration),
         *store.prepare(configuration),
     ]
     _print(*(f"Note: {note}." for note in notes), "")

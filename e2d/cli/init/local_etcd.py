@@ -15,7 +15,7 @@ from e2d.agent.client import AgentClient
 from e2d.cli.backups.access import store_threads
 from e2d.cli.init.etcd_processes import LocalEtcd
 from e2d.cli.init.etcd_routes import SET_ADDRESS, SET_FILES, Refusal, Route, find_routes
-from e2d.cli.init.store import HIDDEN_FROM_SERVICE
+from e2d.cli.init.service_needs import HIDDEN_FROM_SERVICE
 from e2d.cli.terminal import Failed
 from e2d.config.building import HostFacts
 from e2d.config.endpoints import is_loopback

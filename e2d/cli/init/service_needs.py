@@ -19,8 +19,14 @@ from e2d.support.host_cas import cas_in, host_ca_file
 
 SECRET = "SECRET"  # noqa: S105 - printed in the place of one
 
+HIDDEN_FROM_SERVICE = ("/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/")  # noqa: S108 - compared
+"""
+The directories that ``ProtectHome`` and ``PrivateTmp`` hide from e2d's systemd units.
+"""
+
 _STORE_CA = "pki/store-ca.crt"
 _CA_VARIABLES = ("AWS_CA_BUNDLE", "SSL_CERT_FILE")
+_PATH_VARIABLES = (*_CA_VARIABLES, "SSL_CERT_DIR", "AZURE_FEDERATED_TOKEN_FILE")
 
 _AZURE_SECRETS = {
     "account_key": "AZURE_STORAGE_KEY",
@@ -38,7 +44,7 @@ class ServiceNeeds:
     """
     What the service needs beside ``e2d.yaml`` to reach the store.
 
-    :param credentials: a sentence that says which were used, and which it needs.
+    :param credentials: says which were used, which it needs, and which it cannot see.
     :param variables: for its environment, with `SECRET` in the place of each secret.
     :param files: contents for ``node/``, by path.
     """
@@ -76,8 +82,33 @@ def service_needs(configuration: Configuration) -> ServiceNeeds | None:
         if cas := _private_cas(variables[name]):
             files[f"node/{_STORE_CA}"] = "\n".join([*cas, ""]).encode()
             variables[name] = f"{SERVICE_DIRECTORY}/{_STORE_CA}"
+    for name in filter(variables.get, _PATH_VARIABLES):
+        variables[name], warning = _path_for_service(name, variables[name])
+        credentials += warning
     variables |= _proxy_variables()
     return ServiceNeeds(credentials=credentials, variables=variables, files=files)
+
+
+def _path_for_service(name: str, value: str) -> tuple[str, str]:
+    """A variable's value with absolute paths, and a sentence for each hidden one."""
+    given = value.split(":") if name == "SSL_CERT_DIR" else [value]
+    paths = [os.path.abspath(path) for path in given if path]
+    return ":".join(paths), "".join(
+        f" It CANNOT see {path}: put that below {SERVICE_DIRECTORY}, and change {name}."
+        for path in paths
+        if f"{path}/".startswith(HIDDEN_FROM_SERVICE)
+        or f"{os.path.realpath(path)}/".startswith(HIDDEN_FROM_SERVICE)
+    )
+
+
+def proxy_notes(configuration: Configuration) -> Iterator[str]:
+    """Tell a user who has a proxy that a cloud's discovery does not use it."""
+    kind = configuration.discovery.type or ""
+    if kind.startswith(("aws/", "digitalocean/")) and _proxy_variables():
+        yield (
+            f"discovery by {kind} IGNORES your proxy variables: each machine must"
+            " reach the cloud's API directly"
+        )
 
 
 def _private_cas(path: str) -> list[str]:

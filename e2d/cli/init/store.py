@@ -12,18 +12,13 @@ from pathlib import Path
 
 from e2d.archive.names import is_foreign
 from e2d.cli.backups.access import store_threads
-from e2d.cli.init.service_needs import with_account
+from e2d.cli.init.service_needs import HIDDEN_FROM_SERVICE, with_account
 from e2d.cli.terminal import Failed, WrongUsage, print_note
 from e2d.config import Configuration
 from e2d.interfaces import IDaemonReactor, ISnapshotStore, RemovalDenied, StoreError
 
 _TEST_OBJECT = "e2d-init"
 _TEST_CONTENT = b"e2d init tests the store with this object. You may delete it.\n"
-
-HIDDEN_FROM_SERVICE = ("/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/")  # noqa: S108 - compared
-"""
-The directories that ``ProtectHome`` and ``PrivateTmp`` hide from e2d's systemd units.
-"""
 
 _CLOSED_TO_SERVICE = (*HIDDEN_FROM_SERVICE, "/boot/", "/etc/", "/usr/")
 """
@@ -111,10 +106,22 @@ def _closed_folders(directory: Path) -> Iterator[str]:
     """The folders that root sees to be empty, but the service's user may not read."""
     with suppress(OSError):
         for path in directory.iterdir():
-            mode = path.lstat().st_mode
-            is_closed = stat.S_ISDIR(mode) and not mode & stat.S_IROTH
+            info = path.lstat()
+            is_closed = stat.S_ISDIR(info.st_mode) and not service_may_list(info)
             if is_closed and path.name != "lost+found":
                 yield f"{path.name}/"
+
+
+def service_may_list(folder: os.stat_result) -> bool:
+    """Whether a folder's mode lets the user ``e2d`` read and enter it."""
+    needed = stat.S_IROTH | stat.S_IXOTH
+    with suppress(KeyError):
+        user = pwd.getpwnam("e2d")
+        if folder.st_uid == user.pw_uid:
+            needed = stat.S_IRUSR | stat.S_IXUSR
+        elif folder.st_gid in os.getgrouplist("e2d", user.pw_gid):
+            needed = stat.S_IRGRP | stat.S_IXGRP
+    return folder.st_mode & needed == needed
 
 
 async def _try_object(store: ISnapshotStore) -> str:
