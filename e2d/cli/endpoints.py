@@ -53,7 +53,8 @@ def endpoints(config: str | None, *, as_json: bool) -> None:
     Print the client URLs of the voters, separated by commas.
 
     \b
-    For example: etcdctl --endpoints "$(e2d endpoints)" endpoint health
+    For example:
+    NO_PROXY='*' etcdctl --endpoints "$(e2d endpoints)" endpoint health
 
     The daemon on this machine is asked first. Without one, or if -c names another file
     than the daemon's, the command finds the machines by the configuration's discovery.

@@ -57,8 +57,9 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
     For example: e2d etcdctl endpoint health
 
     Flags of etcdctl go behind its command, and replace what e2d would set: --endpoints
-    chooses a member. The daemon must be running, unless it is a backup agent, whose own
-    member is used. No proxy is used. The exit code is that of etcdctl.
+    chooses a member; snapshot save otherwise uses this node's. The daemon must be
+    running, unless it is a backup agent, whose own member is used. No proxy is used.
+    The exit code is that of etcdctl.
     """  # noqa: D301 - click's mark of a paragraph that is not wrapped
     if "ETCDCTL_ENDPOINTS" in os.environ:
         raise WrongUsage("ETCDCTL_ENDPOINTS may name another cluster: unset it")
@@ -70,7 +71,9 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
             require_address(status)
         version = status.etcd.version
         path = status.node.config
-        urls = ",".join(endpoints_of(members_of(status))) or status.etcd.client_url
+        takes_one = tuple(words[:2]) == ("snapshot", "save")
+        voters = () if takes_one else endpoints_of(members_of(status))
+        urls = ",".join(voters) or status.etcd.client_url
     except NotForAgent as agent:
         path = agent.config
         urls = member_url(load_for_client(agent.config))

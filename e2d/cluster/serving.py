@@ -120,8 +120,11 @@ def data_vanished(situation: Situation) -> Halt | None:
         code=Code.VANISHED,
         reason="etcd is running but its data directory is gone: new writes will be"
         " lost when etcd stops",
-        remedy="first save its data (`etcdctl snapshot save FILE`), then put the"
-        " directory back or mount it again",
+        remedy=Advice(
+            "first save its data with ",
+            Command("e2d etcdctl snapshot save FILE"),
+            ", then put the directory back or mount it again",
+        ),
     )
 
 

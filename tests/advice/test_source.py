@@ -152,6 +152,15 @@ class MarkedTests(SynchronousTestCase):
         found = [text for source in sources().values() for text in unmarked(source)]
         self.assertFalse(found, "\n".join(found))
 
+    def test_no_proxy(self):
+        """No advised etcdctl would go through the operator's proxy."""
+        bare = re.compile(
+            r"""(?:Command\("|&& |example: |(?<!`)`|\n +)"""
+            r"etcdctl (?:--|alarm|defrag|snapshot)"
+        )
+        found = [path for path, source in sources().items() if bare.search(source)]
+        self.assertEqual(found, [])
+
     def test_noticed(self):
         """The check finds commands that are written out, and those that are made."""
         self.assertTrue(unmarked('x = "run `e2d why` or e2d" " status"'))

@@ -24,9 +24,9 @@ class Case(AgentTestCase):
         self.assertEqual(done.code, 2, done)
         self.assertNotIn("Error:", done.err)
         self.assertRegex(done.err, "(?s)Start etcd.*alarm disarm.*its clients")
-        fetch, *lines, shrink = re.findall(
-            r"^  (?:NO_PROXY=\S+ )?(e.*)", done.err, re.MULTILINE
-        )
+        fetch, *lines = re.findall(r"^  (e.*)", done.err, re.MULTILINE)
+        shrink = re.findall(r"NO_PROXY='\*' (etcdctl [^&\n]*)", done.err)
+        self.assertEqual(len(shrink), 2)
         self.assertEqual(len(lines), len(members))
         script = [f"cd {agent.root}", fetch.replace("e2d", shlex.join(E2D), 1)]
         for each in members:
@@ -44,7 +44,7 @@ class Case(AgentTestCase):
             lambda: all("finished scheduled compaction" in e.log() for e in members),
             SECONDS,
         )
-        for command in shrink.split("&&"):
+        for command in shrink:
             self.ctl(*command.split()[1:])
 
     def refused_as_other(self, agent, *commands) -> None:

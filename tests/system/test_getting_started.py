@@ -104,6 +104,7 @@ class GettingStartedTests(SynchronousTestCase):
         """Clients connect directly, but a program under a lock keeps its proxy."""
         shell = self.shells[0]
         self.sh("e2d etcdctl endpoint health --cluster", shell)
+        self.sh("e2d etcdctl snapshot save saved.db && rm saved.db", shell)
         lock = "no_proxy=own e2d etcdctl lock a printenv https_proxy NO_PROXY"
         self.assertIn(f"{PROXY}\nown,10.77.0.", self.sh(lock, shell))
         said = self.sh(f"{lock} --endpoints https://10.77.0.17:2379", shell)

@@ -37,7 +37,8 @@ Only after a restore by hand: {clients}."""
 _SHRINK = """\
 The file has history that may exceed etcd's quota, and etcd then refuses writes. So once
 all members have logged "finished scheduled compaction", run with your etcdctl options:
-  NO_PROXY='*' etcdctl defrag --cluster --command-timeout 10m && etcdctl alarm disarm"""
+  NO_PROXY='*' etcdctl defrag --cluster --command-timeout 10m &&
+    NO_PROXY='*' etcdctl alarm disarm"""
 
 
 async def recognize(client: EtcdClient, store: ISnapshotStore) -> ClusterFolder | None:

@@ -192,8 +192,11 @@ def _unusable_disk(situation: Situation) -> Refusal | None:
         )
     if not observation.data_in_place:
         return Refusal(
-            "etcd is running, but its data directory is gone: first save its data with"
-            " `etcdctl snapshot save` and stop e2d (see `e2d explain E2D-H10`)"
+            Advice(
+                "etcd is running, but its data directory is gone: first run ",
+                Command("e2d etcdctl snapshot save FILE"),
+                " and stop e2d (see `e2d explain E2D-H10`)",
+            )
         )
     problem = (
         data.reason if isinstance(data, Unreadable) else observation.recovery_problem

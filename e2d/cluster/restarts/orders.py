@@ -146,11 +146,11 @@ def _older_nodes(
         alternative = Command("e2d restart", where=ELSEWHERE)
     else:
         action = "`e2d defrag`"
-        alternative = Command("etcdctl defrag", where=ELSEWHERE)
+        alternative = Command("e2d etcdctl defrag --endpoints URL")
     return Advice(
         f"{action} needs a newer e2d on {list_names(older)}: update it there, or run ",
         alternative,
-        " on one node at a time",
+        " for one node at a time",
     )
 
 
