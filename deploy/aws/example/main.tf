@@ -31,6 +31,8 @@ module "etcd" {
   client_cidrs  = [aws_vpc.main.cidr_block]
   package       = var.package
   instance_type = local.instance_type
+
+  check_capacity = true
 }
 
 output "endpoint" {

@@ -278,34 +278,42 @@ class ModuleTests(ModuleCase):
     def test_default_quota(self):
         """The plan says how to get the vCPUs that a new account lacks."""
         self.moto.quotas = {}
-        self.assert_refused(["is 5 vCPUs", f"{ON_DEMAND_VCPUS} --desired-value 8"])
+        self.assert_refused(
+            ["is 5 vCPUs", f"{ON_DEMAND_VCPUS} --desired-value 8"], check_capacity=True
+        )
 
     @long
     def test_spot_quota(self):
         """Spot instances have their own quota, which a stopped cluster doesn't need."""
         self.moto.quotas[SPOT_VCPUS] = 7
-        self.assert_refused([SPOT_VCPUS], spot=True)
-        self.tofu.run("plan", "-var=spot=true", "-var=running=false")
+        self.assert_refused([SPOT_VCPUS], spot=True, check_capacity=True)
+        self.tofu.run(
+            "plan", "-var=check_capacity=true", "-var=spot=true", "-var=running=false"
+        )
 
     @long
     def test_quota_denied(self):
-        """A user who may not read the quota is told how to go on."""
+        """Only a user who asks for the check needs the right to read the quota."""
         self.moto.quotas = None
-        self.assert_refused(["AccessDenied", "check_capacity = false"])
-        self.tofu.run("plan", "-var=check_capacity=false")
+        self.assert_refused(
+            ["AccessDenied", "check_capacity = false"], check_capacity=True
+        )
+        self.tofu.run("plan")
 
     @long
     def test_type_not_offered(self):
         """The plan names the zone in which no instance could start."""
         self.assert_refused(
-            [f"offer m8id.large in {REGION}"], instance_type="m8id.large"
+            [f"offer m8id.large in {REGION}"],
+            instance_type="m8id.large",
+            check_capacity=True,
         )
 
     @long
     def test_bad_input(self):
         """The plan says what is wrong."""
         self.assert_refused(
-            ["1 to 24", "Give three", "IPv4", "make dist", "other names"],
+            ["1 to 24", "Give three", "IPv4", "ETCD=", "other names"],
             name="n" * 25,
             subnet_ids=make_subnets("ab"),
             client_cidrs=["10.0.0.1/16"],
