@@ -206,7 +206,7 @@ class TurnTests(SynchronousTestCase):
         self.assertIn("expires", str(turn_of(status_of(node.view.report()))))
         cluster.switch_off(holder)
         cluster.run(15.0)
-        advice = f"not back.*`e2d member remove {holder.name}`"
+        advice = f"not back.*`e2d member remove {cluster.holder()}`"
         self.assertRegex(str(cluster.reserve(other)), advice)
         self.assertRegex(str(turn_of(status_of(node.view.report()))), advice)
         with self.assertRaisesRegex(ConfigurationRefused, advice):
@@ -249,7 +249,8 @@ class TurnTests(SynchronousTestCase):
         self.assertIsNone(daemon(Reboots(3).hosts[0]).reservations.warning())
         older = ("cluster.announcement", "reservations=True", "reservations=False")
         first, second, _ = Reboots(3, parts=changed(older)).hosts
-        self.assertIn(second.name, str(daemon(first).reservations.warning()))
+        name = daemon(second).view.report().node.name
+        self.assertIn(name, str(daemon(first).reservations.warning()))
 
     def test_two_commands(self) -> None:
         """Neither gives back a turn that the other relies on."""
