@@ -13,7 +13,7 @@ from attrs import evolve
 from twisted.trial.unittest import SkipTest
 
 from e2d.etcd.data.wal import ENTRY_RECORD, log_files, read_newest_head
-from e2d.etcd.data.wal_commit import _append, _message
+from e2d.etcd.data.wal_commit import _message, append_records
 from e2d.etcd.data.wal_tail import read_tail, records_backwards
 from e2d.interfaces import JobFailed
 from e2d.model import ClusterID, LogPosition, SurvivorSource
@@ -193,7 +193,7 @@ class SurvivorTests(ScratchTestCase):
             _message(1, last.term, last.index + 2, _message(2, 1, own)),
             _message(0, last.term, last.index + 3, put),
         ]
-        _append(self.wal, [(ENTRY_RECORD, each) for each in entries])
+        append_records(self.wal, [(ENTRY_RECORD, each) for each in entries])
         await self.recovered(b"last")
 
     async def corrupt(self, etcd: EtcdLine, member_id: int | None) -> None:
