@@ -51,6 +51,9 @@ _LEAVING = b"/.e2d/leaving/"
 _ASKED = b"/.e2d/asked/"
 _DEPARTED = b"/.e2d/departed/"
 
+LEADER_SUFFIX = b"/leader"
+"""The end of the leased key in which Patroni names its primary."""
+
 VOLATILE = b"/_e2d/"
 VOLATILE_END = b"/_e2d0"
 """

@@ -366,6 +366,12 @@ class IEtcdClient(Interface):
         :raises EtcdRefused: ``NOT_FOUND``: the lease has expired or was revoked.
         """
 
+    async def leases() -> Sequence[LeaseID]:
+        """All leases that the connected member knows."""
+
+    async def lease_keys(lease: LeaseID) -> Sequence[bytes]:
+        """The keys of a lease, in any order; none if it has ended."""
+
     async def revoke_lease(lease: LeaseID) -> None:
         """End a lease and delete its keys."""
 

@@ -64,6 +64,12 @@ _FIELDS: dict[str, dict[str, tuple[int, str]]] = {
         "dbSizeInUse": (9, "int64"),
         "isLearner": (10, "bool"),
     },
+    "LeaseStatus": {"ID": (1, "int64")},
+    "LeaseLeasesRequest": {},
+    "LeaseLeasesResponse": {
+        "header": (1, "ResponseHeader"),
+        "leases": (2, "*LeaseStatus"),
+    },
     "AuthStatusRequest": {},
     "AuthStatusResponse": {"authRevision": (3, "uint64")},
     "WatchCreateRequest": {

@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from e2d.archive.rows import split_row
-from e2d.cluster.etcd_keys import PREFIX, VOLATILE
+from e2d.cluster.etcd_keys import LEADER_SUFFIX, PREFIX, VOLATILE
 from e2d.interfaces import KeyValue
 from e2d.model.changes import Change
 from e2d.undo.temporary_files import require_space, scratch_database
@@ -85,6 +85,11 @@ class Difference(NamedTuple):
     def is_own(self) -> bool:
         """Whether the key is one of e2d's own, which describe the present cluster."""
         return self.key.startswith((PREFIX, VOLATILE))
+
+    @property
+    def named_leader(self) -> bool:
+        """Whether its past value could make a second leader, as with Patroni."""
+        return bool(self.lease) and self.key.endswith(LEADER_SUFFIX)
 
 
 class Comparison:

@@ -149,6 +149,7 @@ class Fate(StrEnum):
     ADDED = "left_added"
     LEASE_GONE = "lease_gone"
     OWN = "own"
+    LEADER = "leader"
     STALE_INDEX = "stale_index"
     RACED = "written_meanwhile"
     TOO_LARGE = "too_large"
@@ -277,6 +278,8 @@ class UndoPlan:
         is_left = self.undoes_marks and usual is Fate.CHANGED
         if is_left and was_marked_since(difference.was, difference.now):
             usual = Fate.OVERWRITTEN
+        if difference.named_leader and usual in _WRITTEN:
+            return Fate.LEADER
         return Fate.LEASE_GONE if difference.lease_gone and usual in _WRITTEN else usual
 
 

@@ -261,7 +261,10 @@ class EtcdKeysContract(DrivenTests):
         assert held is not None
         self.assertEqual(held.lease, lease)
         self.assertEqual(await self.client.keep_lease(lease), 60)
+        self.assertIn(lease, await self.client.leases())
+        self.assertEqual(await self.client.lease_keys(lease), [self.below])
         await self.client.revoke_lease(lease)
+        self.assertEqual(await self.client.lease_keys(lease), [])
         self.assertIsNone(await self.client.get(self.below))
         missing = ("NOT_FOUND", "etcdserver: requested lease not found")
         for asked in (self.client.keep_lease(lease), self.client.revoke_lease(lease)):

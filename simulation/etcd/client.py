@@ -292,6 +292,16 @@ class FakeEtcdClient:
         self._cluster.renew(lease, ttl)
         return ttl
 
+    async def leases(self) -> Sequence[LeaseID]:
+        """As this member sees them."""
+        await self._answering()
+        return list(self._node.replica.store.leases)
+
+    async def lease_keys(self, lease: LeaseID) -> Sequence[bytes]:
+        """Passed on to the leader."""
+        await self._with_quorum()
+        return self._node.replica.store.lease_keys(lease)
+
     async def revoke_lease(self, lease: LeaseID) -> None:
         """With quorum."""
         await self._with_quorum()

@@ -254,9 +254,13 @@ class Store:
     def revoke(self, lease: LeaseID) -> None:
         """As `IEtcdClient.revoke_lease`."""
         self._check_lease(lease)
-        held = self._range(b"\0", b"\0", self.revision)
-        self._write([Delete(item.key) for item in held if item.lease == lease])
+        self._write([Delete(key) for key in self.lease_keys(lease)])
         del self.leases[lease]
+
+    def lease_keys(self, lease: LeaseID) -> list[bytes]:
+        """As `IEtcdClient.lease_keys`."""
+        held = self._range(b"\0", b"\0", self.revision)
+        return [item.key for item in held if item.lease == lease]
 
     # -- inside ---------------------------------------------------------------------
 

@@ -77,6 +77,14 @@ class PlanTests(SynchronousTestCase):
             },
         )
 
+    def test_leader(self) -> None:
+        """A former leader does not get its key back, even if its lease lives."""
+        past = {b"a/leader": (b"1", 5), b"b/leader": (b"1", 5), b"team/leader": b"1"}
+        comparison = compared(past, {b"a/leader": b"2"})
+        tally, _ = UndoPlan(comparison, overwrite=True).preview()
+        self.assertCountEqual(tally.keys[Fate.LEADER], [b"a/leader", b"b/leader"])
+        self.assertEqual(tally.keys[Fate.PUT_BACK], [b"team/leader"])
+
     def test_many(self) -> None:
         """All are counted and measured, but not all are named."""
         past = {b"%d" % number: bytes(1000) for number in range(2 * MAX_NAMED_KEYS)}
@@ -260,7 +268,7 @@ class SimulationTests(SynchronousTestCase):
                 self.fail(f"seed {seed}: {error}")
             fates += story.done.counts
             reruns += story.runs - 1
-        self.assertEqual({*fates}, {*Fate} - {Fate.OWN, Fate.STALE_INDEX})
+        self.assertEqual({*fates}, {*Fate} - {Fate.OWN, Fate.LEADER, Fate.STALE_INDEX})
         self.assertGreater(reruns, len(SEEDS) // 10)
 
     def caught(self, finding, old, new) -> None:

@@ -41,6 +41,8 @@ When every member has its directory, stop etcd and any API servers on ALL machin
 _STOP = """\
 With systemd, that is `systemctl stop etcd`. With kubeadm, in /etc/kubernetes/manifests:
 `mv etcd.yaml kube-apiserver.yaml kube-controller-manager.yaml kube-scheduler.yaml ..`
+With Patroni, also stop its replicas until the right server leads again: the backup may
+name a former leader, which would become a second primary.
 """
 
 _UNCHECKED = """\

@@ -612,7 +612,7 @@ def _describe_fencing(situation: Situation, order: RecoveryOrder) -> Iterator[st
     size = situation.policy.required_size
     yield (
         f"The new cluster has a target size of {size}; its keys under /_e2d/ are"
-        " deleted."
+        " deleted, and so is any leader key of Patroni."
     )
     yield f"The voters to be replaced: {describe_fences(all_fences)}."
     if is_assumed(all_fences):

@@ -367,6 +367,16 @@ class EtcdClient:
             raise EtcdRefused("NOT_FOUND", "etcdserver: requested lease not found")
         return int(reply.TTL)
 
+    async def leases(self) -> Sequence[LeaseID]:
+        """List all leases."""
+        reply = await self.call(methods.LEASE_LEASES, {})
+        return [LeaseID(lease.ID) for lease in reply.leases]
+
+    async def lease_keys(self, lease: LeaseID) -> Sequence[bytes]:
+        """List the keys of a lease."""
+        reply = await self.call(methods.LEASE_TIME_TO_LIVE, {"ID": lease, "keys": True})
+        return list(reply.keys)
+
     async def revoke_lease(self, lease: LeaseID) -> None:
         """Revoke a lease, which deletes its keys."""
         await self.call(methods.LEASE_REVOKE, {"ID": lease})
