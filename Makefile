@@ -168,6 +168,7 @@ long-programs: programs
 	@scripts/fetch-radosgw || test -z "$$CI"
 	@scripts/fetch-kubernetes || test -z "$$CI"
 	@scripts/fetch-haproxy || test -z "$$CI"
+	@scripts/fetch-patroni || test -z "$$CI"
 	@test "$$(id -u)" != 0 || scripts/make-debian-root || test -z "$$CI"
 	@test "$$(id -u)" != 0 || scripts/make-debian-root 12 || test -z "$$CI"
 
@@ -194,6 +195,7 @@ docs: $(VENV)/.installed-check  ## build/docs and build/apidocs; warnings are er
 
 bench: $(VENV)/.installed-test  ## each promise about speed, measured side by side
 	@scripts/fetch-rclone
+	@scripts/fetch-patroni
 	@scripts/fetch-radosgw
 	@$(with_etcd) && export PATH && for script in $(benchmarks); do \
 		echo "== $$script"; $(bin)/python $$script || exit 1; done

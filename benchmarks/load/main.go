@@ -6,7 +6,7 @@
 // when its standard input is closed and all requests have succeeded.
 //
 // With -fill it writes data instead, and deletes half of it again. For other uses see
-// changes.go.
+// changes.go and application.go.
 package main
 
 import (
@@ -152,6 +152,9 @@ func fragment(client *clientv3.Client) {
 
 func main() {
 	flag.Parse()
+	if *application != "" {
+		runApplication()
+	}
 	client, err := clientv3.New(clientv3.Config{Endpoints: flag.Args(), Logger: zap.NewNop()})
 	check(err)
 	switch {

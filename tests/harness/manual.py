@@ -16,12 +16,14 @@ from tests.harness.clusters import RESEATING
 from tests.harness.machines import Machine
 from tests.harness.watching import until
 
-__all__ = ["Reader", "Shell", "shell_at", "shell_of"]
+__all__ = ["Reader", "Shell", "shell_at", "shell_of", "type_block"]
 
 Shell = Callable[[str], subprocess.CompletedProcess[str]]
 """Runs a command line somewhere. All that it prints is in ``stdout``."""
 
-_LOOKS = re.compile(r"e2d status|etcdctl (.* )?(get|endpoint health)\b")
+_LOOKS = re.compile(
+    r"e2d status|patronictl .* list|etcdctl (.* )?(get|endpoint health)\b"
+)
 """Commands that a person repeats until they show what the page says."""
 
 
@@ -54,12 +56,16 @@ class Reader:
 
     def type_again(self, number: int, *shells: Shell) -> None:
         """The same with an earlier block; the first has the number 1."""
-        block = self._blocks[number - 1]
-        for word, value in self.blanks.items():
-            block = block.replace(word, value)
-        for shell in shells:
-            for command in commands(block):
-                _type(shell, command)
+        type_block(self._blocks[number - 1], self.blanks, *shells)
+
+
+def type_block(block: str, blanks: Mapping[str, str], *shells: Shell) -> None:
+    """Fill in a block's blanks, and type it into one shell after the other."""
+    for word, value in blanks.items():
+        block = block.replace(word, value)
+    for shell in shells:
+        for command in commands(block):
+            _type(shell, command)
 
 
 def _type(shell: Shell, command: Command) -> None:
