@@ -22,6 +22,16 @@ from e2d.pki.issuing import (
 
 USAGE_WORDS = {SERVER_AUTH: "server", CLIENT_AUTH: "client"}
 
+_GATEWAY_SUBJECT = x509.Name(
+    [x509.NameAttribute(x509.OID_ORGANIZATION_NAME, "etcd-server")]
+)
+"""
+The subject of a server certificate that the JSON gateway uses. It names no etcd user.
+
+A JSON request with neither a token nor an ``Accept`` header gets the rights of the
+gateway's common name: see ``AuthInfoFromTLS`` in etcd's ``server/auth/store.go``.
+"""
+
 MAX_NAMES = 100
 """
 The number of names in a certificate beyond which no optional name is added.
@@ -54,6 +64,8 @@ class LeafNeeds:
     :param names: the subject alternative names that the configuration asks for.
     :param optional_names: further names and addresses that the host has now. A
         certificate that another tool issued is not replaced just because it lacks them.
+    :param for_gateway: whether the JSON gateway is the only client on this node that
+        uses the certificate.
     """
 
     kind: LeafKind
@@ -61,6 +73,7 @@ class LeafNeeds:
     more_usages: tuple[x509.ObjectIdentifier, ...] = ()
     names: tuple[x509.GeneralName, ...] = ()
     optional_names: tuple[x509.GeneralName, ...] = ()
+    for_gateway: bool = False
     lifetime: timedelta
     renew_before: timedelta
 
@@ -139,8 +152,22 @@ def _fault(old: x509.Certificate, needs: LeafNeeds, authority: Authority) -> str
     for name in alt_names_of(old):
         if not authority.may_certify(name):
             return "the old certificate has a name that its CA may not certify"
+    if looks_own(old) and _drops_user(old, needs):
+        return "the old certificate names a user whose rights JSON clients would get"
     fault = fault_of(old)
     return fault and f"the old certificate {fault}"
+
+
+def _drops_user(old: x509.Certificate | None, needs: LeafNeeds) -> bool:
+    """
+    Whether the new certificate gets `_GATEWAY_SUBJECT`. A name of the operator's choice
+    stays if clients may already log in with it.
+    """
+    return needs.for_gateway and (
+        old is None
+        or old.subject == needs.kind.subject
+        or not allows_use(old, CLIENT_AUTH)
+    )
 
 
 def request_for(
@@ -153,6 +180,8 @@ def request_for(
     Clients may rely on a name that only the old certificate knows.
     """
     subject = needs.kind.subject if old is None else old.subject
+    if _drops_user(old, needs):
+        subject = _GATEWAY_SUBJECT
     usages = (*needs.usages, *(usages_of(old) if old else ()))
     kept = filter(authority.may_certify, alt_names_of(old) if old else ())
     return LeafRequest(

@@ -193,6 +193,7 @@ def leaves_of(
     }
     configured = _alt_names(_configured_hosts(configuration))
     detected = () if addresses is None else tuple(_detected_names(addresses))
+    files = [os.path.realpath(pair.cert) for pair in pairs.values() if pair]
     leaves = []
     for kind, pair in pairs.items():
         assert pair is not None
@@ -201,6 +202,7 @@ def leaves_of(
         hosts = [host for role in kinds for host in _dialled_hosts(configuration, role)]
         if certs.serves_json and LeafKind.SERVER in kinds:
             usages.append(CLIENT_AUTH)
+        is_shared = files.count(os.path.realpath(pair.cert)) > 1
         needs = LeafNeeds(
             kind=kind,
             subject=_client_subject(configuration)
@@ -209,6 +211,7 @@ def leaves_of(
             more_usages=tuple(usages),
             names=_alt_names(hosts),
             optional_names=(*configured, *detected) if hosts else (),
+            for_gateway=certs.serves_json and kind is LeafKind.SERVER and not is_shared,
             lifetime=timedelta(seconds=certs.lifetime),
             renew_before=timedelta(seconds=certs.renew_before),
         )

@@ -27,7 +27,7 @@ from e2d.etcd.process.command_line import EtcdSettings
 from e2d.etcd.process.gateway import gateway_can_work
 from e2d.model import EtcdVersion
 from e2d.pki import issuing
-from e2d.pki.certificates import names_of
+from e2d.pki.certificates import common_name_of, names_of
 from e2d.pki.issuing import CLIENT_AUTH, SERVER_AUTH
 from simulation.certificates import TestAuthority
 from tests.etcd.on_disk import at_once
@@ -157,9 +157,47 @@ class ReplacementTests(NodeTestCase):
         self.assert_repaired("server.crt")
 
     def test_json_gateway(self) -> None:
-        """The use is added when the configuration asks for it."""
+        """The use is added when the configuration asks for it, but no user."""
         self.configure(certs={"jsonGateway": True})
         self.assert_repaired("server.crt")
+        self.assertEqual(self.server_user(), "")
+
+    def server_user(self) -> str:
+        """The common name in ``server.crt``."""
+        return common_name_of(read_certificates(f"{self.pki}/server.crt")[0])
+
+    def issue_as_1_2(self) -> None:
+        """Give ``server.crt`` the default name and both uses."""
+        both = self.ca.issue("etcd-server", names=[HOST])
+        Path(both.cert).replace(self.pki / "server.crt")
+        self.e2d("certs", "generate", "server")
+        self.now += timedelta(minutes=10)
+
+    def test_gateway_loses_default_user(self) -> None:
+        """It does so at once, and a renewal without the setting adds none."""
+        self.issue_as_1_2()
+        self.configure(certs={"jsonGateway": True})
+        self.assert_repaired("server.crt")
+        self.configure()
+        self.e2d("certs", "generate", "server")
+        self.assertEqual(self.server_user(), "")
+
+    def test_gateway_keeps_operators_user(self) -> None:
+        """Scripts may log in with that certificate."""
+        self.issue_server(usages=[SERVER_AUTH, CLIENT_AUTH])
+        self.configure(certs={"jsonGateway": True})
+        self.e2d("certs", "generate", "server")
+        self.assertEqual(self.server_user(), "server")
+
+    def test_gateway_keeps_shared_user(self) -> None:
+        """E2d itself logs in with that certificate."""
+        self.issue_as_1_2()
+        for suffix in ("crt", "key"):
+            (self.pki / f"client.{suffix}").unlink()
+            (self.pki / f"client.{suffix}").symlink_to(f"server.{suffix}")
+        self.configure(certs={"jsonGateway": True})
+        self.replaced()
+        self.assertEqual(self.server_user(), "etcd-server")
 
     def test_key_of_another(self) -> None:
         """The new certificate is for the key that is there."""

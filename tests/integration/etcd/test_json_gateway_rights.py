@@ -31,6 +31,8 @@ USERS = (
     "user grant-role root root",
     "user add e2d:pw",
     "user grant-role e2d root",
+    "user add etcd-server:pw",
+    "user grant-role etcd-server root",
     "role add shop",
     "role grant-permission shop read a",
     "user add shop:pw",
