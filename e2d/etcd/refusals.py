@@ -38,9 +38,19 @@ https://github.com/grpc/grpc/blob/master/doc/connection-backoff.md
 """
 
 MAX_CLIENTS = 1000
-"""Further clients are ignored. If they displaced others, no refusal would ever last."""
+"""Further clients only cause a warning. If they displaced others, none would last."""
 
-_MAX_NAMED = 3
+_NAMED_PER_END = 3
+"""A warning names this many of the oldest clients, and as many of the newest."""
+
+_LOG = "<dataDir>/e2d/etcd.log"
+_OVERFLOW = StatusWarning(
+    WarningCode.REFUSED_CLIENTS,
+    "connections to etcd fail from too many addresses to track, so a refused client of"
+    " yours may not be named",
+    remedy=f'look for "rejected connection" in {_LOG}, and block strangers in your'
+    " firewall",
+)
 
 _MESSAGES = ("rejected connection on client endpoint", "rejected connection")
 """
@@ -50,9 +60,10 @@ https://github.com/etcd-io/etcd/blob/v3.7.4/server/embed/config_logging.go
 """
 
 _DISTRUST = "the client does not trust etcd's certificate"
+_TOO_EARLY = "the certificate is not valid yet"
 _REASONS = {
     r"x509: certificate signed by unknown": "the certificate is from another CA",
-    r"x509: certificate has expired.* is before ": "the certificate is not valid yet",
+    r"x509: certificate has expired.* is before ": _TOO_EARLY,
     r"x509: certificate has expired": "the certificate has expired",
     r"x509: ": "the certificate is not valid for a client",
     r"^remote error: tls: (bad|unknown) certificate": _DISTRUST,
@@ -97,6 +108,7 @@ class Refusals:
     _log: Logger = field(factory=lambda: Logger(namespace=__name__))
     _clients: dict[tuple[str, str], _Client] = field(factory=dict, init=False)
     _lasted_until: dict[str, float] = field(factory=dict, init=False)
+    _overflows_until: float = field(default=float("-inf"), init=False)
 
     def observe(self, line: LogLine) -> None:
         """Count a line of etcd's log if it is a refusal; log when refusals begin."""
@@ -109,6 +121,9 @@ class Refusals:
         # Each is added again, so that the one that has been quiet longest comes first.
         client = self._clients.pop((reason, host), None)
         if len(self._clients) == MAX_CLIENTS:
+            if now >= self._overflows_until:
+                self._log.warn("{reason}", reason=str(_OVERFLOW))
+            self._overflows_until = now + QUIET_SECONDS
             return
         client = client or _Client(first_at=at, last_at=at, first=now, last=now)
         client.last, client.last_at = now, at
@@ -121,9 +136,11 @@ class Refusals:
                 self._log.warn("{reason}", reason=str(self._warning(reason)))
 
     def warnings(self) -> Iterator[StatusWarning]:
-        """One warning for each reason of lasting refusals."""
+        """One warning for each reason of lasting refusals, and one for an overflow."""
         self._forget_quiet()
-        return filter(None, map(self._warning, self._lasted_until))
+        yield from filter(None, map(self._warning, self._lasted_until))
+        if self._clock.seconds() < self._overflows_until:
+            yield _OVERFLOW
 
     def _forget_quiet(self) -> None:
         while self._clients:
@@ -141,9 +158,10 @@ class Refusals:
         if not lasting:
             return None
         firsts, hosts, lasts = zip(*lasting, strict=True)
-        named = ", ".join(hosts[:_MAX_NAMED])
-        if len(hosts) > _MAX_NAMED:
-            named += f" and {len(hosts) - _MAX_NAMED} more"
+        named = ", ".join(hosts)
+        if rest := hosts[_NAMED_PER_END:-_NAMED_PER_END]:
+            named = ", ".join(hosts[:_NAMED_PER_END] + hosts[-_NAMED_PER_END:])
+            named += f" and {len(rest)} more (see {_LOG})"
         return StatusWarning(
             WarningCode.REFUSED_CLIENTS,
             f"connections to etcd from {named} have failed since"
@@ -158,6 +176,8 @@ class Refusals:
                 "give it this cluster's ca.crt, and check that server.crt has the name"
                 " that it connects to"
             )
+        if reason == _TOO_EARLY:
+            return "check the clocks of this node and of the machine that issued it"
         directory, name = os.path.split(os.path.abspath(self._ca_key or ""))
         return Advice(
             "if that is a client of yours, issue a new one with ",
@@ -166,6 +186,7 @@ class Refusals:
                 directory if name == "ca.key" else "CA_DIR",
                 where=ELSEWHERE,
             ),
+            '; a JSON client with a password needs --client-cn ""',
         )
 
 

@@ -25,10 +25,10 @@ class RefusalsTests(SynchronousTestCase):
             log=Logger(observer=self.events.append),
         )
 
-    def refuse(self, *pauses, hosts=("10.0.0.7",), port="client") -> list[str]:
+    def refuse(self, *pauses, hosts=("10.0.0.7",), port="client", why="") -> list[str]:
         """Refuse all hosts after each pause, and return the warnings."""
         message = f"rejected connection on {port} endpoint"
-        error = ("error", "x509: certificate has expired: a stranger's words")
+        error = ("error", f"x509: certificate has expired: a stranger's words{why}")
         for number, pause in enumerate(pauses):
             self.clock.advance(pause)
             for host in hosts:
@@ -42,6 +42,26 @@ class RefusalsTests(SynchronousTestCase):
         [said] = self.refuse(0, 15, 15, hosts=["[fd00::7]"])
         self.assertRegex(said, " fd00::7 .*12:00:00.*12:00:30.*expired.*certs generate")
         self.assertNotIn("stranger", said)
+        self.assertIn('--client-cn ""', said)
+
+    def test_not_valid_yet(self) -> None:
+        """A new certificate would not help."""
+        [said] = self.refuse(0, 15, 15, why=" is before 2040")
+        self.assertRegex(said, "not valid yet.*clocks")
+
+    def test_newest(self) -> None:
+        """Older strangers do not hide a client."""
+        self.refuse(0, 15, 15, hosts=[f"[fd00::{n}]" for n in range(7)])
+        [said] = self.refuse(0, 15, 15)
+        self.assertRegex(said, "10.0.0.7 and 2 more .*etcd.log")
+
+    def test_overflow(self) -> None:
+        """A client that finds no room causes a warning, until it can be named."""
+        self.refuse(0, hosts=[f"[fd00::{n}]" for n in range(MAX_CLIENTS)])
+        [said] = self.refuse(0, 15, 15)
+        self.assertRegex(said, "too many addresses.*etcd.log")
+        [said] = self.refuse(270, 15, 15)
+        self.assertIn("10.0.0.7", said)
 
     def test_brief(self) -> None:
         """A burst is no news."""
@@ -63,8 +83,8 @@ class RefusalsTests(SynchronousTestCase):
         self.assertEqual(len(self.events), 2)
 
     def test_flood(self) -> None:
-        """It makes one warning, is counted up to a limit, and displaces nobody."""
+        """It makes two warnings, is counted up to a limit, and displaces nobody."""
         self.refuse(0, 15, 15)
-        [said] = self.refuse(0, 15, 15, hosts=[f"[fd00::{n}]" for n in range(3000)])
-        self.assertRegex(said, f"from 10.0.0.7, .* and {MAX_CLIENTS - 3} more")
-        self.assertEqual(len(self.events), 1)
+        said, _ = self.refuse(0, 15, 15, hosts=[f"[fd00::{n}]" for n in range(3000)])
+        self.assertRegex(said, f"from 10.0.0.7, .* and {MAX_CLIENTS - 6} more")
+        self.assertEqual(len(self.events), 2)

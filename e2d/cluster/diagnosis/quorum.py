@@ -305,7 +305,7 @@ def no_quorum(situation: Situation) -> Halt | None:
         f" data{_moved_and_missing(presence)}",
         remedy=f"{first}check etcd's log to see why the members cannot reach each"
         " other at their peer URLs (firewalls, DNS names, certificates), or why one"
-        " does not start; to see failed connections in the log, set EtcdLogLevel: warn",
+        " does not start; if that log has no warnings, set EtcdLogLevel: warn",
     )
 
 

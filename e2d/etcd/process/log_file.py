@@ -170,13 +170,10 @@ class LogFile:
         size = os.fstat(self._descriptor).st_size
         skipped = 0
         if size < self._offset:  # another process truncated it
-            self._offset = 0
-            self._partial = b""
-            self._overlong = False
+            self._skip_to(0)
         elif size - self._offset > _BACKLOG_LIMIT_BYTES:
             skipped = size - _READ_BYTES - self._offset
-            self._offset = size - _READ_BYTES
-            self._partial = b""
+            self._skip_to(size - _READ_BYTES)
             self._overlong = True
         if size == self._offset:
             return LogBatch(lines=(), skipped_bytes=skipped)
@@ -185,9 +182,14 @@ class LogFile:
         more = self._offset < size
         is_tight = spare_bytes(self._descriptor) < size  # so the old copy gives way too
         limit = min(self._limit_bytes, _READ_BYTES) if is_tight else self._limit_bytes
+        lines = self._split(data)
+        if more and size > limit + _BACKLOG_LIMIT_BYTES:  # it may never catch up
+            skipped += size - self._offset
+            self._skip_to(size)
+            more = False
         if not more and size > limit:
             self._rotate(self._descriptor, 2 * limit)
-        return LogBatch(lines=self._split(data), skipped_bytes=skipped, more=more)
+        return LogBatch(lines=lines, skipped_bytes=skipped, more=more)
 
     def take_partial_line(self) -> bytes:
         """
@@ -196,6 +198,11 @@ class LogFile:
         rest = self._partial
         self._partial = b""
         return rest
+
+    def _skip_to(self, offset: int) -> None:
+        self._offset = offset
+        self._partial = b""
+        self._overlong = False
 
     def _split(self, data: bytes) -> list[bytes]:
         *ended, rest = data.split(b"\n")
@@ -345,10 +352,11 @@ class LogFollower:
                 reason=str(error),
             )
             return False
-        if batch.skipped_bytes:
+        if batch.skipped_bytes and not self._is_repeated("bytes were skipped"):
             self._log.warn(
                 "{bytes} bytes of etcd's log were skipped, because etcd writes it"
-                " faster than e2d can read it; set a less verbose EtcdLogLevel",
+                " faster than e2d can read it; see what fills {path} and {path}.1",
+                path=self._file.path,
                 bytes=batch.skipped_bytes,
             )
         for line in batch.lines:

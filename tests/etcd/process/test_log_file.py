@@ -136,6 +136,15 @@ class LogFileTests(SynchronousTestCase):
         self.assertEqual(batch.skipped_bytes, 5_000_000 - 256 * 1024)
         self.assertEqual(set(batch.lines), {b"line"})
 
+    def test_always_behind(self) -> None:
+        """The log is rotated though the reader never catches up. No line is torn."""
+        self.file.open()
+        line = b"x" * 999
+        for _ in range(30):
+            self._write((line + b"\n") * 270)
+            self.assertEqual(set(self._lines()), {line})
+            self.assertLess(os.stat(self.path).st_size, 5_000_000)
+
     def test_symbolic_link(self) -> None:
         """A symbolic link at the place of the log is not followed."""
         link = self.mktemp()
@@ -195,6 +204,15 @@ class LogFollowerTests(SynchronousTestCase):
         self._finish(follower.stop())
         self.assertEqual([line.message for line in seen], ["slow", "grpc"])
         self.assertEqual((self.lines, len(self.events)), (["grpc"], 1))
+
+    def test_flood(self) -> None:
+        """Skipped bytes are reported once in half an hour."""
+        for seconds, warnings in ((0, 1), (1799, 1), (1, 2)):
+            self.clock.advance(seconds)
+            self._finish(self.follower.start())
+            os.write(self.writer, _LONG * 15)
+            self._finish(self.follower.stop())
+            self.assertEqual(len(self.events), warnings)
 
     def test_quiet(self) -> None:
         """A quiet log is read every three seconds, and each second after a line."""
