@@ -1,5 +1,6 @@
 """``e2d snapshot restore --to-dir``, and the commands that it prints."""
 
+import hashlib
 import json
 import os
 import re
@@ -8,7 +9,8 @@ import shutil
 import signal
 import subprocess
 
-from e2d.etcd.data.database import open_unused_database
+from e2d.etcd.data.database import open_unused_database, read_applied_index
+from e2d.etcd.data.first_index import _set_in_database
 from tests.harness.agents import SECONDS, keys_of, swap_in, wipe
 from tests.harness.daemon import E2D
 from tests.harness.disks import mount_disk
@@ -179,6 +181,24 @@ class OtherTests(Case):
         self.assertIn("Patroni", agent.command(*BUILD, file, two, *attempt.split()))
         shutil.rmtree(agent.root / "new dir")
         self.assertNotIn("Patroni", agent.command(*BUILD, file, two))
+
+    def test_snapshot_ahead_of_the_clock(self) -> None:
+        """The index is above that of the snapshot, also with the printed attempt."""
+        (member,) = self.plain()
+        agent = self.agent(member)
+        file = agent.root / "saved.db"
+        self.etcds.etcdctl("snapshot", "save", str(file))
+        _set_in_database(str(file), 8 * 10**15)
+        content = file.read_bytes()
+        file.write_bytes(content + hashlib.sha256(content).digest())
+        two = f"--initial-cluster=n1={member.peer_url},n2={self.etcds.new_peer_url()}"
+        words = (*BUILD, str(file), two)
+        built = f"{agent.root}/new dir/member/snap/db"
+        attempt = re.search(r"--attempt \S+", agent.command(*words))[0]
+        self.assertEqual(read_applied_index(built), 8_000_100_000_000_000)
+        shutil.rmtree(agent.root / "new dir")
+        agent.command(*words, *attempt.split())
+        self.assertEqual(read_applied_index(built), 8_000_100_000_000_000)
 
     def test_other_addresses(self) -> None:
         """The flags in etcd's file show that the old list does not fit."""

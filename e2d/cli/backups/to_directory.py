@@ -161,7 +161,6 @@ class RestoreToDirectory:
         directory = os.path.realpath(self._directory)
         label, above, *index, _ = str(own.token).split("-")
         first_index = int(index[0]) if index else 0
-        own = evolve(own, first_index=first_index)
         request = RestoreRequest(
             source=SnapshotSource(GIVEN_FILE),
             name=SCRATCH_MEMBER.name,
@@ -176,6 +175,12 @@ class RestoreToDirectory:
             with work.locked():
                 await fetch_given(self._fetcher, self._backup, work)
             old_index = read_applied_index(work.given_snapshot)
+            if attempt is None:
+                first_index = max(first_index, _index_above(old_index))
+                token = f"{label}-{above}-{first_index}-"
+                token = await self._pool.run(partial(self._with_checksum, token, own))
+                own = evolve(own, token=token)
+            own = evolve(own, first_index=first_index)
             line = read_stored_line(work.given_snapshot)
             line = line or parse_line(self._backup.etcd_version)
             settings = await self._for_line(line)
@@ -271,9 +276,12 @@ class RestoreToDirectory:
 def _new_attempt(heartbeat: ClusterHeartbeat | None) -> str:
     """A value for ``--attempt``, without its checksum; see Note [One attempt]."""
     revision = heartbeat.revision if heartbeat else 0
-    known = heartbeat.raft_index if heartbeat else 0
-    index = choose_first_index(datetime.now(UTC), known)  # noqa: TID251 - a command
+    index = _index_above(heartbeat.raft_index if heartbeat else 0)
     return f"{secrets.token_hex(4)}-{revision}-{index}-"
+
+
+def _index_above(known: int) -> int:
+    return choose_first_index(datetime.now(UTC), known)  # noqa: TID251 - a command
 
 
 def _require_unused(directory: Path) -> None:

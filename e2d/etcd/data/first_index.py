@@ -35,6 +35,13 @@ from e2d.model.recovery import MIN_RESTORED_INDEX
 _UNSEEN_ENTRIES = MIN_RESTORED_INDEX
 """How far a cluster may be beyond its last known index: a month of 38,000 a second."""
 
+_MIN_MARGIN = 10**7
+"""
+The margin while the clock is plausible: four minutes of 38,000 entries a second.
+
+The clock makes up for it in ten seconds, so repeated restores do not run away from it.
+"""
+
 _MAX_KNOWN_INDEX = 1 << 62
 """A higher index is damage, and a heartbeat could not hold the ones after it."""
 
@@ -44,12 +51,12 @@ def choose_first_index(now_at: datetime, *known: int) -> int:
     Choose the Raft index at which a restored cluster begins; see Note [Old tokens].
 
     :param known: indexes that earlier clusters have reached. They matter only if this
-        clock is behind the one of an earlier restore.
+        clock is behind the one of an earlier restore, or barely ahead.
     """
     by_clock = int(now_at.timestamp() * 1_000_000)
     highest = max((index for index in known if index < _MAX_KNOWN_INDEX), default=0)
-    if by_clock > max(highest, MIN_RESTORED_INDEX):
-        return by_clock
+    if by_clock > max(highest - _UNSEEN_ENTRIES, MIN_RESTORED_INDEX):
+        return max(by_clock, highest + _MIN_MARGIN)
     return highest + _UNSEEN_ENTRIES
 
 

@@ -13,8 +13,19 @@ class ChoiceTests(SynchronousTestCase):
     """The index at which a restored cluster begins."""
 
     def test_clock(self) -> None:
-        """It never runs ahead of a right clock, which may be all that is left later."""
-        self.assertEqual(choose_first_index(NOW, 5, 2 * 10**15 - 1), 2 * 10**15)
+        """It follows a right clock, which may be all that is left later."""
+        self.assertEqual(choose_first_index(NOW, 5, 2 * 10**15 - 10**7), 2 * 10**15)
+
+    def test_clock_barely_ahead(self) -> None:
+        """The old cluster may have gone beyond its last known index."""
+        self.assertEqual(choose_first_index(NOW, 2 * 10**15 - 1), 2_000_000_009_999_999)
+
+    def test_repeated(self) -> None:
+        """Six restores in one instant get only a minute ahead of the clock."""
+        index = choose_first_index(NOW)
+        for _ in range(6):
+            index = choose_first_index(NOW, index)
+        self.assertEqual(index, 2_000_000_060_000_000)
 
     def test_clock_behind(self) -> None:
         """It is well above the highest index known."""
