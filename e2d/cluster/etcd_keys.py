@@ -224,6 +224,8 @@ class ClusterKeys:
         ``/_e2d/``; None if none.
     :param restored_as_of: the time of the backup that this generation was restored
         from, if known.
+    :param tokens_hang_since: the time of the restore, if it did not raise the Raft
+        index and authentication is on. `read_keys` cannot know that.
     :param size: the target number of voters; None if it has not been written yet.
     :param change: the membership change under way and the node that makes it, in a
         line; None if there is none.
@@ -243,6 +245,7 @@ class ClusterKeys:
     put_back: bytes | None = None
     restored: ClusterID | None = None
     restored_as_of: datetime | None = None
+    tokens_hang_since: datetime | None = field(default=None, eq=False)
     size: SizeInForce | None = None
     change: str | None = None
     joining: JoiningRecord | None = None
@@ -478,6 +481,11 @@ def _restored_as_of(value: bytes | None, generation: int) -> datetime | None:
     record = fields_in(value)
     is_own = record.if_valid("generation", check.integer) == generation
     return record.if_valid("as_of", _time) if is_own else None
+
+
+def read_restore_time(value: bytes) -> datetime | None:
+    """Decode the value of `VOLATILE_MARKER`; None if it is invalid."""
+    return Fields({"at": value.decode("ascii", "replace")}).if_valid("at", _time)
 
 
 def read_size(value: bytes | None) -> SizeInForce | None:

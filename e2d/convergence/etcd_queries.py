@@ -14,6 +14,7 @@ answers the query for its status alone, so a denial of that proves nothing.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping, Sequence
+from datetime import datetime
 from typing import TypeVar
 
 from attrs import define, evolve, field, frozen
@@ -22,7 +23,15 @@ from twisted.internet import defer
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from e2d.cluster.etcd_keys import LINEAGE, PREFIX, RANGE_END, ClusterKeys, read_keys
+from e2d.cluster.etcd_keys import (
+    LINEAGE,
+    PREFIX,
+    RANGE_END,
+    VOLATILE_MARKER,
+    ClusterKeys,
+    read_keys,
+    read_restore_time,
+)
 from e2d.cluster.maintenance.compaction import DUMMY_MEMBER_ID
 from e2d.interfaces import (
     EtcdDenied,
@@ -40,6 +49,7 @@ from e2d.model import (
     MemberID,
     format_id,
 )
+from e2d.model.recovery import MIN_RESTORED_INDEX
 
 _T = TypeVar("_T")
 
@@ -97,6 +107,7 @@ class EtcdQueries:
     _clock: IReactorTime
     _client: IEtcdClient
     _peers: IEtcdPeers
+    _hang_since: dict[ClusterID, datetime | None] = field(factory=dict)
 
     async def ask(self, other_urls: Sequence[Sequence[str]] = ()) -> Answers:
         """
@@ -124,6 +135,8 @@ class EtcdQueries:
         ]
         known = None if isinstance(members, EtcdError) else tuple(members)
         own_status = None if isinstance(status, EtcdError) else status
+        if own_status is not None and isinstance(keys, ClusterKeys):
+            keys = await self._with_old_tokens(keys, own_status)
         unproved = None
         if own_status is not None and isinstance(members, EtcdUnavailable):
             unproved = await self._within_limit(self._client.members_serializable())
@@ -174,6 +187,26 @@ class EtcdQueries:
         item = await self._client.get(LINEAGE)
         keys = read_keys([(LINEAGE, item.value)] if item else [])
         return evolve(keys, undecodable=frozenset({PREFIX}))
+
+    async def _with_old_tokens(
+        self, keys: ClusterKeys, status: EtcdStatus
+    ) -> ClusterKeys:
+        """
+        Add ``tokens_hang_since`` to the keys.
+
+        Etcd is asked once for each restore, because it logs a warning each time.
+        """
+        cluster = status.cluster_id
+        if keys.restored != cluster or not 0 < status.raft_index < MIN_RESTORED_INDEX:
+            return keys
+        if cluster not in self._hang_since:
+            await self._within_limit(self._ask_about_restore(cluster))
+        return evolve(keys, tokens_hang_since=self._hang_since.get(cluster))
+
+    async def _ask_about_restore(self, cluster: ClusterID) -> None:
+        has_logins = await self._client.auth_enabled()
+        marker = await self._client.get(VOLATILE_MARKER) if has_logins else None
+        self._hang_since[cluster] = read_restore_time(marker.value) if marker else None
 
     async def received_bytes(
         self, leader: MemberID, members: Sequence[EtcdMember]

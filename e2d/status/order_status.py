@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import timedelta
 
 from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
@@ -17,7 +18,6 @@ from e2d.cluster.restarts.rules import next_to_restart, restart_obstacle, restar
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import list_names
 from e2d.model import JobKind, MemberID, NodeStatus
-from e2d.model.recovery import MIN_RESTORED_INDEX
 from e2d.model.warning_codes import WarningCode
 from e2d.status.report import RecoveryReport, RestartReport
 from e2d.status.text import turn_text
@@ -54,15 +54,14 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
 
 def old_tokens_may_hang(situation: Situation) -> bool:
     """
-    Whether the cluster was restored by an e2d that did not raise its Raft index.
+    Whether a restore in the last day may have left clients with a password hanging.
 
     See Note [Old tokens] in ``e2d/etcd/data/first_index.py``.
     """
     keys = situation.observation.keys
-    status = situation.observation.status
-    if keys is None or status is None or keys.restored != status.cluster_id:
+    if keys is None or keys.tokens_hang_since is None:
         return False
-    return 0 < status.raft_index < MIN_RESTORED_INDEX
+    return situation.observation.now_at - keys.tokens_hang_since < timedelta(days=1)
 
 
 def recovery_warnings(

@@ -365,7 +365,8 @@ class RecoveryReport:
     :param as_of: the time up to which the restored backup had all writes; None if
         unknown.
     :param old_tokens_may_hang: whether an older e2d made the last restore, so that etcd
-        may never answer a client that logged in before it.
+        may never answer a client that logged in before it. False after a day, and
+        without authentication.
     """
 
     generation: int | None = None

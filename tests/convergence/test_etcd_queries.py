@@ -13,7 +13,9 @@ from twisted.internet.defer import Deferred
 from e2d.cluster.etcd_keys import (
     LINEAGE,
     PREFIX,
+    RESTORED,
     SIZE,
+    VOLATILE_MARKER,
     ClusterKeys,
     SizeInForce,
     departed_key,
@@ -312,3 +314,37 @@ class RemovedTests(AskingCase):
         asking = Deferred.fromCoroutine(self.queries.is_removed(self.gone, urls))
         self.clock.pump([0.5] * 4)
         self.assertFalse(self.successResultOf(asking))
+
+
+class LoginClient(HurtClient):
+    """A member with authentication."""
+
+    probes = 0
+
+    async def auth_enabled(self) -> bool:
+        """It is on."""
+        self.probes += 1
+        return True
+
+
+class OldTokenTests(AskingCase):
+    """A cluster that was restored at a low Raft index."""
+
+    def setUp(self) -> None:
+        """It has the keys that e2d 1.2 writes."""
+        super().setUp()
+        cluster = format_id(self.asked().status.cluster_id)
+        self.put(RESTORED, f'{{"cluster": "{cluster}"}}'.encode())
+        self.put(VOLATILE_MARKER, b"2026-05-04T03:02:01Z")
+
+    def test_without_authentication(self) -> None:
+        """No client has a token."""
+        self.assertIsNone(self.asked().keys.tokens_hang_since)
+
+    def test_with_authentication(self) -> None:
+        """The time of the restore is known, and etcd is asked only once."""
+        machine = self.world.machines[self.leader]
+        client = LoginClient(world=self.world, origin=machine, url=machine.client_url)
+        queries = self.make_queries(client, self.peers)
+        times = [str(self.asked(queries).keys.tokens_hang_since) for _ in range(2)]
+        self.assertEqual((times, client.probes), (["2026-05-04 03:02:01+00:00"] * 2, 1))

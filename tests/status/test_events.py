@@ -448,22 +448,27 @@ class TroubleTests(EventCase):
         )
         self.assertIn("may be lost", self.log.events[2].text)
 
-    def restored_at(self, index: int) -> str:
-        """The text of the event for a cluster that was restored at a Raft index."""
+    def restored(self, **keys) -> str:
+        """The text of the event for a cluster that was restored."""
         self.turn()
         self.turn(BLIND, DUE)
-        new = keyed(restored=ClusterID(9), generation=2)
-        status = evolve(new.status, cluster_id=ClusterID(9), raft_index=index)
+        new = keyed(restored=ClusterID(9), generation=2, **keys)
+        status = evolve(new.status, cluster_id=ClusterID(9))
         self.turn(evolve(new, status=status))
         return self.log.events[2].text
 
     def test_restored_by_an_older_node(self) -> None:
         """The event says which clients to restart."""
-        self.assertIn("password", self.restored_at(12))
+        self.assertIn("password", self.restored(tokens_hang_since=WELL.now_at))
+
+    def test_restored_a_day_ago(self) -> None:
+        """That advice has ended."""
+        since = WELL.now_at - timedelta(days=1)
+        self.assertNotIn("password", self.restored(tokens_hang_since=since))
 
     def test_restored_above_old_tokens(self) -> None:
         """No client needs a restart."""
-        self.assertRegex(self.restored_at(10**15), "may be lost.$")
+        self.assertRegex(self.restored(), "may be lost.$")
 
     def test_start_in_a_restored_cluster(self) -> None:
         """An old restore is no news."""
