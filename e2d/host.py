@@ -15,13 +15,13 @@ from attrs import evolve
 
 from e2d.config.building import HostFacts
 from e2d.config.endpoints import is_ip
+from e2d.config.host_addresses import AddressDecision, ChosenAddress, MemberAddress
 from e2d.config.own_address import (
     AddressSettings,
     HostNetwork,
     decide_address,
     usable_addresses,
 )
-from e2d.model.host_addresses import AddressDecision, ChosenAddress, MemberAddress
 from e2d.support.config_directory import directory_of
 
 _LOOKUP_SECONDS = 2.0

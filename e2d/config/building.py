@@ -22,6 +22,13 @@ from e2d.config.endpoints import (
     is_loopback,
     is_unspecified,
 )
+from e2d.config.host_addresses import (
+    AddressDecision,
+    ChosenAddress,
+    MissingAddress,
+    Subnet,
+    parse_ip,
+)
 from e2d.config.keys import ALPHA, keys_of, sections_of
 from e2d.config.own_address import NO_ADDRESS, AddressSettings
 from e2d.config.problems import Findings, quoted, suggestion_for
@@ -38,13 +45,6 @@ from e2d.config.sections.snapshot import (
 )
 from e2d.config.settings import Settings
 from e2d.model import Address
-from e2d.model.host_addresses import (
-    AddressDecision,
-    ChosenAddress,
-    MissingAddress,
-    Subnet,
-    parse_ip,
-)
 
 T = TypeVar("T")
 

@@ -15,6 +15,7 @@ from e2d.config.endpoints import (
     is_loopback,
     is_unspecified,
 )
+from e2d.config.host_addresses import MissingAddress
 from e2d.config.keys import ALPHA
 from e2d.config.problems import Findings, quoted
 from e2d.config.sections.discovery import NEEDED_BY_TYPE
@@ -31,7 +32,6 @@ from e2d.config.sections.snapshot import (
 )
 from e2d.config.settings import Settings
 from e2d.model import Address
-from e2d.model.host_addresses import MissingAddress
 from e2d.model.warning_codes import WarningCode
 
 _MAXIMUM_SOCKET_BYTES = 107

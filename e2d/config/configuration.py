@@ -20,6 +20,7 @@ from e2d.config.endpoints import (
     EndpointKind,
     WrittenEndpoint,
 )
+from e2d.config.host_addresses import AddressDecision, Subnet
 from e2d.config.keys import ALPHA, Key, derived_key, key, keys_of, sections_of
 from e2d.config.kinds import PATH, Boolean, Integer, Level, ListOf, Text
 from e2d.config.network import NetworkKind
@@ -34,7 +35,6 @@ from e2d.config.sections.membership import Membership
 from e2d.config.sections.recovery import Recovery
 from e2d.config.sections.snapshot import Snapshots
 from e2d.model import Address
-from e2d.model.host_addresses import AddressDecision, Subnet
 from e2d.model.tls_stage import TLSStage
 from e2d.model.warning_codes import STANDING
 

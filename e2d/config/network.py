@@ -9,9 +9,9 @@ from attrs import frozen
 
 from e2d.config.document import Node
 from e2d.config.endpoints import is_ip
+from e2d.config.host_addresses import Subnet
 from e2d.config.kinds import Kind, Text
 from e2d.config.problems import Findings
-from e2d.model.host_addresses import Subnet
 
 _INTERFACE = re.compile(r"(?![0-9.]+$)[^\s/,]{1,15}")
 """Linux allows 15 bytes: ``IFNAMSIZ`` in netdevice(7). Digits alone are a typo."""

@@ -9,7 +9,7 @@ from ipaddress import IPv4Address, ip_network
 from attrs import evolve, field, frozen
 
 from e2d.config.endpoints import is_ip
-from e2d.model.host_addresses import (
+from e2d.config.host_addresses import (
     IP,
     AddressDecision,
     ChosenAddress,

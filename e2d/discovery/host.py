@@ -13,7 +13,7 @@ from threading import Thread
 import ifaddr
 
 from e2d.config.endpoints import GOSSIP_PORT, is_ip
-from e2d.model.host_addresses import IP, InterfaceAddress, parse_ip
+from e2d.config.host_addresses import IP, InterfaceAddress, parse_ip
 
 _MAX_NAMES = 64
 """The most names that are looked up, each in a thread. A cluster has nine voters."""

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from ipaddress import IPv4Address, ip_address
 
+from e2d.config.host_addresses import parse_ip
 from e2d.model import Address
-from e2d.model.host_addresses import parse_ip
 from e2d.swim.messages import PeerAddress
 
 

@@ -13,6 +13,7 @@ from twisted.logger import Logger
 
 from e2d.cluster.etcd_keys import LEADER_SUFFIX
 from e2d.interfaces import EtcdRefused, IEtcdClient
+from e2d.model import LeaseID
 
 MAX_LEASES = 5000
 """The most leases that are searched. Each takes a request, while the loop waits."""
@@ -35,19 +36,29 @@ async def delete_leader_keys(client: IEtcdClient, log: Logger) -> None:
     """
     try:
         leases = await client.leases()
-        for lease in leases[:MAX_LEASES]:
-            for key in await client.lease_keys(lease):
-                if await _is_leader_key(client, key):
-                    await client.delete(key, None)
-                    log.info(
-                        "Deleted Patroni's leader key {key!r} from the restored data",
-                        key=key.decode(errors="replace"),
-                    )
     except EtcdRefused as error:
         log.warn(_NOT_SEARCHED, reason=error.message)
         return
+    refusal = None
+    for lease in leases[:MAX_LEASES]:
+        try:
+            await _delete_from(lease, client, log)
+        except EtcdRefused as error:
+            refusal = error.message
+    if refusal is not None:
+        log.warn(_NOT_SEARCHED, reason=refusal)
     if len(leases) > MAX_LEASES:
         log.warn(_NOT_SEARCHED, reason=f"there are more than {MAX_LEASES:,}")
+
+
+async def _delete_from(lease: LeaseID, client: IEtcdClient, log: Logger) -> None:
+    for key in await client.lease_keys(lease):
+        if await _is_leader_key(client, key):
+            await client.delete(key, None)
+            log.info(
+                "Deleted Patroni's leader key {key!r} from the restored data",
+                key=key.decode(errors="replace"),
+            )
 
 
 async def _is_leader_key(client: IEtcdClient, key: bytes) -> bool:

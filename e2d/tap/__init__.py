@@ -34,6 +34,12 @@ from twisted.python import usage
 
 from e2d import __version__
 from e2d.advice import Advice, Command, commands_of
+from e2d.config.host_addresses import (
+    AddressDecision,
+    ChosenAddress,
+    MemberAddress,
+    MissingAddress,
+)
 from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded
 from e2d.config.original_flags import NO_FLAGS
 from e2d.config.problems import ConfigurationError
@@ -44,18 +50,15 @@ from e2d.interfaces import (
     DataDirectoryError,
     IDaemonReactor,
 )
-from e2d.model.host_addresses import (
-    AddressDecision,
-    ChosenAddress,
-    MemberAddress,
-    MissingAddress,
-)
 from e2d.support.services import start_logged
-from e2d.tap.address import POLL_SECONDS, AddressWatch, WaitingComposition
 from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
 from e2d.tap.footprint import import_without, share_one_arena
-from e2d.tap.loading import (
+from e2d.tap.log_format import json_line, line_observer, text_line
+from e2d.tap.process import BaseComposition, CompositionError, Parts
+from e2d.tap.reexec import Reexec, own_program, own_trial
+from e2d.tap.startup.address import POLL_SECONDS, AddressWatch, WaitingComposition
+from e2d.tap.startup.loading import (
     EXIT_CONFIGURATION,
     EXIT_FAILED,
     composition_for,
@@ -64,9 +67,6 @@ from e2d.tap.loading import (
     load_only,
     read_file,
 )
-from e2d.tap.log_format import json_line, line_observer, text_line
-from e2d.tap.process import BaseComposition, CompositionError, Parts
-from e2d.tap.reexec import Reexec, own_program, own_trial
 from e2d.tap.threads import SnapshotThreads
 
 __all__ = ["Options", "load_only", "makeService", "run_foreground"]

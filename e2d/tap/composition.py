@@ -17,6 +17,7 @@ from e2d.cluster.codes import Code
 from e2d.cluster.observation import Observation
 from e2d.cluster.restarts.record import Task
 from e2d.config.configuration import Configuration
+from e2d.config.host_addresses import ChosenAddress
 from e2d.convergence.act import StepRunner
 from e2d.convergence.defrag_job import DefragJob
 from e2d.convergence.etcd_queries import EtcdQueries
@@ -34,7 +35,6 @@ from e2d.etcd.process.procfs import Processes
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import Command, IFeature, IGossipRing, ILoop
 from e2d.model import Absent, HoldsMember, NodeKeys, NodeName
-from e2d.model.host_addresses import ChosenAddress
 from e2d.status.performance import Performance
 from e2d.support.loop_state import LoopState
 from e2d.support.services import ResourceService

@@ -11,12 +11,12 @@ from attrs import evolve
 
 from e2d.cluster.policy import Policy
 from e2d.config.configuration import Configuration
+from e2d.config.host_addresses import ChosenAddress
 from e2d.config.sections.gossip import parse_ring_key
 from e2d.config.sections.maintenance import OnNoSpace
 from e2d.config.sections.membership import Eviction
 from e2d.config.sections.recovery import RecoveryMode, ServeWhen
 from e2d.model import Address, NodeKeys, NodeName, name_key
-from e2d.model.host_addresses import ChosenAddress
 
 MAX_LABEL_LENGTH = 63
 """The length limit of a DNS label, since a member's name may be used as one."""

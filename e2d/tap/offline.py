@@ -21,13 +21,13 @@ from e2d.cluster.recovery.rules import advance_recovery, what_recovery_awaits
 from e2d.cluster.recovery.steps import DiscardRestore, RecoveryStep, StartJob
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt
+from e2d.config.host_addresses import MissingAddress
 from e2d.config.loading import Loaded
 from e2d.convergence.membership_changes import StepRefused
 from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.host import remember_address
 from e2d.interfaces import ClusterChangeRefused, IDaemonReactor
 from e2d.model import JobKind, RestorePhase, StoreState
-from e2d.model.host_addresses import MissingAddress
 from e2d.support.services import OrderedServices, finish_first
 from e2d.tap.composition import Composition, DaemonParts, default_name
 from e2d.tap.configuration import policy_of

@@ -2,8 +2,8 @@
 
 from ipaddress import ip_interface
 
+from e2d.config.host_addresses import InterfaceAddress, parse_ip
 from e2d.config.own_address import HostNetwork
-from e2d.model.host_addresses import InterfaceAddress, parse_ip
 
 
 def machine(*lines, peers=(), names=None, **facts):

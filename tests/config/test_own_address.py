@@ -6,8 +6,8 @@ from random import Random
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config import ConfigurationError, HostFacts, load, own_address, show
+from e2d.config.host_addresses import MemberAddress, MissingAddress, parse_ip
 from e2d.config.own_address import AddressSettings, decide_address
-from e2d.model.host_addresses import MemberAddress, MissingAddress, parse_ip
 from tests.config.machines import machine
 
 PUBLIC = "eth0 198.51.100.1/24"

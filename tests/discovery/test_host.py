@@ -9,8 +9,8 @@ from ifaddr import IP, Adapter
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.config.host_addresses import parse_ip
 from e2d.discovery.host import interface_addresses, resolve
-from e2d.model.host_addresses import parse_ip
 
 
 class HostTests(SynchronousTestCase):

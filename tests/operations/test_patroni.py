@@ -60,6 +60,22 @@ class DeleteLeaderKeysTests(SynchronousTestCase):
         client = SimpleNamespace(leases=lambda: fail(error))
         self.assertIn("too large", self.delete(client))
 
+    def test_one_refused(self) -> None:
+        """The other leases are still searched."""
+        self.put([b"/a/initialize"], [b"large", b"/a/leader"])
+
+        async def lease_keys(lease):
+            if b"large" in (keys := await self.client.lease_keys(lease)):
+                raise EtcdRefused("RESOURCE_EXHAUSTED", "too large")
+            return keys
+
+        real = {
+            name: getattr(self.client, name) for name in ("leases", "get", "delete")
+        }
+        log = self.delete(SimpleNamespace(lease_keys=lease_keys, **real))
+        self.assertIn("too large", log)
+        self.assertIsNone(now(self.client.get(b"/a/leader")))
+
     def test_no_answer(self) -> None:
         """Without an answer the step fails, so that it is repeated."""
         client = SimpleNamespace(leases=lambda: fail(EtcdUnavailable("n1", "timeout")))

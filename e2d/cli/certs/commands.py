@@ -24,6 +24,7 @@ from e2d.cli.options import config_option, path_option
 from e2d.cli.terminal import Failed, WrongUsage, print_json
 from e2d.cli.text import paragraph
 from e2d.config.configuration import Configuration
+from e2d.config.host_addresses import MissingAddress
 from e2d.config.needs import CA, CERTIFICATES, Needs
 from e2d.etcd.certs.leaves import Leaf, leaves_of
 from e2d.etcd.certs.pem_files import (
@@ -34,7 +35,6 @@ from e2d.etcd.certs.pem_files import (
     read_key,
     replace_files,
 )
-from e2d.model.host_addresses import MissingAddress
 from e2d.model.trust import PEER_NAME
 from e2d.pki.certificates import EXTENSION_ERRORS, common_name_of, names_of
 from e2d.pki.chains import ca_id

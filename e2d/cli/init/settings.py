@@ -19,6 +19,7 @@ from e2d.config.endpoints import (
     is_loopback,
     read_peer,
 )
+from e2d.config.host_addresses import parse_ip
 from e2d.config.keys import AGENT_KIND, BETA, KIND
 from e2d.config.portable import SERVICE_DATA, SERVICE_DIRECTORY
 from e2d.config.problems import quoted
@@ -26,7 +27,6 @@ from e2d.config.sections.discovery import NEEDED_BY_TYPE
 from e2d.config.writing import as_yaml
 from e2d.host import host_facts
 from e2d.model import Address
-from e2d.model.host_addresses import parse_ip
 from e2d.pki.issuing import alt_name
 
 Keys = Mapping[str, object]

@@ -10,11 +10,11 @@ from attrs import evolve, frozen
 
 from e2d.config import load
 from e2d.config.endpoints import is_ip
+from e2d.config.host_addresses import IP, AddressDecision, ChosenAddress, MissingAddress
 from e2d.config.own_address import AddressSettings
 from e2d.config.portable import SERVICE_DIRECTORY
 from e2d.discovery import host
 from e2d.host import choose_address, host_facts
-from e2d.model.host_addresses import IP, AddressDecision, ChosenAddress, MissingAddress
 
 _LOOKUP_SECONDS = 2.0
 _LOOPBACK = "127.0.0.1"

@@ -4,8 +4,8 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.config.host_addresses import MemberAddress, parse_ip
 from e2d.etcd.data.address import record_address, recorded_address
-from e2d.model.host_addresses import MemberAddress, parse_ip
 from tests.packaging.tree import ROOT
 
 RELEASED = ROOT / "tests/fixtures/released/address-1.json"

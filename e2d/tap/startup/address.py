@@ -12,11 +12,11 @@ from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
 from e2d.cluster.codes import Code
+from e2d.config.host_addresses import AddressDecision, MissingAddress
 from e2d.config.loading import Loaded
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.host import choose_address
 from e2d.interfaces import IDaemonView, IFeature
-from e2d.model.host_addresses import AddressDecision, MissingAddress
 from e2d.status.node_status import cluster_report, waiting_report
 from e2d.status.report import ChildReport, Report
 from e2d.support.reporting import BaseReporter

@@ -1,0 +1,1 @@
+"""The steps before the daemon builds its services: configuration and address."""
