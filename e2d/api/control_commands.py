@@ -269,10 +269,7 @@ def backup_wait_commands(
 
 
 def waiting_commands(reason: Callable[[], str]) -> dict[str, Command]:
-    """
-    The control commands of a node that waits for its address: ``e2d wait`` goes on
-    waiting, and all others are refused.
-    """
+    """The control commands that keep ``e2d wait`` waiting for a node's address."""
 
     async def not_yet(*_caller: int) -> str:
         return reason()
@@ -283,14 +280,10 @@ def waiting_commands(reason: Callable[[], str]) -> dict[str, Command]:
     async def withdraw(_caller: int) -> None:
         """Nothing was reserved."""
 
-    async def refuse(_body: bytes, _by: str) -> Document:
-        raise ClusterChangeRefused(f"e2d is {reason()}")
-
     return {
         **wait_commands(dict.fromkeys(("serving", "joined", "safe-to-stop"), not_yet)),
         **backup_wait_commands(not_backed_up),
         **reservation_commands(not_yet, withdraw),
-        "*": Command("control the cluster", refuse),
     }
 
 

@@ -19,6 +19,7 @@ from e2d.cli.certs.commands import certs
 from e2d.cli.config import config
 from e2d.cli.terminal import WrongUsage
 from e2d.config import needs
+from e2d.discovery import host
 from simulation.certificates import TestAuthority
 
 _EXPLICIT = "clientAddr: 127.0.0.1:1\npeerAddr: 127.0.0.1:2\n"
@@ -69,8 +70,17 @@ class ConfigTests(SynchronousTestCase):
         self.assertIn("3.5.33", warned("3.6"))
         self.assertEqual(warned("3.5"), "")
 
+    def test_missing_address(self) -> None:
+        """That is only a warning: it may come later, or belong to another host."""
+        self.patch(host, "is_unavailable", lambda _ip: True)
+        text = "clientAddr: 10.0.0.1:1\npeerAddr: 127.0.0.1:2\n"
+        result = self.run_config("check", "-c", "-", text=text)
+        self.assertEqual(result.exit_code, 0)
+        self.assertIn("waiting for the address 10.0.0.1", result.stderr)
+
     def test_open_doors(self) -> None:
         """Each has a warning with its code, until that is acknowledged."""
+        self.patch(host, "is_unavailable", lambda _ip: False)
         for code, text in (
             ("E2D-W53", "clientAddr: 10.0.0.1:1\npeerAddr: 127.0.0.1:2\n"),
             ("E2D-W53", "clientAddr: 127.0.0.1:1\npeerAddr: 10.0.0.1:2\n"),

@@ -1,7 +1,7 @@
 """
 Three untidy hosts, with nothing but the package and ``e2d init``.
 
-``E2D_REBOOTS`` is the number of rounds in which all three reboot.
+``REBOOTS`` is the number of rounds in which all three reboot.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from tests.packaging.tree import ROOT
 
 T = TypeVar("T")
 
-ROUNDS = int(os.environ.get("E2D_REBOOTS", "10"))
+ROUNDS = int(os.environ.get("REBOOTS", "10"))
 PAUSE = 0.02
 """Seconds between two looks at the listeners."""
 

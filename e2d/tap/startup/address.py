@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from functools import partial
+from typing import NoReturn
 
 from attrs import define, evolve, field, frozen
 
@@ -16,7 +17,7 @@ from e2d.config.host_addresses import AddressDecision, MissingAddress
 from e2d.config.loading import Loaded
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.host import choose_address
-from e2d.interfaces import IDaemonView, IFeature
+from e2d.interfaces import ClusterChangeRefused, Command, IDaemonView, IFeature
 from e2d.status.node_status import cluster_report, waiting_report
 from e2d.status.report import ChildReport, Report
 from e2d.support.reporting import BaseReporter
@@ -110,7 +111,12 @@ class WaitingComposition(BaseComposition):
             client_url="",
             features=features,
         )
+
+        async def refuse(_body: bytes, _by: str) -> NoReturn:
+            raise ClusterChangeRefused(f"e2d is {loop.decisions.plan.reason}")
+
         commands = waiting_commands(lambda: loop.decisions.plan.reason)
+        commands["*"] = Command("control the cluster", refuse)
         commands |= self._process().commands()
         features.append(
             api_parts(self._reactor, configuration, view, (), self.target, commands)
