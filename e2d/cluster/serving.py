@@ -120,11 +120,9 @@ def data_vanished(situation: Situation) -> Halt | None:
         code=Code.VANISHED,
         reason="etcd is running but its data directory is gone: new writes will be"
         " lost when etcd stops",
-        remedy=Advice(
-            "first save its data with ",
-            Command("e2d etcdctl snapshot save FILE"),
-            ", then put the directory back or mount it again",
-        ),
+        # Not `e2d etcdctl`: the control socket may have vanished with the directory.
+        remedy="first save its data (`NO_PROXY='*' etcdctl snapshot save FILE`), then"
+        " put the directory back or mount it again",
     )
 
 

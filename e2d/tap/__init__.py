@@ -69,7 +69,7 @@ from e2d.tap.startup.loading import (
 )
 from e2d.tap.threads import SnapshotThreads
 
-__all__ = ["Options", "load_only", "makeService", "run_foreground"]
+__all__ = ["Options", "load", "load_only", "makeService", "run_foreground"]
 
 
 class Options(usage.Options):

@@ -47,8 +47,6 @@ def follow(node: Daemon, code: str, command: str, **blanks: str) -> Outcome:
         case ["e2d", "recover", *_] | ["e2d", "snapshot", "restore", *_]:
             options = ("--yes", "-c", str(node.config))
             done = node.run(*E2D, *typed[1:], *options, seconds=FORMING)
-        case ["e2d", "etcdctl", *arguments]:
-            done = node.run(*E2D, "etcdctl", "-c", str(node.config), *arguments)
         case ["e2d", "restart"]:
             done = node.e2d(*typed[1:], "--yes")
         case ["e2d", *arguments]:

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import takewhile
 
+from twisted.logger import Logger
+
 from tests.harness.applications import Application, Site, e2d, now
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.cluster_node import Node
@@ -36,14 +38,14 @@ class LeaderKeyTests(RestoreTestCase):
 
 
 class SiteTestCase(SynchronousTestCase):
-    """A test that fails prints all logs."""
+    """All logs go to trial's log."""
 
     skip = patroni_missing()
 
     def open(self, site: Site) -> Site:
         """Use a site until the test ends."""
         self.site = self.enterContext(site)
-        self.addCleanup(lambda: self._passed or print(site.tell()))  # noqa: T201
+        self.addCleanup(lambda: Logger().info("{logs}", logs=site.tell()))
         return site
 
 

@@ -17,7 +17,7 @@ from cryptography import x509
 from e2d import config
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cli.certs.ca_rotation import rotate
-from e2d.cli.certs.expiry import expiring, valid_for_option
+from e2d.cli.certs.expiry import expiring, for_application, valid_for_option
 from e2d.cli.certs.tls_migration import migration
 from e2d.cli.config import file_or_packaged, load_or_refuse
 from e2d.cli.options import config_option, path_option
@@ -492,6 +492,7 @@ def show(
     ]
     if valid_for is not None:
         problems += expiring(configuration, now, valid_for)
+    problems = [for_application(problem, paths, absent) for problem in problems]
     shown = [
         document
         for kind, file in paths.items()

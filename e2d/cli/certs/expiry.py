@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
 import click
+from attrs import evolve
 
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.config.configuration import Configuration
 from e2d.config.quantities import parse_duration
 from e2d.model.certificates import CertificateFinding
@@ -59,3 +61,27 @@ def expiring(
             remedy="name the client's files client.crt and client.key",
             stops=True,
         )
+
+
+def for_application(
+    finding: CertificateFinding, paths: Mapping[str, str], absent: Sequence[str]
+) -> CertificateFinding:
+    """
+    Adapt the remedy if a directory has a client's certificate, and none of a node.
+
+    The advice for a node would give the application e2d's own user.
+    """
+    is_alone = {paths.get("server"), paths.get("peer")} <= set(absent)
+    is_client = finding.path == paths.get("client")
+    if not (is_alone and is_client and os.access(finding.path, os.R_OK)):
+        return finding
+    issue = Command(
+        "e2d certs generate client --out-dir NAME --client-cn NAME --cert-dir CA_DIR",
+        where=ELSEWHERE,
+    )
+    remedy = Advice(
+        "issue one with the same common name where the CA's key is (",
+        issue,
+        "), and then restart or reload the client",
+    )
+    return evolve(finding, remedy=remedy)

@@ -231,6 +231,7 @@ class ValidForTests(CertsTestCase):
         self.certs("show", "--valid-for=19d", where=self.shop)
         said = self.certs("show", "--valid-for=21d", "--json", where=self.shop, code=1)
         self.assertIn("client.crt expires", json.loads(said)["problems"][0])
+        self.assertIn("generate client", said)
 
     def test_ca(self) -> None:
         """A CA's own directory can be checked, too."""
