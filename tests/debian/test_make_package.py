@@ -33,12 +33,14 @@ class PackageTests(test_bundle.BundleTestCase):
         host, install = self.host(), f"cd {made()}; sh install.sh . 2>&1"
         listed = host.sh(f"LC_ALL=C ls {made()}")
         self.assertRegex(listed, r"^SHA256SUMS\ne2d_.*\.deb\ninstall\.sh$")
+        host.install("procps")
         host.sh(install)
         self.assertEqual(host.sh(f"ls {ETCDS}"), "3.7")
         self.start_alone(host)
         self.replace(host, install, "/opt/e2d/releases/")
 
-        host.sh(f"mkdir {ETCDS}/3.6")
+        # A package with that line has it in both places.
+        host.sh(f"mkdir {ETCDS}/3.6 {ETCDS.replace('current', 'package')}/3.6")
         self.assertIn('make package ETCD="3.6 3.7"', host.attempt(install).out)
         host.sh(f"test -d {ETCDS}/3.6; dpkg -s e2d | grep 'ok installed'")
         self.assertEqual(host.sh(test_bundle.GET), "yes")
