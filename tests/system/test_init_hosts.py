@@ -59,7 +59,9 @@ class HostsTests(SynchronousTestCase):
 
     def follow(self, said, first, *others):
         """Paste the commands that need no systemd."""
-        start, status, client = re.findall(r"(?m)^ {5}(e2d .*|.*etcdctl .*)", said)
+        start, status, client, expiry = re.findall(
+            r"(?m)^ {5}(e2d .*|.*etcdctl .*)", said
+        )
         for run in others:
             run("cp -r ../db1/node .")
         for run in (first, *others):
@@ -68,6 +70,7 @@ class HostsTests(SynchronousTestCase):
             run(f"e2d wait --for serving --timeout {scaled(60):.0f}s")
         first(status)
         self.assertIn("https://10.77.0.1:2380", first(f"cd keep/client; {client}"))
+        first(f"cd keep/client; {expiry}")
 
     def test_debian(self):
         """The only peer's name is 127.0.1.1, and the network comes up after init."""
