@@ -51,6 +51,7 @@ OWN = {
     "e2d.cli.backups.restoring": {"_through"},
     "e2d.cli.backups.swapping": {"_DIR"},
     "e2d.cli.completion": {"_E2D_COMPLETE"},
+    "e2d.cli.init.service_needs": {"_proxy"},
     "e2d.cli.keys.compared_keys": {"_compare"},
     "e2d.config.secret": {"_text"},
     "e2d.e2db.coordination.leases": {"_keep_alive", "_renew"},
@@ -62,6 +63,7 @@ OWN = {
     "e2d.snapshots.stores.s3_client": {"_at"},
     "e2d.snapshots.stores.wrappers": {"_upload"},
     "e2d.status.histograms": {"_bucket", "_sum"},
+    "e2d.tap.kept_code": {"_loaders"},
 }
 """e2d's own names and suffixes, which the search cannot tell from a library's."""
 
