@@ -105,6 +105,7 @@ class HistoryReader:
     :param backups: None if no store is configured.
     :param generation: the only generation to read; None for the latest one and those
         that it continues.
+    :param limit: the last revision to read.
     :ivar earlier: the generations that have used the same revisions, and were not read.
     :ivar span: the revisions that were asked for.
     :ivar sources: the revisions that each source has contributed, from first to last.
@@ -118,6 +119,7 @@ class HistoryReader:
     _backups: Backups | None
     _wall_clock: Callable[[], datetime]
     generation: int | None = None
+    limit: int = _ALL_REVISIONS.last
     earlier: list[int] = field(factory=list, init=False)
     span: Revisions = field(
         default=Revisions(_EMPTY_REVISION, _EMPTY_REVISION), init=False
@@ -269,7 +271,8 @@ class HistoryReader:
         return nearest.folder.generation
 
     def _extend_to(self, revision: int) -> None:
-        self.span = Revisions(self.span.after, max(self.span.last, revision))
+        last = max(self.span.last, min(revision, self.limit))
+        self.span = Revisions(self.span.after, last)
 
     async def _unless_it_fails(self, reading: Awaitable[None]) -> None:
         """
@@ -418,6 +421,7 @@ class HistoryReader:
         only_missing: bool,
     ) -> None:
         listed = await list_log(backups.fetcher.store, folder, self.span.after)
+        listed = [part for part in listed if part.name.first <= self.limit]
         damaged = [part for part in listed if part in self._damaged]
         # Damaged objects come last, so that they hide no others with their revisions.
         spans = [*spans_of(set(listed) - self._damaged), damaged]
@@ -509,6 +513,7 @@ class HistoryReader:
                 continue
             assert backup.manifest is not None
             self.history.discard(Revisions(0, compacted))
+            self.history.discard(Revisions(self.limit, _ALL_REVISIONS.last))
             last = min(top, backup.manifest.revision)
             self._covered(SNAPSHOTS, Revisions(max(after, compacted), last))
             top = min(top, compacted)

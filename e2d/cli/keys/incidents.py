@@ -139,6 +139,15 @@ class IncidentReport:
             name.name for name in names if name.is_namespace
         }
 
+    def undo(self, incident: Incident) -> str:
+        """The command that undoes an incident."""
+        more = ["--until", str(incident.last.revision)]
+        if incident.replaced:
+            more.append("--overwrite")
+        whole = self.history.whole
+        selection = evolve(whole, excluded=(*whole.excluded, *incident.excluded))
+        return self._command(selection, incident.first, *more)
+
     def _is_wanted(self, name: Name, at: Moment | None) -> bool:
         since = None if self.reader.clock_step else self.since
         is_old = since and at and at.before and at.before < since.timestamp()
@@ -174,9 +183,7 @@ class IncidentReport:
                 else "This has been undone."
             )
             return entry
-        more = ["--until", str(incident.last.revision)]
         if replaced := incident.replaced:
-            more.append("--overwrite")
             entry["notes"].append(
                 "--overwrite replaces what was created again"
                 f" ({_summary(_counts(replaced))})."
@@ -185,10 +192,8 @@ class IncidentReport:
             gone for gone in incident.deletions if not (gone.ended or gone.is_back)
         ]:
             entry["notes"].append(f"Still marked for deletion: {_titles(waiting)}.")
-        whole = self.history.whole
-        selection = evolve(whole, excluded=(*whole.excluded, *incident.excluded))
         if not incident.is_cut:
-            entry["undo"] = self._command(selection, incident.first, *more)
+            entry["undo"] = self.undo(incident)
         return entry | {
             "doubts": [
                 *self._open_ends(incident),
