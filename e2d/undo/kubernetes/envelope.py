@@ -3,7 +3,7 @@ Reads the metadata of a Kubernetes object in etcd, which is the same for all kin
 
 The formats are those of https://kubernetes.io/docs/reference/using-api/api-concepts/.
 The numbers of fields are from ``generated.proto`` in apimachinery's ``pkg/runtime`` and
-``pkg/apis/meta/v1``, and in ``core/v1`` of the API.
+``pkg/apis/meta/v1``, and in ``core/v1`` and ``batch/v1`` of the API.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ MAX_BYTES = 4 * 1024 * 1024
 
 MAX_DEPTH = 200
 CLAIM = "PersistentVolumeClaim"
+SUCCEEDED = "Succeeded"
+FAILED = "Failed"
 
 _PROTOBUF = b"k8s\0"
 _CBOR = b"\xd9\xd9\xf7"
@@ -27,7 +29,11 @@ _VARINT = 0
 _HAS_LENGTH = 2
 
 _Fields = dict[int, tuple[str, Any]]
-"""A protobuf schema: each field's name and type, by number. A list means repeated."""
+"""
+A protobuf schema: each field's name and type, by number.
+
+A list means repeated. The fields of a message without a name belong to its parent.
+"""
 
 _REFERENCE: _Fields = {1: ("kind", str), 3: ("name", str), 4: ("uid", str)}
 _MANAGER: _Fields = {
@@ -47,6 +53,7 @@ _METADATA: _Fields = {
     17: ("managedFields", [_MANAGER]),
 }
 _POLICY = "persistentVolumeReclaimPolicy"
+_MOUNTED = "persistentVolumeClaim"
 _SPECS: dict[str, _Fields] = {
     CLAIM: {3: ("volumeName", str)},
     "PersistentVolume": {
@@ -55,13 +62,46 @@ _SPECS: dict[str, _Fields] = {
     },
     "Deployment": {1: ("replicas", int)},
     "StatefulSet": {1: ("replicas", int)},
-    "Pod": {10: ("nodeName", str)},
+    "Namespace": {1: ("finalizers", [str])},
+    "Job": {
+        2: ("completions", int),
+        8: ("ttlSecondsAfterFinished", int),
+        9: ("completionMode", str),
+    },
+    "Pod": {
+        1: ("volumes", [{2: ("", {10: (_MOUNTED, {1: ("claimName", str)})})}]),
+        3: ("restartPolicy", str),
+        4: ("terminationGracePeriodSeconds", int),
+        10: ("nodeName", str),
+    },
     "Service": {
         1: ("ports", [{5: ("nodePort", int)}]),
         12: ("healthCheckNodePort", int),
         18: ("clusterIPs", [str]),
     },
 }
+_STATUSES: dict[str, _Fields] = {
+    "Job": {
+        1: ("conditions", [{1: ("type", str), 2: ("status", str)}]),
+    },
+    "Pod": {1: ("phase", str), 9: ("qosClass", str)},
+}
+_OUTCOMES = {"Complete": SUCCEEDED, SUCCEEDED: SUCCEEDED, FAILED: FAILED}
+"""The conditions of a finished Job, and the phases of a finished pod."""
+
+_MANAGED_BY = {
+    ("endpoints.kubernetes.io/managed-by", "endpoint-controller"),
+    ("endpointslice.kubernetes.io/managed-by", "endpointslice-controller.k8s.io"),
+    (
+        "endpointslice.kubernetes.io/managed-by",
+        "endpointslicemirroring-controller.k8s.io",
+    ),
+}
+"""https://kubernetes.io/docs/reference/labels-annotations-taints/"""
+
+_ENDPOINTS_MANAGERS = {"kube-controller-manager", "k3s", "kubelite"}
+"""Before Kubernetes 1.33, only the field manager shows who keeps Endpoints."""
+
 _MANAGED = ("time", "manager", "subresource")
 _ACCOUNT = "kubernetes.io/service-account."
 
@@ -126,6 +166,12 @@ class Envelope(NamedTuple):
     :param is_stopped: whether it is scaled to zero, or is a release that Helm
         uninstalls.
     :param is_retained: whether the data of a volume or snapshot outlives its claim.
+    :param is_derived: whether a controller derives it from what runs now.
+    :param outcome: `SUCCEEDED` or `FAILED` for a finished Job or pod; else empty.
+    :param expires: whether it is a Job with a time to live.
+    :param is_work: whether it is a Job, or a pod that runs to completion.
+    :param claims: the names of the claims that a pod mounts.
+    :param grace_seconds: how long a pod may take to stop.
     """
 
     kind: str
@@ -143,6 +189,29 @@ class Envelope(NamedTuple):
     generation: str = ""
     is_retained: bool = False
     has_generated_name: bool = False
+    is_derived: bool = False
+    outcome: str = ""
+    expires: bool = False
+    is_work: bool = False
+    claims: tuple[str, ...] = ()
+    grace_seconds: int = 0
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether this Job or pod has succeeded or failed."""
+        return bool(self.outcome)
+
+    @property
+    def may_run(self) -> bool:
+        """Whether a kubelet may have containers of this pod running."""
+        return bool(self.node) and not self.outcome
+
+    @property
+    def controlling(self) -> Reference | None:
+        """The reference to the controlling owner."""
+        if not self.controller:
+            return None
+        return self.references[self.owners.index(self.controller)]
 
     @property
     def erased_with(self) -> Reference | None:
@@ -161,19 +230,29 @@ def read_envelope(value: bytes | None) -> Envelope | None:
     if value is None or len(value) > MAX_BYTES:
         return None
     try:
-        if value.startswith(_PROTOBUF):
-            envelope = _from_document(_read_protobuf(value.removeprefix(_PROTOBUF)))
-        elif value.startswith(_CBOR):
-            envelope = _from_document(_read_cbor(value, 0, MAX_DEPTH)[0])
-        else:
-            envelope = _from_document(json.loads(value))
+        envelope = _from_document(read_document(value))
     except (
-        AttributeError, BboltError, LookupError, RecursionError, TypeError, ValueError
-    ):  # fmt: skip
+        AttributeError,
+        BboltError,
+        LookupError,
+        OverflowError,
+        RecursionError,
+        TypeError,
+        ValueError,
+    ):
         return None
     texts = chain((envelope.kind, envelope.uid, envelope.volume), *envelope.references)
     is_valid = all(isinstance(text, str) and text.isprintable() for text in texts)
     return envelope if is_valid else None
+
+
+def read_document(value: bytes) -> Any:  # noqa: ANN401 - JSON
+    """Decode a value that `read_envelope` accepts; of protobuf, the known fields."""
+    if value.startswith(_PROTOBUF):
+        return _read_protobuf(value.removeprefix(_PROTOBUF))
+    if value.startswith(_CBOR):
+        return _read_cbor(value, 0, MAX_DEPTH)[0]
+    return json.loads(value)
 
 
 def is_marked(value: bytes | None) -> bool:
@@ -199,7 +278,8 @@ def was_marked_since(was: bytes | None, now: bytes | None) -> bool:
 def _from_document(document: Any) -> Envelope:  # noqa: ANN401 - JSON
     kind = document["kind"]
     metadata = document["metadata"]
-    is_core = kind in _SPECS and "/" not in document.get("apiVersion", "")
+    group = document.get("apiVersion", "").rpartition("/")[0]
+    is_core = kind in _SPECS and group in {"", "batch"}
     spec = document.get("spec") if is_core or kind == "VolumeSnapshotContent" else None
     spec = spec if isinstance(spec, dict) else {}
     owners = metadata.get("ownerReferences") or ()
@@ -210,6 +290,7 @@ def _from_document(document: Any) -> Envelope:  # noqa: ANN401 - JSON
         bound["kind"] = "ServiceAccount"
     ports = [port.get("nodePort") for port in spec.get("ports") or ()]
     addresses = [*spec.get("clusterIPs", ()), *ports, spec.get("healthCheckNodePort")]
+    mounted = (volume.get(_MOUNTED) for volume in spec.get("volumes") or ())
     managers = (
         FieldManager(*(str(entry.get(name, "")) for name in _MANAGED))
         for entry in metadata.get("managedFields") or ()
@@ -234,10 +315,36 @@ def _from_document(document: Any) -> Envelope:  # noqa: ANN401 - JSON
         ),
         is_retained=spec.get(_POLICY, spec.get("deletionPolicy")) == "Retain",
         is_stopped=_is_stopped(document),
-        finalizers=len(metadata.get("finalizers") or ()),
+        finalizers=sum(len(part.get("finalizers") or ()) for part in (metadata, spec)),
         generation=str(metadata.get("generation", "")),
         has_generated_name=bool(metadata.get("generateName")),
+        is_derived=_is_derived(kind, group, metadata),
+        outcome=_outcome(document) if is_core and kind in _STATUSES else "",
+        expires="ttlSecondsAfterFinished" in spec,
+        is_work=is_core
+        and (kind == "Job" or spec.get("restartPolicy", "Always") != "Always"),
+        claims=tuple(str(claim["claimName"]) for claim in mounted if claim),
+        grace_seconds=int(spec.get("terminationGracePeriodSeconds", 0)),
     )
+
+
+def _is_derived(kind: str, group: str, metadata: dict[str, Any]) -> bool:
+    if kind == "Pod":
+        owners = metadata.get("ownerReferences") or ()
+        return any(owner.get("controller") for owner in owners)
+    if kind in {"Endpoints", "EndpointSlice"}:
+        labels = (metadata.get("labels") or {}).items()
+        managers = {each.get("manager") for each in metadata.get("managedFields") or ()}
+        return bool(_MANAGED_BY & labels or _ENDPOINTS_MANAGERS & managers)
+    return kind == "VolumeAttachment" and group in {"", "storage.k8s.io"}
+
+
+def _outcome(document: dict[str, Any]) -> str:
+    status = document.get("status") or {}
+    states = [status.get("phase")]
+    conditions = status.get("conditions") or ()
+    states += [each["type"] for each in conditions if each["status"] == "True"]
+    return next((_OUTCOMES[state] for state in states if state in _OUTCOMES), "")
 
 
 def _is_stopped(document: object) -> bool:
@@ -254,12 +361,16 @@ def _read_protobuf(message: bytes) -> dict[str, Any]:
     """Decode the known fields of a Kubernetes object from protobuf to its JSON form."""
     outer = _decode(message, {1: ("type", {2: ("kind", str)}), 2: ("raw", bytes)})
     kind = outer["type"]["kind"]
-    inner = _decode(outer["raw"], {1: ("metadata", _METADATA), 2: ("spec", bytes)})
-    spec = _decode(inner.get("spec", b""), _SPECS[kind]) if kind in _SPECS else {}
+    fields: _Fields = {1: ("metadata", _METADATA)}
+    if kind in _SPECS:
+        fields[2] = ("spec", _SPECS[kind])
+    if kind in _STATUSES:
+        fields[3] = ("status", _STATUSES[kind])
+    inner = _decode(outer["raw"], fields)
     metadata = inner["metadata"]
     for name in ("annotations", "labels"):
         metadata[name] = {pair["key"]: pair["value"] for pair in metadata.get(name, ())}
-    return {"kind": kind, "metadata": metadata, "spec": spec}
+    return {"kind": kind, **inner}
 
 
 def _decode(message: bytes, fields: _Fields) -> dict[str, Any]:
@@ -285,6 +396,8 @@ def _decode(message: bytes, fields: _Fields) -> dict[str, Any]:
             decoded.setdefault(name, []).append(_convert(value, form[0]))
         elif name:
             decoded[name] = _convert(value, form)
+        elif form:
+            decoded |= _decode(value, form)
     return decoded
 
 

@@ -69,8 +69,8 @@ class Deletes:
 
     def is_routine(self, key: bytes, envelope: Envelope | None) -> bool:
         """
-        Whether a deleted Kubernetes object is an Event, a Lease, or something that a
-        live controller generates.
+        Whether a deleted Kubernetes object is an Event, a Lease, a Job at the end of
+        its time to live, or something that a live controller generates.
         """
         if self._cluster.is_transient(key):
             return True
@@ -82,9 +82,12 @@ class Deletes:
         if self._keys.intersection(self._cluster.containers(key)):
             return False
         for _ in range(MAX_OWNERS_DEEP):
-            if envelope is None or not envelope.controller:
-                return False
-            owner = envelope.references[envelope.owners.index(envelope.controller)]
+            if envelope is None:
+                break
+            if envelope.expires and envelope.is_finished:
+                return True
+            if (owner := envelope.controlling) is None:
+                return envelope.is_derived
             is_ephemeral = envelope.kind == CLAIM and owner.kind == "Pod"
             is_ephemeral |= envelope.has_generated_name and owner.kind in _RENEWING
             if not (is_ephemeral or is_generated(self._cluster, key)):
