@@ -200,13 +200,14 @@ class Comparison:
         rows = self._database.execute("SELECT value FROM past WHERE key = ?", (key,))
         return next((value for (value,) in rows), None)
 
-    def reorder(self, keys: Sequence[bytes]) -> None:
-        """
-        Have these keys written first, in this order, when keys are set back to their
-        past values.
-        """
-        query = "UPDATE past SET written = ? WHERE key = ?"
-        self._database.executemany(query, enumerate(keys, -len(keys)))
+    def difference(self, key: bytes) -> Difference:
+        """The past and present state of one key."""
+        rows = self._database.execute(
+            f"{_COLUMNS} FROM (SELECT ? AS key) LEFT JOIN past USING (key)"
+            " LEFT JOIN present USING (key)",
+            (key,),
+        )
+        return Difference._make(next(rows))
 
     def as_written(self) -> Iterator[Difference]:
         """

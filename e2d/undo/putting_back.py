@@ -15,14 +15,6 @@ Note [Whole revisions]
 Keys that were last written in one transaction are written in one again, and the oldest
 come first. So clients never see a row without its index entries, and those have the
 row's revision, which e2db relies on. A revision is only divided if it fails alone.
-
-Note [Deleted first]
---------------------
-The watchers of Kubernetes take a put for an update, and kube-scheduler exits if that
-changes a pod's node. So a key with another object is deleted in a revision of its own,
-if it is unchanged, and then put, if it is still missing. After an interrupt between the
-two, the next run finds a deleted key. Before the delete, the put is sent with a
-condition that never holds, to learn whether etcd would refuse its size.
 """
 
 from __future__ import annotations
@@ -30,7 +22,6 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import (
-    AsyncIterator,
     Awaitable,
     Callable,
     Container,
@@ -62,6 +53,7 @@ from e2d.interfaces import (
     EtcdRefused,
     EtcdUnavailable,
     IEtcdClient,
+    KeyValue,
     Put,
 )
 from e2d.model import LeaseID
@@ -110,9 +102,6 @@ It measures earlier if it has used half of the space that was free at the last
 measurement.
 """
 
-_EMPTY_REVISION = 1
-"""The revision of an empty etcd, at which no key was written."""
-
 _ROW_BYTES = 64
 _PAGE_BYTES = 4096
 _SMALL_BYTES = 800
@@ -153,6 +142,8 @@ class Fate(StrEnum):
     STALE_INDEX = "stale_index"
     RACED = "written_meanwhile"
     TOO_LARGE = "too_large"
+    RUNNING = "pods_running"
+    LOST = "lost_again"
 
 
 WRITES = {
@@ -206,17 +197,16 @@ class UndoPlan:
     :param overwrite: whether to undo changes and additions, as well as deletions.
     :param undoes_marks: whether to also restore objects that Kubernetes has marked for
         deletion.
-    :param is_ordered: whether each transaction waits for the one before.
-    :param deleted_first: keys that now hold another Kubernetes object, and are deleted
-        before they are restored; see Note [Deleted first].
+    :param objects: the keys of Kubernetes objects, which `Writer.run` does not write.
+    :param running: the keys of pods that are left, since they may run.
     :param spared: the keys to which ``overwrite`` does not apply.
     """
 
     _comparison: Comparison
     overwrite: bool
     undoes_marks: bool = False
-    is_ordered: bool = False
-    deleted_first: Container[bytes] = ()
+    objects: Container[bytes] = ()
+    running: Container[bytes] = ()
     spared: Container[bytes] = ()
 
     def preview(self) -> tuple[Tally, int]:
@@ -231,7 +221,9 @@ class UndoPlan:
             tally.add(fate, difference.key)
             if fate in _WRITTEN:
                 size += _room_for(difference)
-                is_object = self.is_ordered or difference.key.startswith(ROOTS)
+                is_object = difference.key in self.objects or difference.key.startswith(
+                    ROOTS
+                )
                 if is_object and is_marked(difference.was):
                     tally.marked.append(difference.key)
                 if _COUNTER.fullmatch(difference.key):
@@ -269,6 +261,8 @@ class UndoPlan:
     def _fate(self, difference: Difference) -> Fate:
         if difference.is_own:
             return Fate.OWN
+        if difference.key in self.running:
+            return Fate.RUNNING
         overwrites = self.overwrite and difference.key not in self.spared
         fates = WRITES if overwrites else _WITHOUT_OVERWRITE
         usual = fates[difference.kind]
@@ -440,27 +434,24 @@ class Writer:
 
         async def write(batch: Sequence[_Write]) -> None:
             nonlocal tried
-            if self._quota is not None:
-                await self._quota.take(
-                    sum(_room_for(difference) for _, difference in batch)
-                )
-            cleared = self._cleared(batch, plan.deleted_first)
-            ready = [remaining async for remaining in cleared]
-            if ready:
-                await self._write(ready)
+            await self.reserve(difference for _, difference in batch)
+            await self._write(batch)
             tried += len(batch)
             progress(tried)
 
-        await for_each(
-            self._batches(plan), write, 1 if plan.is_ordered else TRANSACTIONS_AT_ONCE
-        )
+        await for_each(self._batches(plan), write, TRANSACTIONS_AT_ONCE)
+
+    async def reserve(self, writes: Iterable[Difference]) -> None:
+        """Count writes against etcd's quota; see `Quota.take`."""
+        if self._quota is not None:
+            await self._quota.take(sum(map(_room_for, writes)))
 
     def _writes(self, plan: UndoPlan) -> Iterator[_Write]:
         for fate, difference in plan.fates():
-            if fate in _WRITTEN:
-                yield fate, difference
-            else:
+            if fate not in _WRITTEN:
                 self.done.add(fate, difference.key)
+            elif difference.key not in plan.objects:
+                yield fate, difference
 
     def _batches(self, plan: UndoPlan) -> Iterator[Sequence[_Write]]:
         batch = list[_Write]()
@@ -476,30 +467,8 @@ class Writer:
         if batch:
             yield batch
 
-    async def _cleared(
-        self, batch: Sequence[_Write], deleted_first: Container[bytes]
-    ) -> AsyncIterator[_Write]:
-        """
-        Yield the writes of a batch, first deleting each key in ``deleted_first`` that
-        would be overwritten. Such a key is skipped if its value is too large for etcd.
-
-        Kubernetes would take an overwrite for an update of the same object; see
-        Note [Deleted first].
-        """
-        for fate, old in batch:
-            if fate is not Fate.OVERWRITTEN or old.key not in deleted_first:
-                yield fate, old
-                continue
-            trial = old._replace(revision=_EMPTY_REVISION)
-            if await self._attempt([(fate, trial)]) is Fate.TOO_LARGE:
-                self.done.add(Fate.TOO_LARGE, old.key)
-                continue
-            # If this fails, either its answer was lost, or the put will fail too.
-            await self._transact([(fate, old._replace(was=None))])
-            yield fate, old._replace(revision=0)
-
     async def _write(self, batch: Sequence[_Write]) -> None:
-        failure = await self._attempt(batch)
+        failure = await self.attempt([difference for _, difference in batch])
         if failure is None:
             for fate, difference in batch:
                 self.done.add(fate, difference.key)
@@ -511,7 +480,7 @@ class Writer:
             is_done = failure is Fate.RACED and await self._is_as_it_was(difference)
             self.done.add(fate if is_done else failure, difference.key)
 
-    async def _attempt(self, batch: Sequence[_Write]) -> Fate | None:
+    async def attempt(self, batch: Sequence[Difference]) -> Fate | None:
         """
         Try to write a batch of restored keys in one transaction; return why it failed,
         or None.
@@ -527,15 +496,20 @@ class Writer:
                 raise
             return Fate.TOO_LARGE
 
-    async def _transact(self, batch: Sequence[_Write]) -> bool:
-        conditions = [Compare.written_at(old.key, old.revision) for _, old in batch]
-        operations = [_operation(old) for _, old in batch]
-        answer = await self._retried(
+    async def _transact(self, batch: Sequence[Difference]) -> bool:
+        conditions = [Compare.written_at(old.key, old.revision) for old in batch]
+        operations = [_operation(old) for old in batch]
+        answer = await self.retried(
             lambda: self._client.transact(conditions, operations, [])
         )
         return answer.succeeded
 
-    async def _retried(self, request: Callable[[], Awaitable[_T]]) -> _T:
+    async def get(self, key: bytes) -> KeyValue | None:
+        """Read a key, with retries."""
+        return await self.retried(lambda: self._client.get(key))
+
+    async def retried(self, request: Callable[[], Awaitable[_T]]) -> _T:
+        """Repeat a request for some time while etcd is unavailable."""
         for _ in range(RETRIES):
             try:
                 return await request()
@@ -544,7 +518,7 @@ class Writer:
         return await request()
 
     async def _is_as_it_was(self, difference: Difference) -> bool:
-        current = await self._retried(lambda: self._client.get(difference.key))
+        current = await self.get(difference.key)
         if current is None:
             return difference.was is None
         return (current.value, current.lease or 0) == (difference.was, difference.lease)

@@ -11,7 +11,6 @@ from typing import Any
 
 from tests.harness.agents import AgentTestCase
 from tests.harness.kubernetes import (
-    CONTROLLERS,
     SETTLING,
     Kubernetes,
     kubernetes_missing,
@@ -79,7 +78,7 @@ kind: ConfigMap
 metadata: {{name: price-{0:02}, labels: {{kind: price}}}}
 data: {{cents: "{0}"}}
 """
-KINDS = "configmaps,secrets,services,deployments,replicasets,pods,pvc,widgets"
+KINDS = "configmaps,secrets,services,deployments,replicasets,pvc,widgets"
 INCIDENT = "--kubernetes --revision REVISION --until UNTIL"
 
 
@@ -168,12 +167,11 @@ class Shop:
         reader.type_next(self.typed)
         [(good, last)] = re.findall(r"--revision (\d+) --until (\d+) -c ", self.printed)
         reader.blanks = {INCIDENT: options, "REVISION": good, "UNTIL": last}
-        self.kube.stop(CONTROLLERS)
         reader.type_next(self.typed)
         preview, _, _ = self.printed.partition("Go on?")
-        for words in ("from the backups", "2 Pod", "1 Widget", "1 secrets", "STOP"):
+        for words in ("from the backups", "1 ReplicaSet", "1 Widget", "1 secrets"):
             self.assertIn(words, preview)
-        self.assertNotIn("WARNING", preview)
+        self.assertNotRegex(preview, "WARNING|STOP")
         self.assertEqual(self.objects(KINDS), before)
 
         # The garbage collector is at work when it has deleted an orphan.
@@ -181,7 +179,6 @@ class Shop:
         owner = {"apiVersion": "v1", "kind": "Secret", "name": "none", "uid": "none"}
         orphan = json.dumps({"metadata": {"ownerReferences": [owner]}})
         self.shop("patch", "configmap/price-01", f"--patch={orphan}")
-        self.kube.control()
         self.shop(
             "wait", "configmap/price-01", "--for=delete", f"--timeout={SETTLING}s"
         )
@@ -195,6 +192,7 @@ class Shop:
         )
         time.sleep(60)  # for any slower controller
         self.assertEqual(self.objects(KINDS), before)
+        self.assertEqual(len(self.objects("pods")), 2)
         self.shop("scale", "deployment/web", "--replicas=3")
         self.await_field("deployment/web", ".status.replicas", "3")
 

@@ -1,19 +1,21 @@
 """
 Common mistakes in a busy Kubernetes, each undone by the first command of its history.
 
-``E2D_SCENES=helm,crd`` runs only those of `SCENES`.
+All controllers keep running. ``E2D_SCENES=helm,crd`` runs only those scenes, and
+``SCENE_ROUNDS=20`` repeats them, since they are races.
 """
 
 import json
 import os
 import re
 
-from tests.harness.kubernetes import CONTROLLERS, SCHEDULER, SETTLING
+from tests.harness.kubernetes import SCHEDULER, SETTLING
 from tests.harness.machines import HERE
 from tests.harness.manual import shell_at
 from tests.harness.scenes.background import BUSY
 from tests.harness.scenes.case import BusyClusterCase, is_noise
-from tests.harness.scenes.mistakes import SCENES, Recreated
+from tests.harness.scenes.mistakes import SCENES, Recreated, Terminating
+from tests.harness.scenes.recording import DERIVED
 from tests.harness.watching import until
 from tests.options import long
 
@@ -24,30 +26,30 @@ DISCOVERY = 30
 """Seconds until a running garbage collector knows of a new CRD."""
 
 KINDS = (
-    "all,configmaps,secrets,serviceaccounts,controllerrevisions,endpointslices,"
+    "all,configmaps,secrets,serviceaccounts,controllerrevisions,"
     "namespaces,clusterroles,clusterrolebindings,crds"
 )
 
-DERIVED = re.compile(rb"/(ipaddresses|apiservices)/")
-"""The API server itself creates these for Services and CRDs, so any UID will do."""
+ROUNDS = int(os.environ.get("SCENE_ROUNDS", "1"))
 
 
 @long
 class SceneTests(BusyClusterCase):
     """One control plane serves all scenes, so later ones have a history of undos."""
 
-    timeout = 3600
+    timeout = 3600 * ROUNDS
 
     def test_scenes(self) -> None:
         """All objects return and stay, no others do, and upgrades work."""
-        kinds = {kind.name: kind for kind in SCENES}
+        kinds = {kind.name: kind for kind in (*SCENES, Terminating)}
         names = os.environ.get("E2D_SCENES", ",".join(kinds)).split(",")
         scenes = self.install(kinds[name] for name in names)
         self.await_quiet(DISCOVERY)
         self.transcript = []
         self.addCleanup(self.tell)
-        for scene in scenes:
+        for scene in scenes * ROUNDS:
             self.play(scene)
+            print("undone:", scene.name, flush=True)  # noqa: T201 - for people
         for scene in scenes:
             scene.deploy(2)
         for scene in scenes:
@@ -61,51 +63,69 @@ class SceneTests(BusyClusterCase):
         command = self.first_command(scene)
         self.assertEqual("--overwrite" in command, isinstance(scene, Recreated))
 
-        self.kube.stop(CONTROLLERS)
         began = self.revision()
         printed = self.typed(command)
-        self.assertIn("STOP", printed)
+        self.assertNotIn("STOP", printed)
+        if isinstance(scene, Terminating):  # it may go on after the history was read
+            printed = printed.replace("WARNING: --until cuts", "")
+        else:
+            self.assert_put_back(mistake, began)
         self.assertNotIn("WARNING", printed)
         self.assert_only_undone(mistake, began, self.revision())
-        self.kube.control()
         self.await_garbage_collector()
         self.await_quiet(PAUSE)
 
         now = self.objects()
         self.assertEqual((objects - now, now - objects), (set(), set()), scene.name)
         scene.await_pods(scene.pods)
+        until(
+            "the Services lead to the pods", lambda: self.are_served(scene), SETTLING, 1
+        )
         self.assert_addresses_allocated()
         self.assertIsNone(self.scheduler.poll(), self.kube.output(SCHEDULER)[-2000:])
 
     def first_command(self, scene):
-        """The first one after history's first line on deletes in the namespace."""
+        """The first one that the history prints."""
         self.stored(self.revision(), self.node)
-        history = self.typed("e2d keys history --kubernetes")
-        pattern = rf"deleted .*\b{scene.namespaces[0]}\b(?s:.*?)(e2d keys restore .*)"
-        self.assertRegex(history, pattern)
-        return re.search(pattern, history)[1]
+        history = self.typed("e2d keys history --kubernetes --since 2m")
+        self.assertIn(scene.namespaces[0], history.partition("e2d keys restore")[0])
+        return re.search("e2d keys restore .*", history)[0]
 
-    def assert_only_undone(self, mistake, began, ended) -> None:
-        """Between two revisions, the lost keys were put back and no others changed."""
+    def written(self, began, ended):
+        """The rows between two revisions."""
         rows = self.recording.rows
         until("the watch is there", lambda: rows[-1].revision > ended)
+        return [row for row in rows if began < row.revision <= ended]
+
+    def assert_put_back(self, mistake, began) -> None:
+        """All lost keys got their old values, except the derived ones."""
         past = self.recording.state(mistake.before)
-        span = (row for row in rows if began < row.revision <= ended)
-        written = [row for row in span if not DERIVED.search(row.key)]
-        restored = {(row.key, row.value) for row in written}
-        lost = (key for key in mistake.deleted if not DERIVED.search(key))
-        missing = [key for key in lost if (key, past[key].value) not in restored]
-        self.assertEqual(missing, [])
-        # The noise repeats no value, and without controllers it deletes only these.
-        passing = re.compile(rb"/(configmaps/ci/build-|pods/office/)")
-        old = {(row.key, row.value) for row in rows if row.revision <= began}
-        for row in written:
+        rows = {(row.key, row.value) for row in self.written(began, self.revision())}
+        missing = {key for key in mistake.deleted if (key, past[key].value) not in rows}
+        self.assertEqual(missing, set(filter(DERIVED.search, mistake.deleted)))
+
+    def assert_only_undone(self, mistake, began, ended) -> None:
+        """No other keys changed, but for those that Kubernetes derives."""
+        # The noise repeats no value, and deletes only these.
+        passing = re.compile(
+            rb"/(configmaps/ci/build-|(pods|jobs|replicasets)/office/)"
+        )
+        old = {(row.key, row.value) for row in self.written(0, began)}
+        for row in self.written(began, ended):
             if not is_noise(row.key):
-                self.assertIn(row.key, mistake.deleted)
-            elif row.is_delete:
+                self.assertTrue(
+                    row.key in mistake.deleted or DERIVED.search(row.key), row.key
+                )
+            elif row.is_delete and b"/events/" not in row.key:
                 self.assertRegex(row.key, passing)
-            else:
+            elif row.version == 1:
                 self.assertFalse((row.key, row.value) in old, f"{row.key} came back")
+
+    def are_served(self, scene):
+        """Whether the endpoints are exactly the Deployments' pods."""
+        pods = scene.kubectl("get", "pods", "-l=app!=db", "-o=jsonpath={..podIP}")
+        served = scene.kubectl("get", "endpointslices", "-o=jsonpath={..addresses[0]}")
+        return sorted(pods.split()) == sorted(served.split())
 
     def assert_addresses_allocated(self) -> None:
         """No Service's address can be given to another."""
@@ -115,7 +135,7 @@ class SceneTests(BusyClusterCase):
         self.assertEqual(set(used.split()) - set(allocated.split()), set())
 
     def objects(self):
-        """Kind, namespace, name and UID of all objects that are not being deleted."""
+        """Kind, namespace, name and UID of the live objects that are not derived."""
         custom = self.kube.kubectl("get", "crds", "-o=jsonpath={..metadata.name}")
         kinds = ",".join([KINDS, *custom.split()])
         found = json.loads(self.kube.kubectl("get", kinds, "-A", "-o=json"))
@@ -124,6 +144,8 @@ class SceneTests(BusyClusterCase):
             for item in found["items"]
             if (metadata := item["metadata"]).get("namespace") not in BUSY
             and "deletionTimestamp" not in metadata
+            and item["kind"] != "Pod"
+            and (item["kind"], metadata.get("namespace")) != ("ReplicaSet", "east")
         }
 
     def await_garbage_collector(self) -> None:

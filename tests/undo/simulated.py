@@ -93,8 +93,6 @@ class Story:
         self.leases = [now(self.client.grant_lease(10**6)) for _ in range(3)]
         self.raced, self.unknown, self.ever_missing = {}, set(), set()
         self.runs = 0
-        self.ever_raced = set()
-        self.replaced = KEYS[::3] if seed % 2 else []
 
     def content(self):
         """The value and the lease of each key."""
@@ -118,7 +116,6 @@ class Story:
         """Another client writes, or a lease ends."""
         key, chance = self.random.choice(KEYS), self.random.random()
         if chance < 0.7:
-            self.ever_raced.add(key)
             self.raced[key] = self.random.randbytes(8), None
             now(self.client.put(key, *self.raced[key]))
         elif chance < 0.85 and self.leases:
@@ -142,16 +139,13 @@ class Story:
             comparison=comparison,
         ).compare_with(revision)
         self.raced = {k: v for k, v in self.raced.items() if v and not self.overwrite}
-        return self.code.UndoPlan(
-            comparison, self.overwrite, deleted_first=self.replaced
-        )
+        return self.code.UndoPlan(comparison, self.overwrite)
 
     def restore(self, revision) -> bool:
         """Run the command once, and return whether it has come to its end."""
         self.runs += 1
         self.seen = self.content()
         self.ever_missing |= {*KEYS} - self.seen.keys()
-        self.ever_missing.update(self.replaced if self.overwrite else ())
         plan, outcomes = now(self.plan(revision)), []
         writer = self.code.Writer(self.clock, self.network)
         running = Deferred.fromCoroutine(writer.run(plan, lambda _tried: None))
@@ -177,7 +171,6 @@ class Story:
         self.scribble(20, 0)
         past, revision = self.content(), now(self.client.revision())
         self.scribble(8, 12)
-        self.damaged_at = now(self.client.revision())
         while not self.restore(revision):
             self.check_racers()
         self.clock.advance(1)  # for transactions that are still on their way
@@ -191,10 +184,6 @@ class Story:
     def check_racers(self) -> None:
         """Nothing that a preview has not seen was overwritten or deleted."""
         content = self.content()
-        for key in {*self.replaced} & content.keys() - self.ever_raced:
-            item = now(self.client.get(key))
-            is_ours = item.mod_revision > self.damaged_at
-            assert item.version == 1 or not is_ours, f"put in place: {key}"
         for key, written in self.raced.items():
             assert content.get(key) == written, f"lost a write: {key}"
 

@@ -12,6 +12,7 @@ from e2d.undo.key_history import KeyHistory, beginning
 from e2d.undo.kubernetes.envelope import MAX_BYTES, Envelope, is_marked, read_envelope
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.kubernetes.objects import Objects
+from e2d.undo.kubernetes.order import Order
 from e2d.undo.putting_back import UndoPlan
 from tests.undo.samples import compared, delete, put, stored_objects
 
@@ -29,7 +30,7 @@ def document(uid, *owners, marked=False):
     """An object, as JSON and CBOR have it."""
     metadata = {"uid": uid, "ownerReferences": [{"uid": each} for each in owners]}
     metadata["deletionTimestamp"] = "2026-03-03T12:00:00Z" if marked else None
-    return {"kind": "Job", "metadata": metadata}
+    return {"kind": "Role", "metadata": metadata}
 
 
 def as_json(item):
@@ -61,8 +62,8 @@ def arranged(past):
     objects = Objects(SHOP)
     objects.add_past((key, 0, at, past[key]) for at, key in enumerate(past))
     objects.complete()
-    objects.arrange(past)
-    return list(objects.as_written())
+    groups = Order(objects, past, SHOP).groups
+    return [objects.difference(key) for group in groups for key in group.keys]
 
 
 class EnvelopeTests(SynchronousTestCase):
@@ -88,10 +89,12 @@ class EnvelopeTests(SynchronousTestCase):
         metadata = [field(5, uid.encode()), b"\x50\x01", field(9, b"\x08\x01") * marked]
         metadata += [field(13, field(4, each.encode())) for each in owners]
         raw = field(2, field(1, *metadata), field(2, as_json(spec)))
-        protobuf = b"k8s\0" + field(1, field(2, b"Job")) + raw
+        protobuf = b"k8s\0" + field(1, field(2, b"Role")) + raw
         named = tuple(("", "", owner, "") for owner in owners)
         for value in (as_json(whole), CBOR + as_cbor(whole), protobuf):
-            expected = Envelope("Job", uid, tuple(owners), marked, "", references=named)
+            expected = Envelope(
+                "Role", uid, tuple(owners), marked, "", references=named
+            )
             self.assertEqual(read_envelope(value), expected)
 
     @given(
@@ -145,7 +148,9 @@ class NamespaceTests(SynchronousTestCase):
         past = {key: BEFORE[key] for key in keys}
         order = [old.key.split(b"/")[2] for old in arranged(past)]
         self.assertEqual(order[0], b"namespaces")
-        self.assertEqual(order[-3:], [b"replicasets", b"pods", b"secrets"])
+        self.assertEqual(
+            order[-4:], [b"secrets", b"deployments", b"replicasets", b"pods"]
+        )
 
     def test_made_again(self) -> None:
         """A marked object is overwritten only if it is the one from before."""

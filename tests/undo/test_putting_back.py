@@ -268,7 +268,8 @@ class SimulationTests(SynchronousTestCase):
                 self.fail(f"seed {seed}: {error}")
             fates += story.done.counts
             reruns += story.runs - 1
-        self.assertEqual({*fates}, {*Fate} - {Fate.OWN, Fate.LEADER, Fate.STALE_INDEX})
+        special = {Fate.OWN, Fate.LEADER, Fate.STALE_INDEX, Fate.RUNNING, Fate.LOST}
+        self.assertEqual({*fates}, {*Fate} - special)
         self.assertGreater(reruns, len(SEEDS) // 10)
 
     def caught(self, finding, old, new) -> None:
@@ -286,14 +287,14 @@ class SimulationTests(SynchronousTestCase):
     @thorough
     def test_mutant_without_condition(self) -> None:
         """It writes whatever has happened."""
-        old = "revision) for _, old in batch]"
-        self.caught("lost a write", old, "revision) for _, old in ()]")
+        old = "revision) for old in batch]"
+        self.caught("lost a write", old, "revision) for old in ()]")
 
     @thorough
     def test_mutant_overwrites_blindly(self) -> None:
         """It has conditions only for the keys that it would write by default."""
-        old = "revision) for _, old in batch]"
-        new = "revision) for _, old in batch if not old.revision]"
+        old = "revision) for old in batch]"
+        new = "revision) for old in batch if not old.revision]"
         self.caught("lost a write", old, new)
 
     @thorough
@@ -302,23 +303,6 @@ class SimulationTests(SynchronousTestCase):
         old = "elif half :="
         new = "elif batch[1:]: [self.done.add(failure, e.key) for _, e in batch]"
         self.caught("not restored", old, f"{new}\n        {old}")
-
-    @thorough
-    def test_mutant_puts_in_place(self) -> None:
-        """It replaces an object by one put."""
-        self.caught("put in place", "old.key not in deleted_first", "True")
-
-    @thorough
-    def test_mutant_deletes_blindly(self) -> None:
-        """Its delete has no condition."""
-        old = "self._transact([(fate, old._replace(was=None))])"
-        new = "self._client.transact([], [Delete(old.key)], [])"
-        self.caught("lost a write", old, new)
-
-    @thorough
-    def test_mutant_without_trial(self) -> None:
-        """It deletes an object for one that etcd refuses."""
-        self.caught("not restored", "trial)]) is Fate.TOO_LARGE", "trial)]) is None")
 
     @thorough
     def test_mutant_drops_leases(self) -> None:

@@ -19,8 +19,14 @@ from e2d.cluster.maintenance.prefixes import escape_key
 from e2d.interfaces import EtcdDenied, EtcdRefused
 from e2d.model import Revision
 from e2d.undo.comparison import Comparison, Kind
-from e2d.undo.kubernetes.envelope import is_marked, read_envelope, was_marked_since
-from e2d.undo.kubernetes.keys import VOLUMES, Kubernetes
+from e2d.undo.kubernetes.derived import deleted_with, derived, of_api_server
+from e2d.undo.kubernetes.envelope import (
+    Envelope,
+    is_marked,
+    read_envelope,
+    was_marked_since,
+)
+from e2d.undo.kubernetes.keys import PODS, VOLUMES, Kubernetes
 from e2d.undo.kubernetes.objects import Objects
 from e2d.undo.kubernetes.routine import Deletes
 from e2d.undo.kubernetes_roots import MARKER, roots_near
@@ -42,8 +48,11 @@ class ComparedKeys:
         read, since a namespace can own objects in any other.
     :ivar existed: whether any of the keys existed at the past revision.
     :ivar routine: how many deletes ``--until`` does not undo because they are routine.
+    :ivar derived: the other objects that differ, but are left to Kubernetes.
+    :ivar running: the pods that `leave_running` has left.
+    :ivar overdue: the objects that Kubernetes deleted after the span, because of it.
     :ivar changed: the keys that were changed during the span, and still differ.
-    :ivar later: the keys that were deleted after the span.
+    :ivar later: the other keys that were deleted after the span.
     :ivar released: the PersistentVolumes that ``--until`` leaves out, since they had no
         PersistentVolumeClaim.
     :ivar excluded: the objects that differ, but that ``--exclude`` leaves out.
@@ -60,6 +69,9 @@ class ComparedKeys:
     past: Past = field(init=False)
     existed: bool = field(init=False)
     routine: int = field(default=0, init=False)
+    derived: list[bytes] = field(factory=list, init=False)
+    running: list[bytes] = field(factory=list, init=False)
+    overdue: list[bytes] = field(factory=list, init=False)
     changed: list[bytes] = field(factory=list, init=False)
     later: list[bytes] = field(factory=list, init=False)
     released: list[bytes] = field(factory=list, init=False)
@@ -95,6 +107,30 @@ class ComparedKeys:
             self.excluded = [key for key in selected if not selection.has(key)]
         if self._scope is not selection or selection.excluded:
             objects.keep(selection.has)
+        if self._looks_around and isinstance(objects, Objects):
+            self._leave_derived(objects)
+
+    def _leave_derived(self, objects: Objects) -> None:
+        """Drop what Kubernetes derives, unless its key or its resource was named."""
+        place = objects.cluster.place
+        if place(self.selection.key):
+            return
+        keys = {old.key for kind in Kind for old in objects.differences(kind)}
+        found = derived(objects, set(filter(place, keys)))
+        self.derived = sorted(found)
+        objects.keep(lambda key: key not in found)
+
+    def leave_running(self, objects: Objects, written: list[bytes]) -> None:
+        """Find the pods that a write would end behind their kubelet's back."""
+        for key in written:
+            if objects.place(key).resource != PODS or key not in objects.now:
+                continue
+            pod = objects.now[key]
+            if pod and pod.is_marked:  # it is waited for, or goes by itself
+                if key not in objects.then:
+                    self.spared.add(key)
+            elif pod is None or pod.is_forced_by(objects.then.get(key)):
+                self.running.append(key)
 
     async def at(self, revision: int, *, overwrite: bool) -> ComparedKeys:
         """
@@ -232,16 +268,13 @@ class ComparedKeys:
     def _deleted(self, objects: Objects, end: SpanEnd) -> set[bytes]:
         then = dict(objects.then)
         deletes = Deletes(objects.cluster)
-        deleted = set()
-        for key, envelope in then.items():
-            value = end.past_value(key)
-            if value is None or (
-                is_marked(value) and not (envelope and envelope.is_marked)
-            ):
-                if envelope and objects.was_orphan(key):
-                    then[key] = envelope._replace(controller="")
-                deletes.add(key, then[key])
-                deleted.add(key)
+        in_span, at_end = _split(objects, end)
+        deleted = deleted_with(objects, at_end, in_span)
+        for key in deleted:
+            if (envelope := then[key]) and objects.was_orphan(key):
+                then[key] = envelope._replace(controller="", is_derived=False)
+            deletes.add(key, then[key])
+        self.overdue = sorted(deleted - in_span - objects.now.keys())
         for old in objects.as_written():
             key = old.key
             is_other = self.selection.has(key) and key not in deleted
@@ -251,11 +284,27 @@ class ComparedKeys:
                 elif end.past_value(key):
                     self.changed.append(key)
         routine = {key for key in deleted if deletes.is_routine(key, then[key])}
-        routine |= objects.derived(deleted)
+        routine |= of_api_server(objects, deleted)
         self.routine = sum(map(self.selection.has, routine))
         released = filter(objects.was_released, deleted - routine)
         self.released = sorted(filter(self.selection.has, released))
         return deleted.difference(routine, self.released)
+
+
+def _split(
+    objects: Objects, end: SpanEnd
+) -> tuple[set[bytes], dict[bytes, Envelope | None]]:
+    """The objects that a span deleted or marked, and the intact ones at its end."""
+    in_span = set()
+    at_end = {}
+    for key, envelope in objects.then.items():
+        value = end.past_value(key)
+        was_marked = envelope and envelope.is_marked
+        if value is None or (is_marked(value) and not was_marked):
+            in_span.add(key)
+        elif not was_marked:
+            at_end[key] = read_envelope(value) if value else envelope
+    return in_span, at_end
 
 
 def _covering(selection: Selection, cluster: Kubernetes) -> Selection:

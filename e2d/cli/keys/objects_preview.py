@@ -12,17 +12,20 @@ from e2d.advice import Command
 from e2d.archive.rows import Selection
 from e2d.cli.key_access import word
 from e2d.cli.keys.compared_keys import ComparedKeys
-from e2d.cli.keys.undo_output import SHOWN, Addition
+from e2d.cli.keys.undo_output import SHOWN, Addition, some_keys
+from e2d.cli.keys.workloads_preview import (
+    START,
+    stop_advice,
+    workload_lines,
+    workload_warnings,
+)
 from e2d.undo.kubernetes.keys import OPENSHIFT, VOLUMES, Kubernetes
 from e2d.undo.kubernetes.objects import Objects
 from e2d.undo.kubernetes.references import Broken, Harm, References
 from e2d.undo.kubernetes.routine import is_generated
+from e2d.undo.kubernetes.writing import ObjectWriter
 from e2d.undo.putting_back import MAX_NAMED_KEYS, Fate, UndoPlan
 
-_STOP = (
-    "STOP kube-controller-manager on all nodes first, and your operators; start them"
-    " again afterwards. Otherwise they start pods twice, and may delete restored ones."
-)
 _REFUSAL = (
     "nothing was changed, because Kubernetes would erase the data of a volume: follow"
     " the first warning above"
@@ -58,15 +61,18 @@ class ObjectsPreview:
     _compared: ComparedKeys
     _objects: Objects
     _plan: UndoPlan
+    _writer: ObjectWriter
     _written: list[bytes]
     _overwrites: bool
     _restoring: Callable[..., str]
     _again: Callable[..., str]
 
-    def addition(self) -> Addition:
+    def addition(self, cut: list[str]) -> Addition:
         """
         Build the Kubernetes part of a key restore's preview: counts by kind and
         warnings, as lines and as JSON fields, and any reason to refuse the restore.
+
+        :param cut: the warnings that ``--until`` cuts an incident.
         """
         objects = self._objects
         put = {key: objects.then[key] for key in self._written if key in objects.then}
@@ -79,24 +85,29 @@ class ObjectsPreview:
         lines += [f"{count:7,} {kind}" for kind, count in kinds.items()]
         if unread := sum(envelope is None for envelope in put.values()):
             lines.append(
-                f"Encrypted or not understood: {unread:,}. These are put back last, and"
+                f"Encrypted or not understood: {unread:,}. These are"
                 " not checked for pending deletions, or for their owners and volumes."
             )
         references = References(objects, self._written)
         erased = references.erased()
         warnings = [*self._volumes(erased), *self._references(references)]
+        warnings += self._released()
         warnings += self._limitations()
-        is_whole = isinstance(self._compared.selection, Kubernetes)
-        if len(self._written) > (0 if is_whole else 1):
-            warnings.append(_STOP)
+        warnings += workload_warnings(self._compared, self._writer, self._without)
+        warnings += cut
+        lines += workload_lines(self._compared, self._writer)
+        stop = stop_advice(self._writer)
         fields = {
             "kinds": kinds,
             "not_understood": unread,
-            "warnings": warnings,
+            "warnings": [*warnings, stop] if stop else warnings,
+            "derived": len(self._compared.derived),
             "routine": self._compared.routine,
         }
         lines = "\n".join([*lines, *self._span(), *warnings]).splitlines()
-        return Addition(lines, fields, _REFUSAL if erased else "")
+        return Addition(
+            lines, fields, _REFUSAL if erased else "", first=stop, last=stop and START
+        )
 
     def _single(self, key: bytes) -> str:
         more = ["--overwrite"] if key in self._objects.now else []
@@ -122,13 +133,13 @@ class ObjectsPreview:
         written = set(self._written)
         if live := [key for key in erased if key not in written]:
             yield (
-                f"WARNING: {_some(live)} would lose its claim, and ITS DATA WOULD BE"
-                " ERASED. To keep the data, first run"
+                f"WARNING: {some_keys(live)} would lose its claim, and ITS DATA WOULD"
+                " BE ERASED. To keep the data, first run"
             ) + "".join(map(self._retaining, live[:MAX_NAMED_KEYS]))
         if put := [key for key in erased if key in written]:
             yield (
-                f"WARNING: {_some(put)} would come back without its claim, and ITS DATA"
-                f" WOULD BE ERASED. Restore the claim too, or {self._without(put)}"
+                f"WARNING: {some_keys(put)} would come back without its claim, and ITS"
+                f" DATA WOULD BE ERASED. Restore the claim too, or {self._without(put)}"
             )
         fragile = {}
         for key in sorted(written.intersection(objects.then).difference(erased)):
@@ -140,14 +151,32 @@ class ObjectsPreview:
             bound = (objects.target(key, to) for key in lost if (to := fragile[key]))
             claims = sorted(written.intersection(bound))
             yield (
-                f"WARNING: the data of {_some(lost, SHOWN)} was probably erased."
+                f"WARNING: the data of {some_keys(lost, SHOWN)} was probably erased."
                 f" Check that. If so, {self._without(lost + claims)}"
             )
         now = objects.now
         kept = [key for key in fragile if (new := now.get(key)) and new.is_retained]
         if kept:
             fix = "".join(map(self._retaining, kept[:MAX_NAMED_KEYS]))
-            yield f"WARNING: this undoes Retain on {_some(kept)}: afterwards run" + fix
+            yield (
+                f"WARNING: this undoes Retain on {some_keys(kept)}: afterwards run"
+                + fix
+            )
+
+    def _released(self) -> Iterator[str]:
+        objects = self._objects
+        back = set(self._written).difference(objects.now)
+        if keys := [
+            key
+            for key, volume in objects.now.items()
+            if volume
+            and (claim := volume.erased_with)
+            and objects.target(key, claim) in back
+        ]:
+            yield (
+                f"WARNING: the claim of {some_keys(keys, SHOWN)} is gone, so its data"
+                " may already be erased. Check that afterwards."
+            )
 
     def _span(self) -> Iterator[str]:
         compared = self._compared
@@ -157,18 +186,18 @@ class ObjectsPreview:
                 " what a controller or the API server looks after)."
             )
         if keys := compared.released:
-            yield f"Leave out volumes whose claim was already gone: {_some(keys)}."
+            yield f"Leave out volumes whose claim was already gone: {some_keys(keys)}."
         place = self._objects.place
         near = {b"", *(place(key).namespace for key in self._written)}
         later = [key for key in compared.later if place(key).namespace in near]
         keys = later if self._written else compared.later
         if keys:
-            yield f"Leave out what was deleted after --until: {_some(keys)}."
+            yield f"Leave out what was deleted after --until: {some_keys(keys)}."
         for prefix in compared.selection.excluded:
             if keys := [key for key in compared.excluded if key.startswith(prefix)]:
-                yield f"Leave out by --exclude: {_some(keys, SHOWN)}."
-        if compared.changed:
-            yield f"Leave what was only changed in the span: {_some(compared.changed)}."
+                yield f"Leave out by --exclude: {some_keys(keys, SHOWN)}."
+        if keys := compared.changed:
+            yield f"Leave what was only changed in the span: {some_keys(keys)}."
         changed = (key for key in compared.changed if place(key).namespace in near)
         if releases := list(filter(self._is_last_release, changed)):
             yield (
@@ -194,14 +223,14 @@ class ObjectsPreview:
         if superseded:
             yield (
                 "Kubernetes will delete what the replaced or deleted objects control:"
-                f" {_some(sorted(superseded))}."
+                f" {some_keys(sorted(superseded))}."
             )
         for _, group in sorted(groups.items())[:MAX_NAMED_KEYS]:
             keys = list(group)
             first = group[keys[0]]
             other = word(first.other)
             message = _HARMS[first.harm].format(
-                keys=_some(keys), other=other, cause=f"{other} {self._state(first)}"
+                keys=some_keys(keys), other=other, cause=f"{other} {self._state(first)}"
             )
             yield f"WARNING: {message}{self._remedy(references, first, keys)}"
         if len(groups) > MAX_NAMED_KEYS:
@@ -242,10 +271,12 @@ class ObjectsPreview:
         objects = self._objects
         selection = self._compared.selection
         left = [old.key for fate, old in self._plan.fates() if fate is Fate.CHANGED]
-        if replaced := sorted(objects.recreated & {*left} - self._compared.spared):
+        others = {key for key in left if not objects.cluster.comes_with_namespace(key)}
+        if replaced := sorted(objects.recreated & others - self._compared.spared):
             yield (
-                f"WARNING: recreated objects stay as they are: {_some(replaced)}. To"
-                " see what bringing the old ones back would replace and delete, run\n  "
+                f"WARNING: recreated objects stay as they are: {some_keys(replaced)}."
+                " To see what bringing the old ones back would replace and delete,"
+                " run\n  "
             ) + self._again(selection, "--overwrite")
         unread = {key for key, envelope in objects.now.items() if envelope is None}
         changed = [key for key in self._compared.changed if not _RELEASE.fullmatch(key)]
@@ -276,31 +307,32 @@ class ObjectsPreview:
         if keys := sorted(near):
             yield (
                 "Objects that cannot be read are not checked for an owner that this"
-                f" restore deletes or replaces: {_some(keys)}."
+                f" restore deletes or replaces: {some_keys(keys)}."
             )
         volumes = sorted(
             key for key in unread if objects.place(key).resource in VOLUMES
         )
         if ending and volumes:
             yield (
-                f"WARNING: cannot read {_some(volumes)}. If a volume loses its claim by"
-                " this restore, ITS DATA IS ERASED, unless its policy is Retain."
+                f"WARNING: cannot read {some_keys(volumes)}. If a volume loses its"
+                " claim by this restore, ITS DATA IS ERASED, unless its policy is"
+                " Retain."
             )
         accounts = objects.cluster.key + b"serviceaccounts/"
         replaced = objects.recreated.intersection(self._written)
         keys = sorted(key for key in replaced if objects.now[key] is None)
-        # They are written last, so no earlier run has reached them if others are left.
+        # If others are left too, no earlier run has come to its end.
         others = replaced.difference(keys)
         is_first_run = not all(is_generated(objects.cluster, key) for key in others)
         if keys and self._overwrites and not is_first_run:
             yield (
                 "WARNING: --overwrite replaces objects that cannot be read. They may"
-                f" already be restored, and edited since: {_some(keys, SHOWN)}."
+                f" already be restored, and edited since: {some_keys(keys, SHOWN)}."
             )
         if keys := sorted(key for key in replaced if key.startswith(accounts)):
             yield (
-                f"Tokens that were issued for the recreated {_some(keys)} stop working:"
-                " restart any newer pods that use them."
+                f"Tokens that were issued for the recreated {some_keys(keys)} stop"
+                " working: restart any newer pods that use them."
             )
         if objects.cluster.key == OPENSHIFT and self._written:
             yield "WARNING: objects below /openshift.io/, like routes, need --prefix."
@@ -310,8 +342,3 @@ class ObjectsPreview:
                 "The API server must still have the encryption key that it used then."
                 " One object that it cannot decrypt makes lists of that kind fail."
             )
-
-
-def _some(keys: list[bytes], shown: int = 1) -> str:
-    more = f" and {len(keys) - shown:,} more" if len(keys) > shown else ""
-    return ", ".join(map(word, keys[:shown])) + more

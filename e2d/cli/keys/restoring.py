@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator
 from datetime import datetime
 from functools import partial
 
@@ -15,13 +15,18 @@ from e2d.cli.backups.session import Session
 from e2d.cli.keys.compared_keys import ComparedKeys
 from e2d.cli.keys.objects_preview import ObjectsPreview
 from e2d.cli.keys.options import command_for
-from e2d.cli.keys.repairs import Repair, repairs_for
+from e2d.cli.keys.repairs import repairs_for
 from e2d.cli.keys.undo_output import Addition, RestoreOutput, print_source
-from e2d.cli.terminal import Failed, confirm_with_reactor
+from e2d.cli.keys.whole_incident import whole_incident
+from e2d.cli.keys.workloads_preview import finished_line
+from e2d.cli.terminal import Failed, confirm_with_reactor, print_note
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.kubernetes.objects import Objects
+from e2d.undo.kubernetes.order import Order
+from e2d.undo.kubernetes.writing import ObjectWriter
 from e2d.undo.past import Past
-from e2d.undo.putting_back import MAX_NAMED_KEYS, Fate, Tally, UndoPlan, Writer
+from e2d.undo.putting_back import MAX_NAMED_KEYS, Tally, UndoPlan, Writer
+from e2d.undo.temporary_files import UndoError
 
 
 @frozen(kw_only=True)
@@ -93,9 +98,19 @@ class Restore:
             overwrite=True,
         )
 
-    def _plan(
-        self, compared: ComparedKeys, replacing: Restore
-    ) -> tuple[UndoPlan, Addition]:
+    def _undo(self, before: int, generation: int) -> Restore:
+        if self.until:  # a plain --overwrite would also undo changes to other keys
+            return evolve(self, back_to=None if self.back_to else before)
+        return self._exactly(before, generation)
+
+    async def _plan(
+        self,
+        session: Session,
+        compared: ComparedKeys,
+        replacing: Restore,
+        writer: Writer,
+    ) -> tuple[UndoPlan, ObjectWriter | None, Addition]:
+        assert session.cluster is not None
         objects = compared.comparison
         plan = UndoPlan(
             objects,
@@ -104,14 +119,18 @@ class Restore:
             spared=compared.spared,
         )
         if not isinstance(objects, Objects):
-            return plan, Addition()
+            return plan, None, Addition()
         keys = (write.key for write in plan.writes(objects.cluster.key))
         written = list(filter(objects.cluster.place, keys))
-        objects.arrange([key for key in written if key in objects.then])
-        plan = evolve(
-            plan, is_ordered=True, deleted_first=objects.recreated | objects.moved
-        )
-        return plan, ObjectsPreview(
+        compared.leave_running(objects, written)
+        left = {*compared.running, *(compared.spared - objects.then.keys())}
+        written = [key for key in written if key not in left]
+        order = Order(objects, written, self.selection)
+        plan = evolve(plan, objects=order.written, running=set(compared.running))
+        ordered = ObjectWriter(session.cluster, writer, order, print_note)
+        await ordered.prepare(compared.past, session.backups)
+        preview = ObjectsPreview(
+            writer=ordered,
             compared=compared,
             objects=objects,
             plan=plan,
@@ -119,14 +138,51 @@ class Restore:
             overwrites=self.overwrite and not self.back_to,
             restoring=evolve(replacing, overwrite=False).command,
             again=self.command,
-        ).addition()
+        )
+        return (
+            plan,
+            ordered,
+            preview.addition(await self._cut(session, compared, order)),
+        )
+
+    async def _cut(
+        self, session: Session, compared: ComparedKeys, order: Order
+    ) -> list[str]:
+        """The warning that ``--until`` ends within an incident, if it does."""
+        overdue = len(order.written.intersection(compared.overdue))
+        selection = self.selection
+        is_open = overdue or compared.later
+        if not (is_open and self.until and isinstance(selection, Kubernetes)):
+            return []
+
+        def offer(verb: str, keys: Selection, arguments: list[str]) -> str:
+            return command_for(keys, self.path, self.opening, verb, *arguments)
+
+        lines = []
+        if overdue:
+            lines.append(
+                f"The incident went on after --until: Kubernetes deleted {overdue:,}"
+                " more of its objects. They are put back too."
+            )
+        try:
+            whole = await whole_incident(
+                session, selection, compared.past, self.until, offer
+            )
+        except UndoError as error:
+            return [*lines, f"Cannot check whether --until cuts an incident: {error}."]
+        if whole:
+            lines.append(
+                f"WARNING: --until cuts an incident. To undo all of it, run\n  {whole}"
+            )
+        return lines
 
     async def carry_out(self, session: Session, compared: ComparedKeys) -> None:
         """Show the restore's preview, ask for confirmation, and write the keys."""
         assert session.cluster is not None
         selection = self.selection
         replacing = self._exactly(compared.past.revision, compared.past.generation)
-        plan, more = self._plan(compared, replacing)
+        writer = Writer(session.clock, session.client, session.quota)
+        plan, ordered, more = await self._plan(session, compared, replacing, writer)
         tally, size = plan.preview()
         listing = "" if self.back_to else self.command(selection, name="diff")
         if compared.edited:
@@ -159,11 +215,17 @@ class Restore:
             confirm_with_reactor("Go on?")
             await session.quota.require(size)  # the answer may have taken long
         before = await session.client.revision()
-        undo = self._exactly(before, session.cluster.generation)
-        if self.until:  # a plain --overwrite would also undo changes to other keys
-            undo = evolve(self, back_to=None if self.back_to else before)
+        undo = self._undo(before, session.cluster.generation)
         output.begin(before, undo.command(selection))
-        await _write(session, plan, tally, output, partial(repairs, is_written=True))
+        try:
+            notes = await _write(writer, ordered, plan, tally)
+            # Clients may have written since the preview.
+            output.repairs = await repairs(is_written=True)
+        except BaseException:
+            output.interrupted(writer.done, tally)
+            raise
+        output.done(writer.done, *notes)
+        output.require_finished(writer.done)
 
 
 def _edits(compared: ComparedKeys, plan: UndoPlan, present: Restore) -> Iterator[str]:
@@ -186,27 +248,18 @@ def _edits(compared: ComparedKeys, plan: UndoPlan, present: Restore) -> Iterator
 
 
 async def _write(
-    session: Session,
-    plan: UndoPlan,
-    tally: Tally,
-    output: RestoreOutput,
-    repairs: Callable[[], Awaitable[list[Repair]]],
-) -> None:
-    writer = Writer(session.clock, session.client, session.quota)
-    try:
-        with progress_bar("writing", tally.writes, "keys") as show:
-            await writer.run(plan, show)
-        output.repairs = await repairs()  # clients may have written since the preview
-    except BaseException:
-        output.interrupted(writer.done, tally)
-        raise
-    output.done(writer.done)
-    if writer.done.counts[Fate.TOO_LARGE]:
-        raise Failed(
-            "etcd has refused keys as too large: raise its max-request-bytes (in"
-            " etcd.extraArgs, if e2d runs it), and run this again"
-        )
-    output.require_consistent()
+    writer: Writer, ordered: ObjectWriter | None, plan: UndoPlan, tally: Tally
+) -> list[str]:
+    """Write the keys; return lines on what has turned out since the preview."""
+    with progress_bar("writing", tally.writes, "keys") as show:
+        await writer.run(plan, show)
+        if ordered is None:
+            return []
+        await ordered.write(show)
+    known = ordered.finished()
+    await ordered.finish()
+    finished = [key for key in ordered.finished() if key not in known]
+    return [finished_line(finished)] if finished else []
 
 
 def _require_exact(past: Past, *, overwrite: bool) -> None:

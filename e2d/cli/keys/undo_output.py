@@ -40,11 +40,16 @@ class Addition:
     """
     Extra output of a command about Kubernetes objects: lines, fields of the JSON, or a
     reason to refuse a restore.
+
+    :param first: a line that precedes the preview.
+    :param last: a line that follows the result.
     """
 
     lines: Sequence[str] = ()
     fields: dict[str, object] = field(factory=dict)
     refusal: str = ""
+    first: str = ""
+    last: str = ""
 
 
 def counted_keys(count: int) -> str:
@@ -56,6 +61,12 @@ def short_key(key: bytes) -> str:
     """Quote a key for a table or a preview, and shorten it if it is long."""
     shown = word(key[:_SHOWN_BYTES])
     return shown + "..." if len(key) > _SHOWN_BYTES else shown
+
+
+def some_keys(keys: list[bytes], shown: int = 1) -> str:
+    """Name the first keys, and count the rest."""
+    more = f" and {len(keys) - shown:,} more" if len(keys) > shown else ""
+    return ", ".join(map(word, keys[:shown])) + more
 
 
 def as_base64(data: bytes | None) -> str | None:
@@ -171,6 +182,7 @@ _PLANNED = {
     Fate.OWN: "Leave out {keys} of e2d's own",
     Fate.LEADER: "Leave out {keys} with a former leader, or two could lead",
     Fate.STALE_INDEX: "Leave out {keys} of e2db indexes, for rows changed since",
+    Fate.RUNNING: "Leave {keys} of pods that may run",
 }
 _WRITTEN = {
     Fate.PUT_BACK: "put back {keys}",
@@ -181,7 +193,20 @@ _NOT_WRITTEN = {
     Fate.RACED: "Left {keys} that somebody wrote after the preview",
     Fate.LEASE_GONE: _PLANNED[Fate.LEASE_GONE].replace("Leave", "Left"),
     Fate.TOO_LARGE: "Could not write {keys}",
+    Fate.RUNNING: "Left {keys}, because pods have not stopped",
+    Fate.LOST: "Kubernetes has at once deleted, replaced or failed {keys}",
 }
+_UNFINISHED = {
+    Fate.TOO_LARGE: "etcd has refused keys as too large: raise its max-request-bytes"
+    " (in etcd.extraArgs, if e2d runs it), and run this again",
+    Fate.LOST: "restored objects did not last: `kubectl get events -A` may show why. If"
+    " a controller or an operator deletes them, stop it, and run this again",
+    Fate.RUNNING: "pods may still run: when `kubectl get pods` no longer shows them,"
+    " run this again. Force their deletion only if their node is switched off",
+    Fate.RACED: "objects were written after the preview, and were left together with"
+    " their owners and dependants: run this again",
+}
+"""The outcomes that make a restore fail; the last one only for Kubernetes."""
 
 
 @define(eq=False)
@@ -227,7 +252,7 @@ class RestoreOutput:
                 "--overwrite would also undo the changes"
                 + ("." if self._until else ", and delete the added keys.")
             )
-        if planned.writes > 1:
+        if planned.writes > 1 and not self._more.fields:
             lines.append(
                 f"The keys are written in transactions of up to {MAX_OPERATIONS}, not"
                 " all at once: clients may see a part of them."
@@ -249,6 +274,8 @@ class RestoreOutput:
                 " that were handed out since can be handed out again:"
             )
             lines += [f"  {short_key(key)}" for key in counters[:SHOWN]]
+        if self._more.first:
+            self._print(self._more.first)
         self._print(*lines, *self._more.lines, *map(str, self.repairs))
 
     def unchanged(self, planned: Tally, *, dry_run: bool) -> None:
@@ -258,17 +285,26 @@ class RestoreOutput:
         )
         self._document(planned, dry_run=dry_run)
         if not dry_run:
-            self.require_consistent()
+            self.require_finished(planned)
 
-    def require_consistent(self) -> None:
+    def require_finished(self, done: Tally) -> None:
         """
-        Fail if an e2db table needs repair after the restore. Damage that is only
-        suspected does not count.
+        Check that the restore leaves nothing to do. Suspected damage does not count.
 
-        :raises Failed: a table needs repair.
+        :raises Failed: keys were not restored, or an e2db table needs repair.
         """
+        if problem := self._problem(done):
+            raise Failed(problem)
+
+    def _problem(self, done: Tally) -> str:
+        for fate, text in _UNFINISHED.items():
+            if done.counts[fate] and (
+                fate is not Fate.RACED or "kinds" in self._more.fields
+            ):
+                return text
         if self._needs_repair():
-            raise Failed("e2db tables still need the steps in the warnings above")
+            return "e2db tables still need the steps in the warnings above"
+        return ""
 
     def _needs_repair(self) -> bool:
         has_begun = bool(self._undo)
@@ -295,7 +331,7 @@ class RestoreOutput:
         )
         self._print(*map(str, self.repairs))
 
-    def done(self, done: Tally) -> None:
+    def done(self, done: Tally, *notes: str) -> None:
         """Report the result of a restore that has tried all its keys."""
         counts = done.counts
         phrases = [
@@ -303,18 +339,20 @@ class RestoreOutput:
             for fate, text in _WRITTEN.items()
             if counts[fate]
         ]
-        outcome = "Not finished" if self._needs_repair() else "Done"
+        outcome = "Not finished" if self._problem(done) else "Done"
         self._print(
+            *notes,
             *_groups(done, _NOT_WRITTEN, SHOWN),
             f"{outcome}: {', '.join(phrases) or 'no key was written'}.",
             *map(str, self.repairs),
+            *filter(None, [self._more.last]),
         )
         self._document(done, dry_run=False)
 
     def _document(self, tally: Tally, *, dry_run: bool) -> None:
         if not self._as_json:
             return
-        left = (Fate.CHANGED, Fate.ADDED, Fate.LEASE_GONE, Fate.RACED, Fate.TOO_LARGE)
+        left = (Fate.CHANGED, Fate.ADDED, *_NOT_WRITTEN)
         print_json(
             {
                 **_past_document(self._past),

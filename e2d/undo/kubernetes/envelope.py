@@ -9,6 +9,7 @@ The numbers of fields are from ``generated.proto`` in apimachinery's ``pkg/runti
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from itertools import chain
 from typing import Any, NamedTuple
 
@@ -23,7 +24,7 @@ CLAIM = "PersistentVolumeClaim"
 SUCCEEDED = "Succeeded"
 FAILED = "Failed"
 
-_PROTOBUF = b"k8s\0"
+PROTOBUF = b"k8s\0"
 _CBOR = b"\xd9\xd9\xf7"
 _VARINT = 0
 _HAS_LENGTH = 2
@@ -64,6 +65,7 @@ _SPECS: dict[str, _Fields] = {
     "StatefulSet": {1: ("replicas", int)},
     "Namespace": {1: ("finalizers", [str])},
     "Job": {
+        1: ("parallelism", int),
         2: ("completions", int),
         8: ("ttlSecondsAfterFinished", int),
         9: ("completionMode", str),
@@ -206,6 +208,18 @@ class Envelope(NamedTuple):
         """Whether a kubelet may have containers of this pod running."""
         return bool(self.node) and not self.outcome
 
+    def is_forced_by(self, other: Envelope | None) -> bool:
+        """Whether putting ``other`` here would end or revive a pod that may run."""
+        if other is None:
+            return self.may_run
+        is_same = (self.uid, self.node) == (other.uid, other.node)
+        return self.may_run and (self.is_marked or not is_same)
+
+    @property
+    def edits(self) -> tuple[FieldManager, ...]:
+        """The field managers, except those of the status."""
+        return tuple(each for each in self.managers if each.subresource != "status")
+
     @property
     def controlling(self) -> Reference | None:
         """The reference to the controlling owner."""
@@ -248,8 +262,8 @@ def read_envelope(value: bytes | None) -> Envelope | None:
 
 def read_document(value: bytes) -> Any:  # noqa: ANN401 - JSON
     """Decode a value that `read_envelope` accepts; of protobuf, the known fields."""
-    if value.startswith(_PROTOBUF):
-        return _read_protobuf(value.removeprefix(_PROTOBUF))
+    if value.startswith(PROTOBUF):
+        return _read_protobuf(value.removeprefix(PROTOBUF))
     if value.startswith(_CBOR):
         return _read_cbor(value, 0, MAX_DEPTH)[0]
     return json.loads(value)
@@ -260,7 +274,7 @@ def is_marked(value: bytes | None) -> bool:
     Whether an etcd value is known to hold a Kubernetes object that is marked for
     deletion.
     """
-    if not value or not (value.startswith(_PROTOBUF) or b"deletionTimestamp" in value):
+    if not value or not (value.startswith(PROTOBUF) or b"deletionTimestamp" in value):
         return False  # much cheaper than to read it
     envelope = read_envelope(value)
     return envelope is not None and envelope.is_marked
@@ -373,13 +387,12 @@ def _read_protobuf(message: bytes) -> dict[str, Any]:
     return {"kind": kind, **inner}
 
 
-def _decode(message: bytes, fields: _Fields) -> dict[str, Any]:
+def fields_of(message: bytes) -> Iterator[tuple[int, Any]]:
     """
-    Decode the listed fields of a protobuf message, and skip the others.
+    Yield the number of each field of a protobuf message, with its integer or bytes.
 
     https://protobuf.dev/programming-guides/encoding
     """
-    decoded: dict[str, Any] = {}
     at = 0
     while at < len(message):
         tag, at = read_varint(message, at)
@@ -391,6 +404,13 @@ def _decode(message: bytes, fields: _Fields) -> dict[str, Any]:
             at += size
         elif wire_type != _VARINT:
             raise ValueError("not a message of Kubernetes")
+        yield number, value
+
+
+def _decode(message: bytes, fields: _Fields) -> dict[str, Any]:
+    """Decode the listed fields of a protobuf message, and skip the others."""
+    decoded: dict[str, Any] = {}
+    for number, value in fields_of(message):
         name, form = fields.get(number, ("", None))
         if isinstance(form, list):
             decoded.setdefault(name, []).append(_convert(value, form[0]))

@@ -23,6 +23,10 @@ ROOTS = (b"/registry/", OPENSHIFT)
 DEFINITIONS = b"apiextensions.k8s.io/customresourcedefinitions"
 API_SERVICES = b"apiregistration.k8s.io/apiservices"
 SERVICES = b"services/specs"
+CLAIMS = b"persistentvolumeclaims"
+JOBS = b"jobs"
+NAMESPACES = b"namespaces"
+PODS = b"pods"
 VOLUMES = (b"persistentvolumes", b"snapshot.storage.k8s.io/volumesnapshotcontents")
 
 _FOREIGN = (PREFIX, VOLATILE, b"/e2db/")
@@ -38,6 +42,7 @@ _TRANSIENT = (
     b"peerserverleases/",
     b"ranges/",
 )
+_AUTOMATIC = {(b"serviceaccounts", b"default"), (b"configmaps", b"kube-root-ca.crt")}
 _PLACE = re.compile(
     rb"((?:services|[^/.]*\.[^/]*)/[^/]+|(?!services/)[^/.]+)/(?:([^/]+)/)?(.*)",
     re.DOTALL,
@@ -98,6 +103,15 @@ class Kubernetes(Selection):
         group, _, plural = resource.partition(b"/")
         if b"." in group and resource not in {DEFINITIONS, API_SERVICES}:
             yield self.key + b"%b/%b.%b" % (DEFINITIONS, plural, group)
+
+    def volume_key(self, name: str) -> bytes:
+        """The key of a PersistentVolume."""
+        return self.key + b"persistentvolumes/" + name.encode()
+
+    def comes_with_namespace(self, key: bytes) -> bool:
+        """Whether Kubernetes creates this object in every namespace."""
+        place = self.place(key)
+        return place is not None and (place.resource, place.name) in _AUTOMATIC
 
     def is_transient(self, key: bytes) -> bool:
         """

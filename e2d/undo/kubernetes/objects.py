@@ -2,25 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Sequence
 
 from e2d.interfaces import KeyValue
 from e2d.undo.comparison import Comparison, Kind
 from e2d.undo.kubernetes.envelope import Envelope, Reference, read_envelope
-from e2d.undo.kubernetes.keys import API_SERVICES, DEFINITIONS, Kubernetes, Place
-from e2d.undo.kubernetes.routine import MAX_OWNERS_DEEP
-
-_RESTORE_ORDER = (
-    b"replicasets",
-    b"jobs",
-    b"pods",
-    b"endpointslices",
-    b"persistentvolumes",
-)
-"""
-The order in which Kubernetes resources are restored if their objects cannot be parsed:
-owners first.
-"""
+from e2d.undo.kubernetes.keys import Kubernetes, Place
 
 
 class Objects(Comparison):
@@ -31,7 +18,6 @@ class Objects(Comparison):
     :ivar then: the past metadata by key; None for a value that cannot be decoded.
     :ivar now: likewise, the present metadata.
     :ivar recreated: the keys that now hold another object.
-    :ivar moved: the pods that are now on another node, or were on none.
     """
 
     def __init__(self, cluster: Kubernetes) -> None:
@@ -40,7 +26,6 @@ class Objects(Comparison):
         self.then: dict[bytes, Envelope | None] = {}
         self.now: dict[bytes, Envelope | None] = {}
         self.recreated: set[bytes] = set()
-        self.moved: set[bytes] = set()
         self._created: dict[bytes, int] = {}
         self._by_uid: dict[str, bytes] = {}
         self._unread: dict[tuple[bytes, bytes], list[bytes]] = {}
@@ -90,8 +75,6 @@ class Objects(Comparison):
         is_other = old.uid != new.uid if old and new else self._created[key] > written
         if is_other:
             self.recreated.add(key)
-        elif old and new and old.node != new.node:
-            self.moved.add(key)
 
     def place(self, key: bytes) -> Place:
         """Split a Kubernetes object's key into resource, namespace and name."""
@@ -121,15 +104,34 @@ class Objects(Comparison):
         is_read = self.then.get(key) and self.now.get(key)
         return bool(is_read) and key not in self.recreated
 
+    def is_marked(self, key: bytes) -> bool:
+        """Whether an object is now known to be marked for deletion."""
+        envelope = self.now.get(key)
+        return bool(envelope and envelope.is_marked)
+
+    def is_intact(self, key: bytes) -> bool:
+        """Whether a past object was neither deleted, marked nor replaced."""
+        exists = key in self.then and key in self.now
+        return exists and not (key in self.recreated or self.is_marked(key))
+
+    def either(self, key: bytes) -> Envelope | None:
+        """An object's past metadata, or its present one if it is newer."""
+        return self.then.get(key, self.now.get(key))
+
+    def owners(self, key: bytes, envelope: Envelope | None) -> set[bytes]:
+        """The keys of an object's owners; an empty one for any that is not known."""
+        owners = envelope.references[: len(envelope.owners)] if envelope else ()
+        return {self.target(key, owner) or b"" for owner in owners}
+
     def was_orphan(self, key: bytes) -> bool:
         """
         Whether, at the past revision, a Kubernetes object was intact but its controller
         was gone or terminating.
         """
-        old = self.then[key]
-        if old is None or old.is_marked or not old.controller:
+        old = self.then.get(key)
+        if old is None or old.is_marked or not old.controlling:
             return False
-        above = self.target(key, old.references[old.owners.index(old.controller)])
+        above = self.target(key, old.controlling)
         owner = self.then.get(above or b"")
         return owner.is_marked if owner else above not in self.then
 
@@ -140,65 +142,6 @@ class Objects(Comparison):
         """
         claim = old.erased_with if (old := self.then[key]) else None
         return claim is not None and self.target(key, claim) not in self.then
-
-    def derived(self, keys: Collection[bytes]) -> set[bytes]:
-        """
-        Pick out of ``keys`` the Kubernetes objects that the API server creates by
-        itself: IPAddresses, and the APIServices of CRDs that are also among ``keys``.
-
-        The API server may take a restored one for leaked and delete it, without
-        creating another. That can happen even if it was restored in the same
-        transaction as its Service.
-        """
-        places = {key: self.place(key) for key in keys}
-        groups = {
-            name.partition(b".")[2]
-            for resource, _, name in places.values()
-            if resource == DEFINITIONS
-        }
-        return {
-            key
-            for key, (resource, _, name) in places.items()
-            if resource == b"ipaddresses"
-            or (resource == API_SERVICES and name.partition(b".")[2] in groups)
-        }
-
-    def arrange(self, keys: Collection[bytes]) -> None:
-        """
-        Order the Kubernetes objects to restore so that each follows the objects that it
-        needs.
-
-        Objects that the API server derives from others come last.
-        """
-        depths = {key: self._least_depth(key) for key in keys}
-        needs = [
-            (key, needed)
-            for key in keys
-            for needed in self._needs(key)
-            if needed in depths
-        ]
-        for _ in range(MAX_OWNERS_DEEP):
-            for key, needed in needs:
-                depths[key] = max(depths[key], depths[needed] + 1)
-        derived = self.derived(keys)
-        self.reorder(sorted(keys, key=lambda key: (key in derived, depths[key])))
-
-    def _needs(self, key: bytes) -> Iterator[bytes]:
-        yield from self.cluster.containers(key)
-        if envelope := self.then[key]:
-            yield from filter(
-                None, (self.target(key, reference) for reference in envelope.references)
-            )
-
-    def _least_depth(self, key: bytes) -> int:
-        resource = self.place(key).resource
-        if resource in {b"namespaces", DEFINITIONS}:
-            return 0
-        if self.then[key] is not None:
-            return 1
-        return MAX_OWNERS_DEEP + (
-            _RESTORE_ORDER.index(resource) if resource in _RESTORE_ORDER else -1
-        )
 
 
 def _read(value: bytes | None) -> Envelope | None:

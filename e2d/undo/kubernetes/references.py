@@ -132,7 +132,8 @@ class References:
         self, key: bytes, envelope: Envelope | None
     ) -> Iterator[Broken]:
         objects = self._objects
-        for other in objects.cluster.containers(key):
+        is_left = envelope and envelope.is_derived and key not in self._written
+        for other in () if is_left else objects.cluster.containers(key):
             is_known = other in objects.then or other in objects.now
             is_aggregated = not is_known and DEFINITIONS in other  # it has no CRD
             if not (self._stays(other) or is_aggregated):
@@ -142,9 +143,7 @@ class References:
             return
         yield from self._lost(key, envelope)
         if envelope.volume:
-            other = (
-                objects.cluster.key + b"persistentvolumes/" + envelope.volume.encode()
-            )
+            other = objects.cluster.volume_key(envelope.volume)
             volume = self._after.get(other)
             bound = volume.references[len(volume.owners) :] if volume else ()
             if not self._stays(other) or any(
@@ -203,6 +202,7 @@ class References:
         for key, envelope in objects.then.items():
             if (
                 envelope is None
+                or envelope.is_derived
                 or key in self._after
                 or objects.cluster.is_transient(key)
             ):

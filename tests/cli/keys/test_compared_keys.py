@@ -4,13 +4,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.keys.compared_keys import ComparedKeys
 from e2d.undo.kubernetes.keys import Kubernetes
+from e2d.undo.kubernetes.order import Order
 from e2d.undo.kubernetes.references import Harm, References
 from e2d.undo.past import Past
-from tests.harness.scenes.recording import ROOT, recorded
+from tests.harness.scenes.recording import DERIVED, ROOT, recorded
 from tests.undo.simulated import now
 
 BLUE = ROOT.encode()
-DERIVED = (BLUE + b"ipaddresses/", BLUE + b"apiregistration.k8s.io/")
 
 
 class Replay:
@@ -36,8 +36,11 @@ def chosen(name, *namespaces):
     )
     now(compared.read(mistake.before, None, mistake.last))
     objects = compared.comparison
-    objects.arrange([old.key for old in objects.as_written()])
-    return objects, [old.key for old in objects.as_written()]
+    order = Order(
+        objects, [old.key for old in objects.as_written()], compared.selection
+    )
+    assert not list(order.risks())
+    return objects, [key for group in order.groups for key in group.keys]
 
 
 class RecordedTests(SynchronousTestCase):
@@ -47,7 +50,7 @@ class RecordedTests(SynchronousTestCase):
         """They have what the mistake deleted, and raise no false alarm."""
         for name, mistake in recorded().mistakes.items():
             objects, keys = chosen(name)
-            expected = {key for key in mistake.deleted if not key.startswith(DERIVED)}
+            expected = {key for key in mistake.deleted if not DERIVED.search(key)}
             self.assertEqual(set(keys), expected, name)
             broken = list(References(objects, keys).broken())
             self.assertEqual(bool(broken), name == "recreated", broken)
@@ -70,7 +73,8 @@ class RecordedTests(SynchronousTestCase):
 
     def test_protobuf(self) -> None:
         """Services have their addresses, and pods their nodes."""
-        objects, keys = chosen("delete-f")
+        objects, _ = chosen("delete-f")
+        keys = recorded().mistakes["delete-f"].deleted
         kinds = {found.kind: found for found in map(objects.then.get, keys) if found}
         address = kinds["Service"].addresses[0].encode()
         self.assertIn(BLUE + b"ipaddresses/" + address, objects.then)

@@ -89,7 +89,7 @@ class RestoreCase(SynchronousTestCase):
         )
         with redirect_stdout(StringIO()) as out, redirect_stderr(StringIO()):
             running = Deferred.fromCoroutine(asked.run(session))
-            self.clock.pump([0.1] * 100)
+            self.clock.pump([0.1] * 10 + [1] * 200)
         if fails:
             self.assertEqual(self.put({}), cluster.revision)
             out.write(str(self.failureResultOf(running, fails).value))
@@ -198,9 +198,9 @@ class SpanTests(RestoreCase):
         self.assertTrue(self.get("secrets/shop/a"))
 
     def test_deleted_namespace(self) -> None:
-        """Its pod comes back although the owner lives on."""
+        """Its Job comes back although the owner lives on."""
         self.put({"minions/n": stored("Node", "n")})
-        self.lose(SHOP | {"pods/shop/a": stored("Pod", "a", "Node/n")})
+        self.lose(SHOP | {"jobs/shop/a": stored("Job", "a", "Node/n")})
         self.assertIn("put back 2 keys", self.restore())
 
     def test_owner_gone_before(self) -> None:
@@ -303,7 +303,8 @@ class PreviewTests(RestoreCase):
 
     def test_stop_first(self) -> None:
         """An operator would act on the owner before the rest is back."""
-        self.lose(DATABASE | POD)
+        secret = {"secrets/shop/a": stored("Secret", "a", "StatefulSet/db")}
+        self.lose(DATABASE | secret)
         self.assertIn("operators, and first run", self.restore(without(SET)))
 
     def test_undo(self) -> None:

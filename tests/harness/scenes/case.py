@@ -5,6 +5,7 @@ import subprocess
 import threading
 import time
 from base64 import b64decode
+from itertools import filterfalse
 
 from tests.harness.agents import AgentTestCase
 from tests.harness.children import dying_with_parent
@@ -85,6 +86,12 @@ class BusyClusterCase(AgentTestCase):
         """Make the mistake, wait for its consequences, and return the `Mistake`."""
         before = self.revision()
         scene.blunder()
+        if scene.pods_left is None:
+            state = self.recording.state(before)
+            inside = (key for key in state if scene.namespaces[0].encode() in key)
+            return Mistake(
+                before, self.revision(), frozenset(filterfalse(is_noise, inside))
+            )
         scene.await_pods(scene.pods_left)
         self.await_quiet(3)
         deletes = {

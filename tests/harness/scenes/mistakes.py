@@ -1,6 +1,8 @@
 """Applications, and the mistake by which each is lost."""
 
 import json
+import time
+from itertools import cycle
 
 from tests.harness.kubernetes import SETTLING
 from tests.harness.scenes import manifests
@@ -13,7 +15,7 @@ class Scene:
     An application in namespaces of its own.
 
     :cvar pods: how many it runs.
-    :cvar pods_left: how many run after the mistake.
+    :cvar pods_left: how many run after the mistake; None if its end is not awaited.
     """
 
     name = ""
@@ -208,7 +210,7 @@ class Recreated(DeletedAll):
 
     def precede(self) -> None:
         """Add the Secret."""
-        self.kubectl("create", "-f-", given=manifests.secret("by-hand"))
+        self.kubectl("apply", "-f-", given=manifests.secret("by-hand"))
 
     def blunder(self) -> None:
         """Delete the namespace, and deploy again. ``db-0`` gets another node."""
@@ -234,13 +236,31 @@ class DeletedOwner(Scene):
         super().install()
         self.kubectl("create", "-f-", given=manifests.resource("Tenant", "acme"))
         self.adopt("tenant/acme", "namespace/team")
-        self.await_pods(self.pods)
+
+    def precede(self) -> None:
+        """Make the pods slow."""
         self.kubectl("annotate", "pods", "--all", f"{IGNORES_SIGTERM}=yes")
 
     def blunder(self) -> None:
         """Delete the owner. The garbage collector deletes the namespace."""
         self.kubectl("delete", "tenant/acme")
         self.kubectl("wait", "namespace/team", "--for=delete", f"--timeout={SETTLING}s")
+
+
+class Terminating(DeletedAll):
+    """A namespace whose deletion is undone while its pods take 30 s to end."""
+
+    name = "terminating"
+    namespaces = ("school",)
+    pods_left = None
+    precede = DeletedOwner.precede
+
+    def blunder(self) -> None:
+        """Delete the namespace, and notice that up to 40 s later."""
+        self.kubectl("delete", "namespace/school", "--wait=false")
+        time.sleep(next(self._delays))
+
+    _delays = cycle((8, 0, 29, 1, 31, 2, 33, 20, 35, 3))
 
 
 SCENES = (

@@ -6,6 +6,7 @@ Every change that a real control plane made during the scenes, from an empty etc
 
 import json
 import lzma
+import re
 from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
@@ -18,6 +19,11 @@ from e2d.interfaces import KeyValue
 from e2d.model.changes import Change
 
 FIXTURE = Path(__file__).parents[2] / "fixtures/kubernetes-scenes.json.xz"
+DERIVED = re.compile(
+    rb"/(ipaddresses|apiservices|pods|endpoints|endpointslices|replicasets/east)/"
+)
+"""What an undo leaves to Kubernetes. In ``east``, an operator owns the Deployment."""
+
 ROOT = "/clusters/blue/"
 """The API server's ``--etcd-prefix``."""
 

@@ -1,0 +1,250 @@
+"""Carries out a restore of Kubernetes objects: writes, waits, and looks again."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext, suppress
+from datetime import UTC, datetime
+
+from attrs import evolve
+
+from twisted.internet.task import deferLater
+
+from e2d.archive.errors import ArchiveError
+from e2d.archive.rows import Selection
+from e2d.cluster.maintenance.prefixes import escape_key
+from e2d.interfaces import EtcdRefused, KeyValue, StoreError
+from e2d.model import Revision
+from e2d.support.services import for_each
+from e2d.undo.history_reading import HistoryReader
+from e2d.undo.kubernetes.envelope import FAILED, Envelope, read_envelope
+from e2d.undo.kubernetes.keys import PODS
+from e2d.undo.kubernetes.order import WORKLOADS, Group, Order, Rank, uses_of
+from e2d.undo.kubernetes.outcomes import Outcomes
+from e2d.undo.kubernetes.transactions import READS_AT_ONCE, Transactions
+from e2d.undo.past import Past
+from e2d.undo.putting_back import Fate, Writer
+from e2d.undo.sources import Backups, ServingCluster
+from e2d.undo.temporary_files import UndoError
+
+SETTLE_SECONDS = 5
+"""The time that controllers, API servers and kubelets get to react to a change."""
+
+SPARE_SECONDS = 60
+"""How long a pod is waited for beyond its grace period."""
+
+MAX_WAIT_SECONDS = 3600
+
+_PASSES = 12
+"""How often a deletion that is in progress is undone again."""
+
+
+class ObjectWriter:
+    """
+    Writes the groups of an `Order`.
+
+    :param note: tells the operator what is waited for.
+    """
+
+    def __init__(
+        self,
+        cluster: ServingCluster,
+        writer: Writer,
+        order: Order,
+        note: Callable[[str], None],
+    ) -> None:
+        self.order = order
+        self._cluster = evolve(
+            cluster, progress=lambda *_: nullcontext(lambda _done: None)
+        )
+        self._writer = writer
+        self._note = note
+        self._objects = order.objects
+        self._outcomes = Outcomes(order.objects, order.work)
+        self._transactions = Transactions(writer, order, self._outcomes)
+        self._late = [group for group in order.groups if group.is_late]
+        self._ended: set[str] = set()
+
+    async def prepare(self, past: Past, backups: Backups | None) -> None:
+        """Read the guarded objects, and the outcomes of Jobs, before the preview."""
+        cluster = self._cluster
+
+        async def save(key: bytes) -> None:
+            page = await cluster.client.page(key, b"", 1, Revision(cluster.revision))
+            item = page.items[0] if page.items else await self._writer.get(key)
+            self._transactions.saved.add_past(
+                [(key, 0, 0, item.value if item else None)]
+            )
+
+        await for_each(self.order.guarded, save, READS_AT_ONCE)
+        await self._read_outcomes(past.revision, backups)
+
+    async def _read_outcomes(self, after: int, backups: Backups | None) -> None:
+        if not self.order.work:
+            return
+        cluster = self._cluster
+        revision = await self._writer.retried(cluster.client.revision)
+        reader = HistoryReader(
+            history=self._outcomes,
+            cluster=evolve(cluster, revision=revision),
+            backups=backups,
+            wall_clock=lambda: datetime.fromtimestamp(cluster.clock.seconds(), UTC),
+        )
+        # Work that is not known to have finished is announced as unfinished.
+        with suppress(ArchiveError, EtcdRefused, StoreError, UndoError):
+            await reader.read(after + 1)
+
+    def finished(self) -> list[bytes]:
+        """The Jobs and pods that have finished since the revision, as far as known."""
+        planned = map(self._transactions.planned, self.order.work)
+        return [old.key for old in planned if self._outcomes.finished(old.was or b"")]
+
+    def risk(self) -> tuple[bytes, str] | None:
+        """An object that cannot be restored safely while controllers run, and why."""
+        for group in self.order.groups:
+            if not self._transactions.fits(group):
+                others = len(group.keys) - 1
+                return group.keys[
+                    0
+                ], f"fits into no transaction with its {others:,} related objects"
+        return next(self.order.risks(), None)
+
+    async def write(self, progress: Callable[[int], None]) -> None:
+        """Write all but the late groups. Raises as `Writer.run` does."""
+        early = [group for group in self.order.groups if not group.is_late]
+        definitions = [group for group in early if group.rank is Rank.DEFINITION]
+        await self._write(definitions)
+        if definitions:  # an owner that is not served yet counts as deleted
+            await self._settle()
+        await self._end_workloads()
+        for batch in self._transactions.batches(early[len(definitions) :]):
+            await self._transactions.write(batch)
+            progress(self._writer.done.writes)
+        for _ in range(_PASSES if self.order.endangered else 0):
+            await self._settle()
+            before = self._transactions.writes
+            await self._end_workloads()
+            await self._write(early)
+            if self._transactions.writes == before:
+                break
+
+    async def finish(self) -> None:
+        """Write the late groups, and check that Kubernetes keeps what was restored."""
+        await self._write_late()
+        transactions = self._transactions
+        if transactions.divided:
+            self._note(
+                "etcd's limits have separated owners from their dependants: check that"
+                " Kubernetes has created none of them twice"
+            )
+        fates = dict.fromkeys(self.order.guarded, Fate.PUT_BACK) | transactions.fates
+        put = [key for key in fates if fates[key] in {Fate.PUT_BACK, Fate.OVERWRITTEN}]
+        if not put:
+            return
+        revision = await self._writer.retried(self._cluster.client.revision)
+        await self._settle()
+        async for key, item in transactions.read(sorted(put)):
+            if self._is_lost(key, item, revision):
+                transactions.record(Fate.LOST, [key])
+
+    def _is_lost(self, key: bytes, item: KeyValue | None, revision: int) -> bool:
+        value = self._transactions.planned(key).was
+        if value is None or self._objects.cluster.is_transient(key):
+            return False
+        old = read_envelope(self._outcomes.revived(value))
+        new = read_envelope(item.value if item else None)
+        if old is None:
+            return item is None or item.create_revision > revision
+        if new is None or new.is_marked:
+            is_pruned = old.expires or (old.kind == "Job" and bool(old.controller))
+            return not (old.is_marked or is_pruned)
+        has_failed = new.outcome == FAILED and not old.is_finished
+        return new.uid != old.uid or (has_failed and key in self.order.work)
+
+    async def _write(self, groups: Sequence[Group]) -> None:
+        for batch in self._transactions.batches(groups):
+            await self._transactions.write(batch)
+
+    async def _settle(self) -> None:
+        await deferLater(self._cluster.clock, SETTLE_SECONDS)
+
+    async def _end_workloads(self) -> None:
+        """
+        Delete the late workloads that are replaced, or that are losing their pods.
+
+        Kubernetes then ends their pods gracefully. See Note [Late groups].
+        """
+        objects = self._objects
+        pods = await self._pods(self._late)
+        for group in self._late:
+            now = {key: found for key in group.keys if (found := objects.now.get(key))}
+            uids = {envelope.uid for envelope in now.values()}
+            own = [pod for pod in pods.values() if pod.controller in uids]
+            is_replaced = bool(objects.recreated & now.keys())
+            is_running = own and not any(pod.is_marked for pod in own)
+            if is_running and not is_replaced:
+                continue
+            resources = {b"controllerrevisions", *WORKLOADS} - {PODS}
+            keys = [key for key in now if objects.place(key).resource in resources]
+            await self._transactions.delete(evolve(group, keys=tuple(keys)))
+            if is_replaced:
+                self._ended |= uids
+        below = filter(None, objects.now.values())
+        self._ended |= {each.uid for each in below if each.controller in self._ended}
+
+    async def _write_late(self) -> None:
+        clock = self._cluster.clock
+        began = clock.seconds()
+        waiting = self._late
+        limit = 0
+        while waiting:
+            pods = await self._pods(waiting)
+            stopping = {
+                use: key
+                for key, pod in pods.items()
+                if pod.node and (pod.is_marked or pod.controller in self._ended)
+                for use in uses_of(self._objects, key, pod)
+            }
+            ready = [group for group in waiting if group.uses.isdisjoint(stopping)]
+            waiting = [
+                group for group in waiting if not group.uses.isdisjoint(stopping)
+            ]
+            keys = {
+                stopping[use] for each in waiting for use in stopping.keys() & each.uses
+            }
+            if keys and not limit:
+                grace = max(pods[key].grace_seconds for key in keys)
+                limit = min(grace + SPARE_SECONDS, MAX_WAIT_SECONDS)
+                more = f" and {len(keys) - 1:,} more" if len(keys) > 1 else ""
+                self._note(
+                    f"waiting up to {limit} s until these pods have stopped:"
+                    f" {escape_key(min(keys))}{more}"
+                )
+            await self._settle()  # a kubelet remembers a deleted pod for some seconds
+            if ready:
+                await self._read_outcomes(self._cluster.revision, None)
+                await self._write(ready)
+            if clock.seconds() - began > limit:
+                break
+        for group in waiting:
+            self._transactions.record(Fate.RUNNING, group.keys)
+
+    async def _pods(self, groups: Sequence[Group]) -> dict[bytes, Envelope]:
+        """The pods that are now in the namespaces of some groups."""
+        pods = {}
+
+        def take(_then: Sequence[KeyValue], now: Sequence[KeyValue]) -> None:
+            for item in now:
+                if pod := read_envelope(item.value):
+                    pods[item.key] = pod
+
+        async def read() -> None:
+            await self._cluster.client.revision()  # the pages are not linearizable
+            for name in names:
+                prefix = self._objects.cluster.key + b"%b/%b/" % (PODS, name)
+                await self._cluster.read(Selection(prefix, is_prefix=True), None, take)
+
+        place = self._objects.place
+        if names := {place(key).namespace for group in groups for key in group.keys}:
+            await self._writer.retried(read)
+        return pods
