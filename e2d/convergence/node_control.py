@@ -14,7 +14,7 @@ from zope.interface import implementer
 from e2d.advice import Advice
 from e2d.cluster.membership.evidence import is_close_to_leader
 from e2d.cluster.policy import Policy, pause_in_force
-from e2d.cluster.restarts.reservation import reserved_by
+from e2d.cluster.restarts.reservation import reserved_by_other
 from e2d.cluster.stopping import member_serves
 from e2d.convergence.observe import Observer
 from e2d.convergence.restarts import TrialReload, restart_refusal
@@ -102,8 +102,8 @@ class NodeControl:
         """Refuse during another node's turn, unless a majority serves without both."""
         situation = self._loop.last_situation()
         membership = None if situation is None else situation.membership
-        holder = reserved_by(membership)
-        if membership is None or holder is None or holder.local:
+        holder = reserved_by_other(membership)
+        if membership is None or holder is None:
             return
         serving = sum(
             member_serves(view, membership) and is_close_to_leader(view, membership)

@@ -16,7 +16,7 @@ from e2d.cluster.diagnosis.tls import certificate_warnings
 from e2d.cluster.membership.joining import spares_warning
 from e2d.cluster.membership.size import size_warning
 from e2d.cluster.observation import Observation
-from e2d.cluster.restarts.reservation import reserved_by
+from e2d.cluster.restarts.reservation import reserved_by, reserved_by_other
 from e2d.cluster.stopping import safe_to_stop
 from e2d.convergence.act import StepRunner
 from e2d.interfaces import IDaemonView, IEtcdServer, IGossipRing
@@ -92,7 +92,7 @@ class Reporter(BaseReporter):
             data=describe_data(latest.data),
             pause=situation.pause,
             safe_to_stop=report.loop.problem is None
-            and (holder is None or holder.local)
+            and reserved_by_other(situation.membership) is None
             and safe_to_stop(situation, ring),
             reserved_by=None if holder is None else holder.member.name,
             recovery=recovery_report(situation, self._step_runner.restores),

@@ -11,7 +11,7 @@ from attrs import frozen
 from e2d.cluster.etcd_keys import ClusterKeys
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.members import title
-from e2d.cluster.restarts.reservation import reserved_by
+from e2d.cluster.restarts.reservation import reserved_by_other
 from e2d.cluster.situation import Situation
 from e2d.convergence.etcd_queries import Answers, EtcdQueries
 from e2d.interfaces import IDaemonView, ILoop
@@ -168,7 +168,7 @@ def _why_member_stays(situation: Situation, report: Report) -> str | None:
         return "this member is waiting to be removed or replaced; " + _reason(report)
     if report.safe_to_stop:
         return None
-    if (holder := reserved_by(situation.membership)) and not holder.local:
+    if holder := reserved_by_other(situation.membership):
         return turn_text(holder.member.name, answers=holder.answer is not None)
     return _NO_MAJORITY if report.writable else _reason(report)
 

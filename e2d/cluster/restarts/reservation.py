@@ -27,6 +27,12 @@ def reserved_by(membership: Membership | None) -> MemberView | None:
     return membership.find(keys.restart.holder)
 
 
+def reserved_by_other(membership: Membership | None) -> MemberView | None:
+    """The member that has a reservation, unless it is this node's."""
+    holder = reserved_by(membership)
+    return None if holder is None or holder.local else holder
+
+
 def about_to_stop(membership: Membership) -> MemberView | None:
     """The member that has a reservation, if it still serves."""
     holder = reserved_by(membership)
