@@ -111,15 +111,12 @@ def change_membership(situation: Situation) -> Step | None:
     undecodable = undecodable_keys(situation.observation)
     if undecodable is not None or not membership.is_coordinator:
         return undecodable
-    obstacle = _duplicate_member(*membership.members) or _change_in_progress(membership)
+    due = _stale_records(membership) or _next_change(membership)
+    duplicate = _duplicate_member(*membership.members)
+    obstacle = duplicate or _change_in_progress(membership, due)
     if situation.observation.only_full:  # all other changes write a key
         return obstacle or next_removal(membership)
-    step = (
-        size_to_record(membership)
-        or obstacle
-        or _stale_records(membership)
-        or _next_change(membership)
-    )
+    step = size_to_record(membership) or obstacle or due
     if isinstance(step, Wait | Halt):
         return paused_anywhere(situation) or step
     return step
@@ -163,10 +160,10 @@ def _next_change(membership: Membership) -> Step | None:
     return next(iter((*ready, *waits)), None)
 
 
-def _change_in_progress(membership: Membership) -> Wait | None:
+def _change_in_progress(membership: Membership, due: Step | None) -> Wait | None:
     # A reservation outlasts the lease, and its holder must not be counted on.
     if about_to_stop(membership) is not None:
-        if not (_stale_records(membership) or _next_change(membership)):
+        if due is None:
             return None
     elif membership.keys.change is None:
         return None
