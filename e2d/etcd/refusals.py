@@ -19,7 +19,8 @@ from attrs import define, field
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.advice import Advice
+from e2d.advice.certificates import issue_for_client
 from e2d.etcd.process.log_lines import LogLine
 from e2d.model.warning_codes import WarningCode
 from e2d.status.text import format_time
@@ -181,12 +182,7 @@ class Refusals:
         directory, name = os.path.split(os.path.abspath(self._ca_key or ""))
         return Advice(
             "if that is a client of yours, issue a new one with ",
-            Command(
-                "e2d certs generate client --out-dir NAME --client-cn NAME --cert-dir",
-                directory if name == "ca.key" else "CA_DIR",
-                where=ELSEWHERE,
-            ),
-            '; a JSON client with a password needs --client-cn ""',
+            issue_for_client(directory if name == "ca.key" else None),
         )
 
 

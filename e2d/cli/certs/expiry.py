@@ -9,7 +9,8 @@ from datetime import datetime, timedelta
 import click
 from attrs import evolve
 
-from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.advice import Advice
+from e2d.advice.certificates import issue_for_client
 from e2d.config.configuration import Configuration
 from e2d.config.quantities import parse_duration
 from e2d.model.certificates import CertificateFinding
@@ -75,13 +76,11 @@ def for_application(
     is_client = finding.path == paths.get("client")
     if not (is_alone and is_client and os.access(finding.path, os.R_OK)):
         return finding
-    issue = Command(
-        "e2d certs generate client --out-dir NAME --client-cn NAME --cert-dir CA_DIR",
-        where=ELSEWHERE,
-    )
+    _reissue, *alternative = finding.remedy.partition(". If ")
     remedy = Advice(
-        "issue one with the same common name where the CA's key is (",
-        issue,
-        "), and then restart or reload the client",
+        "restart or reload the client with a new one of the same common name; where"
+        " the CA's key is, run ",
+        issue_for_client(),
+        *alternative,
     )
     return evolve(finding, remedy=remedy)

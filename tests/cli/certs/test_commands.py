@@ -233,6 +233,14 @@ class ValidForTests(CertsTestCase):
         self.assertIn("client.crt expires", json.loads(said)["problems"][0])
         self.assertIn("generate client", said)
 
+    def test_unknown_issuer(self) -> None:
+        """The advice allows for a missing intermediate CA, and for a JSON client."""
+        other = self.pki.parent / "other"
+        self.certs("init", where=other)
+        (other / "ca.crt").replace(self.shop / "ca.crt")
+        said = self.certs("show", where=self.shop, code=1)
+        self.assertRegex(said, 'generate client.*--client-cn "".*append')
+
     def test_ca(self) -> None:
         """A CA's own directory can be checked, too."""
         self.certs("show", "--valid-for=99d")
