@@ -10,6 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import EtcdRefused, EtcdUnavailable
 from e2d.operations import patroni
+from tests.options import thorough
+from tests.simulation.changed import load_changed
 from tests.undo.simulated import now, one_etcd
 
 
@@ -80,3 +82,20 @@ class DeleteLeaderKeysTests(SynchronousTestCase):
         """Without an answer the step fails, so that it is repeated."""
         client = SimpleNamespace(leases=lambda: fail(EtcdUnavailable("n1", "timeout")))
         self.assertRaises(EtcdUnavailable, self.delete, client)
+
+    def caught(self, old, new, test) -> None:
+        """A test fails with this edit."""
+        name = "operations.patroni"
+        mutant = load_changed(old, [name], [(name, old, new)], [name])[name]
+        self.patch(patroni, "delete_leader_keys", mutant.delete_leader_keys)
+        self.assertRaises(self.failureException, test)
+
+    @thorough
+    def test_mutant_keeps_key(self) -> None:
+        """The old primary would promote itself."""
+        self.caught("await client.delete(key, None)", "pass", self.test_any_prefix)
+
+    @thorough
+    def test_mutant_takes_any_leader(self) -> None:
+        """Another application would lose its key."""
+        self.caught("scope + _INITIALIZE_SUFFIX", "key", self.test_other_keys)

@@ -1,10 +1,13 @@
 """Tests of `e2d.etcd.data.first_index`. Integration tests give its files to etcd."""
 
+import sys
 from datetime import UTC, datetime
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.etcd.data.first_index import choose_first_index
+from tests.options import thorough
+from tests.simulation.changed import load_changed
 
 NOW = datetime.fromtimestamp(2_000_000_000, UTC)
 
@@ -38,3 +41,18 @@ class ChoiceTests(SynchronousTestCase):
     def test_damaged(self) -> None:
         """An index that would overflow is ignored."""
         self.assertEqual(choose_first_index(NOW, 2**63 - 1), 2 * 10**15)
+
+    def caught(self, old, new, test) -> None:
+        """A test fails with this edit."""
+        name = "etcd.data.first_index"
+        mutant = load_changed(old, [name], [(name, old, new)], [name])[name]
+        here = sys.modules[__name__]
+        self.patch(here, "choose_first_index", mutant.choose_first_index)
+        self.assertRaises(self.failureException, test)
+
+    @thorough
+    def test_mutants(self) -> None:
+        """Without the clock, the known indexes or the margin, old tokens would hang."""
+        self.caught("now_at.timestamp()", "0", self.test_clock)
+        self.caught("for index in known", "for index in ()", self.test_clock_behind)
+        self.caught(" + _MIN_MARGIN", "", self.test_clock_barely_ahead)
