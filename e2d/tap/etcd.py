@@ -52,6 +52,7 @@ from e2d.tap.feature import Feature
 from e2d.tap.threads import ShrinkingThreadPool, SnapshotThreads
 
 if TYPE_CHECKING:
+    from e2d.etcd.certs.gateway_user import GatewayUser
     from e2d.etcd.certs.peer_port import PeerPort
     from e2d.etcd.certs.renewer import CertificateRenewer
 
@@ -87,6 +88,7 @@ class EtcdParts(Feature):
     peer_port: PeerPort | None
     launcher: Launcher
     _refusals: Refusals
+    _gateway_user: GatewayUser | None
 
     def report(self, report: Report) -> Report:
         """Add the certificates' expiry dates to the status report."""
@@ -95,7 +97,7 @@ class EtcdParts(Feature):
     def warnings(self) -> Iterator[StatusWarning]:
         """
         Yield warnings about e2d's state files or certificates that cannot be written,
-        an unrestricted etcd peer port, and refused clients.
+        an unrestricted etcd peer port, the gateway's user, and refused clients.
         """
         yield from coded(WarningCode.NOT_RECORDED, *self.directory.warnings)
         if self.renewer is not None:
@@ -103,6 +105,8 @@ class EtcdParts(Feature):
         if self.peer_port is not None:
             access = self.launcher.peer_access
             yield from self.peer_port.warnings(access, self.server.state())
+        if self._gateway_user is not None:
+            yield from self._gateway_user.warnings()
         yield from self._refusals.warnings()
 
     def reconfigure(self, configuration: Configuration) -> None:
@@ -199,8 +203,8 @@ def etcd_parts(
     if renewer is not None:
         # The first time before anything else goes on: etcd needs the files to start.
         services += [ResourceService(renewer.renew, lambda: None), renewer]
-    if peer_port is not None:
-        services.append(peer_port)
+    gateway_user = _make_gateway_user(reactor, launcher, client, on_disk, loop)
+    services += filter(None, (peer_port, gateway_user))
     return EtcdParts(
         services,
         directory,
@@ -213,7 +217,34 @@ def etcd_parts(
         peer_port,
         launcher,
         refusals,
+        gateway_user,
     )
+
+
+def _make_gateway_user(
+    reactor: IDaemonReactor,
+    launcher: Launcher,
+    client: EtcdClient,
+    on_disk: RunInPool,
+    loop: ILoop,
+) -> GatewayUser | None:
+    if (tls := launcher.settings.client_tls) is None:
+        return None
+    from e2d.etcd.certs.gateway_user import GatewayUser
+
+    user = GatewayUser(
+        clock=reactor,
+        cert=tls.cert,
+        ca=tls.ca,
+        run_in_pool=on_disk,
+        auth_enabled=client.auth_enabled,
+    )
+    loop.follow(
+        lambda situation, _plan: user.observe(
+            situation.observation.child, has_gateway=launcher.has_gateway
+        )
+    )
+    return user
 
 
 def _make_peer_port(

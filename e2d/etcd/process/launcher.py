@@ -37,7 +37,7 @@ from e2d.etcd.process.command_line import (
     peer_access_in,
     quota_bytes_in,
 )
-from e2d.etcd.process.gateway import gateway_can_work, gateway_warnings
+from e2d.etcd.process.gateway import gateway_can_work, gateway_in, gateway_warnings
 from e2d.etcd.process.launch_file import LaunchFile
 from e2d.etcd.process.launch_record import (
     LaunchRecord,
@@ -208,6 +208,11 @@ class Launcher:
         flags.
         """
         return peer_access_in(self._command, self.settings) if self._command else None
+
+    @property
+    def has_gateway(self) -> bool:
+        """Whether the running etcd has its JSON gateway on, as it has by default."""
+        return gateway_in(self._command or ())
 
     @property
     def quota_bytes(self) -> int:

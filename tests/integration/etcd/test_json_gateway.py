@@ -90,6 +90,24 @@ class GatewayTests(DaemonTestCase):
         self.assert_served(self.node(etcd))
 
     @long
+    def test_named_certificate(self, etcd: EtcdLine) -> None:
+        """With authentication the status names its user, and stays healthy."""
+        self.issue()
+        self.authority.issue("client")
+        node = self.node(etcd)
+        with self.connect(node) as client:
+            for user in ("root", "client"):
+                client.call("/v3/auth/user/add", name=user, password="pw")
+                client.call("/v3/auth/user/grant", user=user, role="root")
+            self.assertNotIn("JSON", str(node.status()["warnings"]))
+            client.call("/v3/auth/enable")
+        self.adopt(node)
+        node.wait_status("the user", lambda each: "JSON" in str(each["warnings"]))
+        done = node.e2d("status")
+        self.assertEqual(done.code, 0, done)
+        self.assertRegex(done.out, "(?s)healthy.*'server'")
+
+    @long
     def test_unfit_certificate(self, etcd: EtcdLine) -> None:
         """Without the CA's key, the status says how to get the gateway."""
         self.issue(usages=[SERVER_AUTH])
