@@ -24,20 +24,28 @@ KEY = f"{PKI}/etcd/server.key"
 ETCDCTL = f"etcdctl --cacert {CA} --cert {CERT} --key {KEY}"
 URL = "https://127.0.0.1:2379"
 
+SERVER = "/var/lib/rancher/k3s/server"
+K3S = f"""\
+test -s {SERVER}/token
+etcdutl snapshot restore "${{4#--cluster-reset-restore-path=}}" --data-dir reset
+"""
+"""Stands in for k3s's reset, which checks the snapshot's hash and raises nothing."""
+
 
 class InitAgentTests(IsolatedTestCase):
     """The operator only types what the commands print."""
 
-    def with_tls(self):
+    def with_tls(self, trusted=CA, line=None):
         """A machine whose etcd requires client certificates."""
-        machine = self.boot()
+        machine = self.boot(line)
         ca = machine.authority(f"{PKI}/etcd")
         next_year = ca.now + timedelta(days=365)
         ca.sign(ca, ca.directory, next_year)
         ca.issue("server", until=next_year)
+        machine.sh(f"test -e {trusted} || install -D {CA} {trusted}")
         machine.start(
             f"etcd --listen-client-urls {URL} --advertise-client-urls {URL}"
-            f" --trusted-ca-file {CA} --cert-file {CERT} --key-file {KEY}"
+            f" --trusted-ca-file {trusted} --cert-file {CERT} --key-file {KEY}"
             " --unsafe-no-fsync"
         )
         return machine
@@ -76,6 +84,51 @@ class InitAgentTests(IsolatedTestCase):
         machine = self.with_tls()
         self.back_up(machine, machine.sh(INIT))
         self.assert_restorable(machine)
+
+    def restore_k3s(self, line) -> None:
+        """A fresh machine gets the steps of k3s, and a snapshot that is bumped."""
+        lost = self.with_tls(f"{SERVER}/tls/etcd/server-ca.crt", line)
+        lost.sh(f"echo planted >{SERVER}/token")
+        printed = lost.sh(INIT)
+        lost.sh(re.search("cp -p.*", printed)[0])
+        self.back_up(lost, printed)
+        new = self.boot(line)
+        shutil.copytree(lost.path("/srv/keep"), new.path("/srv/keep"))
+        lost.close()
+        readme = new.sh("cat keep/README")
+        first = re.search("e2d snapshot restore .*", readme)[0]
+        advice = new.run(f"cd keep; {first}").stdout
+        build = re.search("e2d snapshot restore [^`\n]*", advice)[0]
+        steps = new.sh(f"cd keep; {build}")
+        self.assertNotRegex(readme + steps, "/etc/kubernetes/pki,|stop etcd")
+        self.assertEqual(new.sh("stat -c %a keep/restored.etcd/*"), "600\n")
+        new.path("/srv/k3s").write_text(K3S)
+        new.sh(f"install -D keep/token {SERVER}/token")
+        new.sh("sh -e" + re.search("  k3s server .*", steps)[0])
+        new.start("etcd --data-dir reset --force-new-cluster")
+        self.assertEqual(new.sh("etcdctl get fruit"), "fruit\npineapple\n")
+        put = json.loads(new.sh("etcdctl put fruit fig -w json"))
+        self.assertGreater(put["header"]["revision"], 10**9)
+        self.assertIn("compacted", new.run("etcdctl get fruit --rev 1000").stdout)
+        self.assertEqual(len(new.sh("etcdctl member list").splitlines()), 1)
+
+    def test_k3s(self) -> None:
+        """With etcd 3.5."""
+        self.restore_k3s(line_at_hand("3.5"))
+
+    @long
+    def test_newer_k3s(self) -> None:
+        """With etcd 3.6."""
+        self.restore_k3s(line_at_hand("3.6"))
+
+    @long
+    def test_plain(self) -> None:
+        """Kubernetes is named only if it uses this etcd."""
+        machine = self.boot()
+        machine.start("etcd --unsafe-no-fsync")
+        self.assertNotRegex(machine.sh(f"{INIT}; cat keep/README"), "(?i)kube")
+        machine.sh("etcdctl put /own/namespaces/kube-system x")
+        self.assertIn("Secrets", machine.sh(f"{INIT} --out-dir again"))
 
     @long
     def test_password(self) -> None:

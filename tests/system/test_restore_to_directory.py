@@ -91,6 +91,8 @@ class FreshMachinesTests(Case):
         """They form one cluster, whose data only fits the quota without its history."""
         members = self.plain(size=3)
         (agent,) = self.guarded(members[0])
+        self.put("/own/namespaces/kube-system", "")
+        self.put("note", "/leader")
         self.outgrow_quota(agent)
         agent.kill()
         self.assertGreater(self.fetch(agent).stat().st_size, QUOTA)
@@ -101,7 +103,8 @@ class FreshMachinesTests(Case):
         self.assertIn("cannot check etcd's flags", first.err)
         self.assertEqual(first.code, 0, first)
         self.assertRegex(first.out, "(?s)copies of the files.*Never use")
-        self.assertNotIn("afterwards", first.out)
+        self.assertNotRegex(first.out, "afterwards|Patroni")
+        self.assertIn("crictl stop", first.out)
         outputs = self.build_others(first.out, machines[1:])
         self.assertNotIn("--attempt", outputs[1])
         self.assertRegex(first.out, "--initial-cluster n1=[^,]*,n2=[^,]*,n3=")

@@ -81,6 +81,16 @@ class PreviewTests(RestoreTestCase):
         install(node)
         return version
 
+    def test_kubernetes(self, etcd: EtcdLine) -> None:
+        """Its precautions are shown only if it uses the cluster."""
+        cluster, node = self.alone(line=etcd)
+        save(cluster, node)
+        self.assertNotIn("Kubernetes", self.preview(node))
+        node.ctl("put", "/registry/namespaces/kube-system", "x")
+        save(cluster, node)
+        node.ctl("del", "--prefix", "/registry/")
+        self.assertRegex(self.preview(node), "(?s)volumes.*Jobs.*crictl stop")
+
     def test_differences(self, etcd: EtcdLine) -> None:
         """They are named, for a file and for the snapshots of each release."""
         rarely = {**self.directory(), "interval": "1h"}

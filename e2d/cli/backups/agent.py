@@ -9,6 +9,7 @@ from e2d.agent.identity import own_lineage
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder
 from e2d.cli.backups.swapping import EtcdSetup
+from e2d.cli.init.distributions import Distribution
 from e2d.cli.terminal import Failed, print_note
 from e2d.etcd.bundled import bundled_tool
 from e2d.etcd.client.etcd_client import EtcdClient
@@ -33,6 +34,11 @@ Copy the file to each member, and run this there with the member's own --name,
 Before etcd 3.5.10, use a later etcdutl 3.5. Delete the file: it is not encrypted.
 {swap}
 Only after a restore by hand: {clients}."""
+
+_RESET = """\
+Nothing was restored, because a backup agent does not run etcd. On one server, run
+{build}
+It builds a snapshot that {name} can restore, and prints the next steps."""
 
 _SHRINK = """\
 The file has history that may exceed etcd's quota, and etcd then refuses writes. So once
@@ -102,13 +108,18 @@ def initial_cluster(heartbeat: ClusterHeartbeat | None) -> str:
     )
 
 
-async def restore_steps(store: ISnapshotStore, backup: Backup, given: list[str]) -> str:
+async def restore_steps(
+    store: ISnapshotStore, backup: Backup, given: list[str], distribution: Distribution
+) -> str:
     """
     Write instructions for restoring a backup by hand, with a command for each etcd
     member that was last recorded in the snapshot store.
 
     :param given: the command line arguments to repeat in the suggested e2d commands.
     """
+    build = Command("e2d snapshot restore", *given, "--to-dir", "restored.etcd")
+    if distribution.program:
+        return _RESET.format(build=build, name=distribution.name)
     heartbeat = await last_heartbeat(store, backup)
     bump = ADDED_REVISIONS + (
         heartbeat.revision if heartbeat else 0
@@ -130,10 +141,11 @@ async def restore_steps(store: ISnapshotStore, backup: Backup, given: list[str])
         lines.append(printable(restore.with_options(*flags).line))
     fetch = Command("e2d snapshot fetch", *given, "--output", f"{name}.db")
     line = parse_line(backup.etcd_version)
+    setup = EtcdSetup(distribution=distribution)
     return _STEPS.format(
-        build=Command("e2d snapshot restore", *given, "--to-dir", "restored.etcd"),
+        build=build,
         clients=RESTART_CLIENTS,
         fetch=fetch.line,
         restore="\n  ".join(lines) or restore.line,
-        swap="\n".join(EtcdSetup().steps("restored.etcd", name, line, _SHRINK)),
+        swap="\n".join(setup.steps("restored.etcd", name, line, _SHRINK)),
     )

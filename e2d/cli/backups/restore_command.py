@@ -44,7 +44,8 @@ if TYPE_CHECKING:
 @path_option(
     "--to-dir",
     metavar="DIR",
-    help="For a backup agent: build one member's data in this new or empty directory.",
+    help="For a backup agent: build one member's data, or a snapshot for k3s or RKE2,"
+    " in this new or empty directory.",
 )
 @click.option("--member", metavar="NAME", help="That member. Default: this machine's.")
 @click.option(
@@ -82,7 +83,8 @@ def restore(
     from e2d.cli.backups.origin import find_origin
     from e2d.cli.backups.restoring import RestoreByHand
     from e2d.cli.backups.to_directory import RestoreToDirectory
-    from e2d.cli.backups.users import describe_users
+    from e2d.cli.backups.users import describe_clients
+    from e2d.cli.init.distributions import distribution_of
 
     loaded = load_or_refuse(config, needs.EVERYTHING)
     is_agent = loaded.configuration.is_agent
@@ -92,6 +94,7 @@ def restore(
         raise WrongUsage(
             "--to-dir needs a backup agent's -c FILE, and no --gone or --now"
         )
+    distribution = distribution_of(loaded.configuration.ca_cert)
     common = [*key_arguments(opening), "-c", config or loaded.source]
 
     async def make(
@@ -106,7 +109,9 @@ def restore(
         fetcher.check_opens(backup)
         if is_agent and to_dir is None:
             given = [*filter(None, [version]), *wanted.arguments, *common]
-            raise _ManualSteps(await restore_steps(fetcher.store, backup, given))
+            raise _ManualSteps(
+                await restore_steps(fetcher.store, backup, given, distribution)
+            )
         await _warn_of_log(fetcher, backup, unsigned=opening.unsigned)
         path = version if backup.copied else None
         origin = await find_origin(loaded.configuration, pool, fetcher, backup, path)
@@ -119,6 +124,7 @@ def restore(
                 backup=backup,
                 file=path,
                 options=common,
+                distribution=distribution,
                 directory=to_dir,
                 dry_run=options.dry_run,
             ).run(**membership)
@@ -129,7 +135,7 @@ def restore(
             fetcher=fetcher,
             backup=backup,
             origin=origin,
-            users=await describe_users(loaded.configuration, pool, fetcher, backup),
+            clients=await describe_clients(loaded.configuration, pool, fetcher, backup),
             fetches_itself=backup.copied or bool(opening.files) or opening.unsigned,
             options=options,
         ).run(config)

@@ -75,7 +75,7 @@ class RestoreByHand:
     """
     One run of ``e2d snapshot restore`` for a cluster that e2d manages.
 
-    :param users: lines for the preview, on users, roles and authentication.
+    :param clients: lines for the preview, on Kubernetes, users and authentication.
     :param fetches_itself: whether the command downloads the backup, because that needs
         a file or keys that the daemon doesn't have.
     """
@@ -85,7 +85,7 @@ class RestoreByHand:
     _fetcher: SnapshotFetcher
     _backup: Backup
     _origin: Origin
-    _users: list[str]
+    _clients: list[str]
     _fetches_itself: bool
     _options: RecoveryOptions
 
@@ -154,7 +154,7 @@ class RestoreByHand:
         if self._lineage is not None:
             body["lineage"] = self._lineage
         preview = await daemon.recover("recover/preview", body)
-        preview = preview.with_lines(self._users)
+        preview = preview.with_lines(self._clients)
         if not self._options.confirm(preview):
             return preview.sent
         await self._fetch(preview, beside_etcd=status.ready)
@@ -189,7 +189,7 @@ class RestoreByHand:
             now=self._options.now,
         )
         preview = await node.orders.preview(command)
-        shown = RecoveryAnswer.read(preview_document(preview)).with_lines(self._users)
+        shown = RecoveryAnswer.read(preview_document(preview)).with_lines(self._clients)
         if not self._options.confirm(shown):
             return shown.sent
         await self._fetch(shown)

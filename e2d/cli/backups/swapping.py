@@ -15,12 +15,22 @@ import yaml
 from attrs import evolve, field, frozen
 
 from e2d.advice import quoted
+from e2d.cli.backups.applications import (
+    IF_KUBERNETES,
+    KUBERNETES_WARNING,
+    RESTART_KUBELETS,
+    STOP_PODS,
+    STOP_REPLICAS,
+    Applications,
+)
+from e2d.cli.init.distributions import KUBEADM, PLAIN, Distribution
 from e2d.cli.init.etcd_processes import EtcdProcesses, flags_in
+from e2d.cli.init.instructions import wrapped
 from e2d.cli.terminal import Failed, print_note
 from e2d.etcd.certs.pem_files import read_pem
 from e2d.model.etcd import MinorVersion, line_text, parse_line
 
-_PARKED = "/etc/kubernetes"
+_PARKED = KUBEADM.root
 _MANIFESTS = f"{_PARKED}/manifests"
 _PODS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
 _DIRECTORIES = ("data-dir", "wal-dir")
@@ -29,20 +39,6 @@ _VARIABLE = re.compile(r"@(ETCD_[A-Z]+_DIR)@")
 """
 Matches a placeholder such as ``@ETCD_DATA_DIR@``, for a path that only the operator
 knows. Unlike a shell variable, it survives `quoted`.
-"""
-
-_BEFORE = """
-For Kubernetes, each machine needs the old /etc/kubernetes/pki and the file of
---encryption-provider-config, without which encrypted Secrets are lost. The backups
-have neither.
-
-When every member has its directory, stop etcd and any API servers on ALL machines."""
-
-_STOP = """\
-With systemd, that is `systemctl stop etcd`. With kubeadm, in /etc/kubernetes/manifests:
-`mv etcd.yaml kube-apiserver.yaml kube-controller-manager.yaml kube-scheduler.yaml ..`
-With Patroni, also stop its replicas until the right server leads again: the backup may
-name a former leader, which would become a second primary.
 """
 
 _UNCHECKED = """\
@@ -55,12 +51,11 @@ If a line below fails, do not start etcd: fix the cause, and go on from that lin
 If it was the move to new-{}, first delete that partial copy.
 Once all are stopped, run this here. It waits for etcd to end, and keeps old data:"""
 
-_START = "Start {} on all machines: `systemctl start etcd`, or move etcd.yaml back."
-_CLIENTS = "Then start its clients; with kubeadm, move the other manifests back."
+_KILL_PODS = """\
+So that no pod runs twice, also run it on all workers, and start them again at the end.
+With SELinux, run `restorecon -R` on the data directory before etcd starts."""
 
-_AFTERWARDS = """\
-For Kubernetes, restart the kubelets and all controllers: their caches are newer than
-the data. Running agents continue by themselves; on a fresh machine, start the agent."""
+_AGENTS = "Running agents continue by themselves; on a fresh machine, start the agent."
 
 
 @frozen(kw_only=True)
@@ -73,6 +68,7 @@ class EtcdSetup:
     :param owner: etcd's ``UID:GID``, for ``chown``; None unless etcd runs.
     :param is_pod: whether kubeadm's manifest runs etcd.
     :param line: the minor version of the image in that manifest.
+    :param applications: those in the restored data.
     """
 
     source: str | None = None
@@ -80,6 +76,18 @@ class EtcdSetup:
     owner: str | None = None
     is_pod: bool = False
     line: MinorVersion | None = None
+    distribution: Distribution = PLAIN
+    applications: Applications = field(factory=Applications)
+
+    def within(self, distribution: Distribution) -> EtcdSetup:
+        """Add the distribution that the CA suggests, unless etcd is run otherwise."""
+        if self.is_pod or (self.owner and distribution == KUBEADM):
+            return self
+        return evolve(self, distribution=distribution)
+
+    @property
+    def _has_kubernetes(self) -> bool | None:
+        return self.distribution != PLAIN or self.applications.kubernetes
 
     def steps(
         self, restored: str, label: str, line: MinorVersion | None, *then: str
@@ -95,30 +103,61 @@ class EtcdSetup:
         :param then: instructions to follow after etcd starts and before its clients do.
         """
         etcd = f"etcd {line_text(line)}" if line else "etcd"
-        lines = _BEFORE.splitlines()
+        lines = "\n".join(self._stop()).splitlines()
         swap = [
             _VARIABLE.sub(r'"${\1:?}"', step) for step in self._swap(restored, label)
         ]
         if self.is_pod:
-            if running := _pods_in(_MANIFESTS):
-                paths = (f"{_MANIFESTS}/{name}" for name in running)
-                lines.append(f"  {quoted('mv', '-b', *paths, _PARKED)}")
             if self.line != line:  # no earlier, or it would run on the old data
                 lines.append(f"Then set the image in {_PARKED}/etcd.yaml to {etcd}.")
-            names = sorted({*running, *_pods_in(_PARKED)})
+            names = sorted({*_pods_in(_MANIFESTS), *_pods_in(_PARKED)})
             swap.append(
                 quoted("mv", *(f"{_PARKED}/{name}" for name in names), _MANIFESTS)
             )
-        else:
-            lines += _STOP.splitlines()
-            then = (_START.format(etcd), *then, _CLIENTS)
         if not self.flags.get("data-dir"):
             lines.append("Set ETCD_DATA_DIR to etcd's --data-dir.")
         if not (self.owner or self.is_pod):
             lines += _UNCHECKED.splitlines()
         lines += _SWAP.format(label).splitlines()
         lines += [*(f"  {step} &&" for step in swap[:-1]), f"  {swap[-1]}"]
-        return [*lines, *then, *_AFTERWARDS.splitlines()]
+        return [*lines, *"\n".join(self._start(etcd, *then)).splitlines()]
+
+    def _stop(self) -> Iterator[str]:
+        """Yield the precautions, and the steps that stop etcd and its clients."""
+        distribution = self.distribution
+        yield ""
+        if self._has_kubernetes:
+            yield f"{KUBERNETES_WARNING}\n"
+            yield from wrapped(distribution.not_in_backups)
+            yield "On a fresh machine, put your copy back first.\n"
+        elif self._has_kubernetes is None:
+            yield IF_KUBERNETES
+        servers = "etcd and the API servers" if self._has_kubernetes else "etcd"
+        yield f"When every member has its directory, stop {servers} on ALL machines."
+        if not self.is_pod:
+            yield f"With {distribution.name}, that is `{distribution.stop}`."
+            yield "If something else runs etcd, use that to stop and start it."
+        elif running := _pods_in(_MANIFESTS):
+            paths = (f"{_MANIFESTS}/{name}" for name in running)
+            yield f"  {quoted('mv', '-b', *paths, _PARKED)}"
+        if self._has_kubernetes:
+            yield _KILL_PODS if distribution.program else STOP_PODS
+        if distribution == PLAIN and self.applications.patroni is not False:
+            yield STOP_REPLICAS
+
+    def _start(self, etcd: str, *then: str) -> Iterator[str]:
+        """Yield the steps after the swap."""
+        distribution = self.distribution
+        if not self.is_pod:
+            yield f"Start {etcd} on all machines: `{distribution.start}`."
+        if self._has_kubernetes and not distribution.program:
+            yield RESTART_KUBELETS
+        yield from then
+        if distribution == PLAIN:
+            yield "Then start its clients."
+        elif distribution == KUBEADM and not self.is_pod:
+            yield "Then start its clients: move the other manifests back."
+        yield _AGENTS
 
     def _swap(self, restored: str, label: str) -> Iterator[str]:
         """
@@ -256,6 +295,8 @@ def _static_pod(directory: str) -> EtcdSetup | None:
             flags[flag] = str(Path(*host, inside.relative_to(mount_path)))
         tag = etcd["image"].partition("@")[0].rpartition(":")[2]
         line = parse_line(tag.removeprefix("v"))
-        return EtcdSetup(source=path, flags=flags, is_pod=True, line=line)
+        return EtcdSetup(
+            source=path, flags=flags, is_pod=True, line=line, distribution=KUBEADM
+        )
     print_note(f"{path} {file.problem or 'is not understood'}, so it is not used")
     return None

@@ -1,6 +1,7 @@
 """
 ``e2d snapshot restore --to-dir``: builds one member's data directory from a backup, for
-an etcd cluster that e2d backs up but does not run.
+an etcd cluster that e2d backs up but does not run. k3s and RKE2 get a snapshot
+instead, unless members are named: see Note [Cluster reset].
 
 Note [One attempt]: the command is run once for each member, at different times, while
 the store changes. So the first run decides everything, and prints the arguments for the
@@ -19,8 +20,8 @@ import hashlib
 import os
 import re
 import secrets
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import AsyncIterator, Collection, Iterator
+from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from glob import glob
@@ -31,10 +32,13 @@ from attrs import evolve, frozen
 from e2d.advice import Command
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.cli.backups.agent import initial_cluster, last_heartbeat
+from e2d.cli.backups.applications import applications_in
+from e2d.cli.backups.cluster_reset import reset_steps
 from e2d.cli.backups.drilling import stage_printer
 from e2d.cli.backups.restoring import fetch_given
 from e2d.cli.backups.swapping import EtcdSetup, SetupFinder
 from e2d.cli.backups.users import read_users
+from e2d.cli.init.distributions import Distribution
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note
 from e2d.cluster.quota import DEFAULT_QUOTA_BYTES, why_too_large
 from e2d.config.configuration import Configuration
@@ -47,6 +51,7 @@ from e2d.interfaces import SCRATCH_MEMBER, FirstMember, JobFailed
 from e2d.model import GIVEN_FILE, NodeName, RestoredData, RestoreRequest, SnapshotSource
 from e2d.model.etcd import MinorVersion, line_text, parse_line
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.log_reading import append_checksum
 from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.status.json_form import Document
 from e2d.status.sentences import RESTART_CLIENTS
@@ -76,6 +81,7 @@ class RestoreToDirectory:
     _backup: Backup
     _file: str | None
     _options: list[str]
+    _distribution: Distribution
     _directory: str
     _dry_run: bool
 
@@ -97,35 +103,53 @@ class RestoreToDirectory:
             print_note(
                 "cannot check that the new revisions are above the old cluster's"
             )
-        members = cluster or initial_cluster(heartbeat)
-        port = own_etcd_address(self._configuration).port
         try:
             _require_unused(Path(os.path.realpath(self._directory)))
-            find = partial(SetupFinder().find, port, member, _peer_urls(members))
-            setup = await self._pool.run(find)
-            own = _own_member(members, member, setup)
-            if problem := _other_address(own, setup):
-                if cluster is None:
-                    raise Failed(f"{problem}: {_LIST_MEMBERS}")
-                echo(f"WARNING: {problem}", err=True)
-            token = attempt or _new_attempt(heartbeat)
-            own = evolve(
-                own, token=await self._pool.run(lambda: self._with_checksum(token, own))
-            )
-            if attempt not in (None, own.token):
-                raise WrongUsage(
-                    "--attempt is for another state or other members: type the command"
-                    " as it was printed, or begin again for all members without it"
-                )
-            echo(f"Member {own.name} of {members}.", err=True)
-            if cluster is None:
-                echo(f"If those addresses change, {_LIST_MEMBERS}", err=True)
-            document = {"member": own.name, "initial_cluster": members, "steps": []}
-            return document | await self._build(own, setup, attempt)
+            if self._distribution.program and not (member or cluster or attempt):
+                built = await self._build_snapshot(heartbeat)
+                return {"member": None, "initial_cluster": None, "steps": []} | built
+            return await self._for_member(heartbeat, member, cluster, attempt)
         except JobFailed as error:
             raise Failed(str(error)) from None
         except OSError as error:
             raise Failed(explain_error(error, self._directory, "restore")) from None
+
+    async def _for_member(
+        self,
+        heartbeat: ClusterHeartbeat | None,
+        member: str | None,
+        cluster: str | None,
+        attempt: str | None,
+    ) -> Document:
+        members = cluster or initial_cluster(heartbeat)
+        setup = await self._find_setup(member, _peer_urls(members))
+        own = _own_member(members, member, setup)
+        problem = _other_address(own, setup)
+        if problem and cluster is None:
+            raise Failed(f"{problem}: {_LIST_MEMBERS}")
+        if problem:
+            echo(f"WARNING: {problem}", err=True)
+        token = attempt or _new_attempt(heartbeat)
+        own = evolve(
+            own, token=await self._pool.run(lambda: self._with_checksum(token, own))
+        )
+        if attempt not in (None, own.token):
+            raise WrongUsage(
+                "--attempt is for another state or other members: type the command"
+                " as it was printed, or begin again for all members without it"
+            )
+        echo(f"Member {own.name} of {members}.", err=True)
+        if cluster is None:
+            echo(f"If those addresses change, {_LIST_MEMBERS}", err=True)
+        document = {"member": own.name, "initial_cluster": members, "steps": []}
+        return document | await self._build(own, setup, attempt)
+
+    async def _find_setup(
+        self, member: str | None, members: Collection[str]
+    ) -> EtcdSetup:
+        port = own_etcd_address(self._configuration).port
+        setup = await self._pool.run(partial(SetupFinder().find, port, member, members))
+        return setup.within(self._distribution)
 
     def _with_checksum(self, token: str, own: FirstMember) -> str:
         """
@@ -161,19 +185,7 @@ class RestoreToDirectory:
         directory = os.path.realpath(self._directory)
         label, above, *index, _ = str(own.token).split("-")
         first_index = int(index[0]) if index else 0
-        request = RestoreRequest(
-            source=SnapshotSource(GIVEN_FILE),
-            name=SCRATCH_MEMBER.name,
-            peer_url=SCRATCH_MEMBER.peer_url,
-            generation=0,
-            above_revision=int(above),
-            old_serves=True,
-        )
-        os.makedirs(directory, 0o700, exist_ok=True)
-        with temporary_directory(directory) as temporary:
-            work = WorkDirectory(temporary, beside_etcd=True)
-            with work.locked():
-                await fetch_given(self._fetcher, self._backup, work)
+        async with self._fetched(directory) as work:
             old_index = read_applied_index(work.given_snapshot)
             if attempt is None:
                 first_index = max(first_index, _index_above(old_index))
@@ -181,26 +193,70 @@ class RestoreToDirectory:
                 token = await self._pool.run(partial(self._with_checksum, token, own))
                 own = evolve(own, token=token)
             own = evolve(own, first_index=first_index)
-            line = read_stored_line(work.given_snapshot)
-            line = line or parse_line(self._backup.etcd_version)
-            settings = await self._for_line(line)
-            restorer = LazyRestorer(self._pool.reactor, settings, work, own)
-            data = await restorer.prepare(request, stage_printer())
-            self._require_fit(data.database_bytes, setup)
+            line, data = await self._prepare(work, own, int(above), setup)
             with open(f"{work.path}/member/snap/db", "rb") as file:
                 auth = "on" if read_users(file).auth.enabled else "off"
+                found = await self._pool.run(partial(applications_in, file))
             os.rename(f"{work.path}/member", f"{directory}/member")
         sync_directory(directory)
         steps = [
-            f"Built {directory} for etcd {settings.etcd.version}, and tried its data.",
-            f"Revision {data.revision} becomes {data.first_revision}.",
+            *_summary(directory, line, data),
             f"Authentication is {auth}, as in the snapshot. TLS is not affected.",
             *(() if attempt else self._for_others(own, data)),
-            *setup.steps(directory, label, line),
+            *evolve(setup, applications=found).steps(directory, label, line),
         ]
         if auth == "on" and first_index <= old_index:
             steps.append(f"{RESTART_CLIENTS}.")
         return {"first_revision": data.first_revision, "steps": steps}
+
+    async def _build_snapshot(self, heartbeat: ClusterHeartbeat | None) -> Document:
+        if self._dry_run:
+            return await self._check()
+        setup = await self._find_setup(None, ())
+        directory = os.path.realpath(self._directory)
+        snapshot = f"{directory}/snapshot.db"
+        above = heartbeat.revision if heartbeat else 0
+        async with self._fetched(directory) as work:
+            own = evolve(SCRATCH_MEMBER, first_index=0)
+            line, data = await self._prepare(work, own, above, setup)
+            database = f"{work.path}/member/snap/db"
+            await self._pool.run(partial(_make_snapshot, database))
+            os.rename(database, snapshot)
+        sync_directory(directory)
+        steps = _summary(snapshot, line, data)
+        steps += reset_steps(self._distribution, snapshot, secrets.token_hex(4))
+        return {"first_revision": data.first_revision, "steps": steps}
+
+    @asynccontextmanager
+    async def _fetched(self, directory: str) -> AsyncIterator[WorkDirectory]:
+        """Fetch the backup into a temporary work directory within ``directory``."""
+        os.makedirs(directory, 0o700, exist_ok=True)
+        with temporary_directory(directory) as temporary:
+            work = WorkDirectory(temporary, beside_etcd=True)
+            with work.locked():
+                await fetch_given(self._fetcher, self._backup, work)
+            yield work
+
+    async def _prepare(
+        self, work: WorkDirectory, own: FirstMember, above: int, setup: EtcdSetup
+    ) -> tuple[MinorVersion, RestoredData]:
+        """Turn the fetched backup into a member's data, above that revision."""
+        request = RestoreRequest(
+            source=SnapshotSource(GIVEN_FILE),
+            name=SCRATCH_MEMBER.name,
+            peer_url=SCRATCH_MEMBER.peer_url,
+            generation=0,
+            above_revision=above,
+            old_serves=True,
+        )
+        line = read_stored_line(work.given_snapshot)
+        line = line or parse_line(self._backup.etcd_version)
+        settings = await self._for_line(line)
+        assert line is not None
+        restorer = LazyRestorer(self._pool.reactor, settings, work, own)
+        data = await restorer.prepare(request, stage_printer())
+        self._require_fit(data.database_bytes, setup)
+        return line, data
 
     async def _for_line(self, line: MinorVersion | None) -> Configuration:
         """
@@ -271,6 +327,20 @@ class RestoreToDirectory:
             yield f"a member that has run and lost its data {add}."
         for name in sorted(former):
             yield f"The former member {name} {add} afterwards."
+
+
+def _summary(path: str, line: MinorVersion, data: RestoredData) -> list[str]:
+    return [
+        f"Built {path} for etcd {line_text(line)}, and tried its data.",
+        f"Revision {data.revision} becomes {data.first_revision}.",
+    ]
+
+
+def _make_snapshot(database: str) -> None:
+    with open(database, "r+b") as file:
+        append_checksum(file)
+        file.flush()
+        os.fsync(file.fileno())
 
 
 def _new_attempt(heartbeat: ClusterHeartbeat | None) -> str:

@@ -1,9 +1,11 @@
-"""Compares a backup's users and roles with etcd's, for the preview of a restore."""
+"""Says in the preview of a restore what changes for etcd's users and clients."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from functools import partial
 from typing import BinaryIO
 
 from attrs import evolve, frozen
@@ -11,6 +13,7 @@ from attrs import evolve, frozen
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError
+from e2d.cli.backups.applications import Applications, has_kubernetes, preview_lines
 from e2d.cli.backups.output import progress_bar
 from e2d.cluster.wording import list_names
 from e2d.config.configuration import Configuration
@@ -35,19 +38,24 @@ class _Users:
     roles: Mapping[bytes, bytes]
 
 
-async def describe_users(
+async def describe_clients(
     configuration: Configuration,
     pool: SnapshotThreads,
     fetcher: SnapshotFetcher,
     backup: Backup,
 ) -> list[str]:
     """
-    Describe how a restore would change etcd's users, roles and authentication.
+    Describe how a restore would change etcd's users, roles and authentication, and
+    what it means for Kubernetes.
 
     An error becomes one of the lines, since it does not prevent the restore.
     """
     auth = None if backup.manifest is None else backup.manifest.auth
     lines = []
+    database = f"{configuration.data_dir}/member/snap/db"
+    kubernetes = None
+    with suppress(OSError), open(database, "rb") as file:
+        kubernetes = await pool.run(partial(has_kubernetes, file))
     client = make_client(configuration, pool)
     current = None
     folder = None
@@ -55,7 +63,7 @@ async def describe_users(
         try:
             folder = (await look_at_cluster(pool.reactor, client, progress_bar)).folder
             # etcd's API does not show whether a password differs.
-            with open(f"{configuration.data_dir}/member/snap/db", "rb") as file:
+            with open(database, "rb") as file:
                 current = _read_steady(file)
         except (EtcdError, OSError, BboltError) as error:
             reason = (
@@ -65,7 +73,8 @@ async def describe_users(
         if auth is None or (
             current and (current.auth, folder) != (auth, backup.folder)
         ):
-            restored = await _fetch(fetcher, backup)
+            restored, in_backup = await _fetch(fetcher, backup)
+            kubernetes = kubernetes or in_backup
             auth = restored.auth
             if current is not None:
                 lines += _differences("Users", current.users, restored.users)
@@ -75,6 +84,7 @@ async def describe_users(
     finally:
         await client.close()
     lines = lines or ["Users and roles stay the same."]
+    lines = [*preview_lines(Applications(kubernetes)), *lines]
     if auth is None:
         return [*lines, "WARNING: authentication may be OFF after the restore."]
     if current is not None and current.auth.enabled == auth.enabled:
@@ -83,7 +93,10 @@ async def describe_users(
     return [*lines, "Authentication will be on." if auth.enabled else off]
 
 
-async def _fetch(fetcher: SnapshotFetcher, backup: Backup) -> _Users:
+async def _fetch(
+    fetcher: SnapshotFetcher, backup: Backup
+) -> tuple[_Users, bool | None]:
+    """Read a snapshot's users, and whether it holds Kubernetes."""
     size = 0 if backup.manifest is None else backup.manifest.snapshot_bytes
     with scratch_file(size) as file, progress_bar("reading users", size) as show:
 
@@ -93,7 +106,7 @@ async def _fetch(fetcher: SnapshotFetcher, backup: Backup) -> _Users:
 
         await fetcher.write(evolve(backup, up_to=None), file, grown)
         file.flush()
-        return read_users(file)
+        return read_users(file), has_kubernetes(file)
 
 
 def _read_steady(file: BinaryIO) -> _Users:

@@ -10,6 +10,7 @@ from pathlib import Path
 import click
 
 from e2d.cli.init import files, instructions, settings, store, this_machine
+from e2d.cli.init.distributions import PLAIN, Distribution, distribution_of
 from e2d.cli.init.service_needs import proxy_notes, service_needs
 from e2d.cli.options import path_option
 from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
@@ -87,8 +88,9 @@ def init(
         snapshot = {} if url is None else store.settings_for(url, directory)
     if agent:
         configure = partial(_configure_agent, name, snapshot)
-        text, configuration, secrets = run_with_reactor(configure)
+        text, configuration, secrets, kubernetes = run_with_reactor(configure)
     else:
+        kubernetes = None
         members = settings.members(peers, discovery, size)
         text = settings.cluster_text(name, members, snapshot, network)
         configuration = settings.checked(text)
@@ -110,7 +112,7 @@ def init(
         *store.prepare(configuration),
     ]
     _print(*(f"Note: {note}." for note in notes), "")
-    _print(*instructions.next_steps(directory, configuration, needs))
+    _print(*instructions.next_steps(directory, configuration, needs, kubernetes))
     if not agent:
         _print(*instructions.client_step(machine.client_hosts))
         _print("", *instructions.client_expiry(secrets[files.CLIENT_CERT]))
@@ -126,22 +128,24 @@ def _failing_with_store() -> Iterator[None]:
 
 async def _configure_agent(
     name: str | None, snapshot: settings.Keys, reactor: IDaemonReactor
-) -> tuple[str, Configuration, dict[str, bytes]]:
+) -> tuple[str, Configuration, dict[str, bytes], Distribution | None]:
     """
-    Build a backup agent's configuration, and return its text, its parsed form and its
-    secret files.
+    Build a backup agent's configuration, and return its text, its parsed form, its
+    secret files, and the distribution if Kubernetes uses this etcd.
 
     Both etcd and the store are tested here, since a reactor runs only once.
     """
     from e2d.cli.init.local_etcd import agent_settings
 
-    etcd, findings = await agent_settings(reactor)
+    etcd, findings, has_kubernetes = await agent_settings(reactor)
     _print(*findings)
-    secrets = files.agent_secrets(etcd)
+    distribution = distribution_of(str(etcd["caCert"]) if "caCert" in etcd else None)
+    kubernetes = distribution if has_kubernetes or distribution != PLAIN else None
+    secrets = files.agent_secrets(etcd, instructions.agent_readme(kubernetes))
     text = settings.agent_text(name, etcd, snapshot)
     configuration = settings.checked(text)
     await _try_store(configuration, reactor)
-    return text, configuration, secrets
+    return text, configuration, secrets, kubernetes
 
 
 async def _try_store(configuration: Configuration, reactor: IDaemonReactor) -> None:

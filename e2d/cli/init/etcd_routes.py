@@ -12,6 +12,7 @@ from contextlib import suppress
 
 from attrs import frozen
 
+from e2d.cli.init.distributions import KUBERNETES, why_no_etcd
 from e2d.cli.init.etcd_processes import EtcdProcesses, LocalEtcd
 from e2d.cli.terminal import Failed
 from e2d.config.endpoints import CLIENT_PORT, is_loopback, is_unspecified, read_peer
@@ -21,11 +22,6 @@ from e2d.model import Address
 from e2d.pki.certificates import names_host, names_of
 from e2d.status.text import printable
 
-_USUAL_CAS = {
-    "kubeadm": "/etc/kubernetes/pki/etcd/ca.crt",
-    "k3s": "/var/lib/rancher/k3s/server/tls/etcd/server-ca.crt",
-    "RKE2": "/var/lib/rancher/rke2/server/tls/etcd/server-ca.crt",
-}
 _USUAL_CLIENTS = ("healthcheck-client", "client")
 """
 The names of the client certificates that kubeadm, k3s and RKE2 put beside etcd's CA
@@ -110,8 +106,10 @@ def _usual_members() -> Iterator[LocalEtcd]:
 
     etcd's process may be hidden from here. The CA then proves who answers.
     """
-    for name, ca in _USUAL_CAS.items():
-        if os.path.exists(ca):
+    for distribution in KUBERNETES:
+        name = distribution.name
+        ca = distribution.root + distribution.ca
+        if os.path.exists(ca) and not why_no_etcd(distribution):
             url = f"https://127.0.0.1:{CLIENT_PORT}"
             flags = {"listen-client-urls": url, "trusted-ca-file": ca}
             yield LocalEtcd(title=f"{name}'s etcd (no process is visible)", flags=flags)
@@ -119,6 +117,8 @@ def _usual_members() -> Iterator[LocalEtcd]:
 
 def _only_member(members: list[LocalEtcd]) -> LocalEtcd:
     if not members:
+        if problem := next(filter(None, map(why_no_etcd, KUBERNETES)), None):
+            raise Failed(problem)
         raise Failed(
             "found no running etcd member, and no certificates of kubeadm, k3s or RKE2."
             f" Run this as root beside etcd, or {SET_ADDRESS}; {SET_FILES}"

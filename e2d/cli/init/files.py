@@ -68,7 +68,7 @@ def cluster_secrets() -> dict[str, bytes]:
     }
 
 
-def agent_secrets(settings: dict[str, Any]) -> dict[str, bytes]:
+def agent_secrets(settings: dict[str, Any], readme: str) -> dict[str, bytes]:
     """
     Generate a backup agent's key, and return the files' contents by path.
 
@@ -76,7 +76,7 @@ def agent_secrets(settings: dict[str, Any]) -> dict[str, bytes]:
     """
     contents = {
         f"node/{BACKUP_KEY}": f"{token_hex(KEY_BYTES)}\n".encode(),
-        "keep/README": instructions.agent_readme().encode(),
+        "keep/README": readme.encode(),
     }
     if auth := settings.get("etcd", {}).get("auth"):
         contents[f"node/{_PASSWORD}"] = os.fsencode(f"{auth.pop('password')}\n")

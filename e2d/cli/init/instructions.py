@@ -11,6 +11,7 @@ from textwrap import wrap
 
 from e2d.advice import Command, quoted
 from e2d.cli.etcdctl import default_etcdctl
+from e2d.cli.init.distributions import Distribution
 from e2d.cli.init.service_needs import SECRET, ServiceNeeds
 from e2d.config import Configuration
 from e2d.config.endpoints import CLIENT_PORT
@@ -25,6 +26,11 @@ _VERIFY = "e2d snapshot verify -c node/e2d.yaml"
 
 def _pasted(fixed: str, *values: str) -> str:
     return " " * 5 + f"{fixed} {quoted(*values)}".strip()
+
+
+def wrapped(text: str) -> list[str]:
+    """Break a paragraph into lines, but no path or flag."""
+    return wrap(text, 80, break_long_words=False, break_on_hyphens=False)
 
 
 def _used_by_service() -> str | None:
@@ -45,7 +51,7 @@ def _needs(needs: ServiceNeeds) -> Iterator[str]:
         text += " Before you start it, put this into /etc/e2d.conf (mode 600)"
         has_secret = any(SECRET in value for value in needs.variables.values())
         text += f", and fill in each {SECRET}:" if has_secret else ":"
-    yield from wrap(text, 80, break_long_words=False, break_on_hyphens=False)
+    yield from wrapped(text)
     for name, value in needs.variables.items():
         yield _pasted(f"{name}={quoted(value)}")
     if needs.variables:
@@ -58,7 +64,10 @@ def needs_in_readme(needs: ServiceNeeds) -> str:
 
 
 def next_steps(
-    directory: Path, configuration: Configuration, needs: ServiceNeeds | None
+    directory: Path,
+    configuration: Configuration,
+    needs: ServiceNeeds | None,
+    kubernetes: Distribution | None,
 ) -> Iterator[str]:
     """How to install the new files, start e2d and check it."""
     node = directory / "node"
@@ -72,6 +81,13 @@ def next_steps(
         yield ""
     if needs is not None:
         yield from _needs(needs)
+        yield ""
+    if kubernetes is not None:
+        yield from wrapped(kubernetes.not_in_backups)
+        yield f"Add a copy to {keep}/ now, and another after each rotation."
+        if kubernetes.kept:
+            kept = kubernetes.root + kubernetes.kept
+            yield _pasted("cp -pRL --backup=numbered", kept, f"{keep}/")
         yield ""
     yield f"1. Move {keep}/ to a safe place, away from these machines and the store."
     yield "   You need it to add a machine, and to restore if all are lost."
@@ -144,8 +160,12 @@ They restore the cluster, or `e2d status` says what they need.
 """
 
 
-def agent_readme() -> str:
+def agent_readme(kubernetes: Distribution | None) -> str:
     """The text of the ``keep/README`` that ``e2d init`` writes for a backup agent."""
+    missing = "The backups lack them."
+    if kubernetes is not None:
+        missing = kubernetes.not_in_backups
+    missing = "\n".join(wrapped(f"{missing} Keep a copy here."))
     restore = "e2d snapshot restore -c node/e2d.yaml"
     return f"""\
 Keep this directory secret, and away from the machines and the store.
@@ -160,6 +180,5 @@ If all machines are lost, do not run `e2d init` again. This prints the steps:
 {_pasted(restore)}
 
 These commands do not need etcd's certificates, and only warn if those are gone.
-But the backups lack them. For Kubernetes, also keep /etc/kubernetes/pki and the API
-server's encryption configuration, without which encrypted Secrets are lost.
+{missing}
 """

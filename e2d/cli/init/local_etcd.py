@@ -31,10 +31,14 @@ from e2d.rpc import methods
 from e2d.status.text import printable
 from e2d.tap.clock import wall_clock
 from e2d.tap.threads import SnapshotThreads
+from e2d.undo.kubernetes_roots import served_roots
 
 _T = TypeVar("_T")
 
 _READ_SECONDS = 60
+
+_SEARCH_STEPS = 20
+"""Limits the search for an unusual prefix of Kubernetes: each step counts keys."""
 
 _SET_USER = (
     "an agent needs the role root: set ETCDCTL_USER and ETCDCTL_PASSWORD, or"
@@ -44,12 +48,13 @@ _SET_USER = (
 
 async def agent_settings(
     reactor: IDaemonReactor,
-) -> tuple[dict[str, object], list[str]]:
+) -> tuple[dict[str, object], list[str], bool]:
     """
     Find this machine's etcd, and the settings with which a backup agent can connect to
     it. This does not change etcd's data.
 
-    :return: the keys of the configuration that worked, and lines for the operator.
+    :return: the keys of the configuration that worked, lines for the operator, and
+        whether Kubernetes uses this etcd.
     :raises Failed: with what was found, and what to do.
     """
     login = _given_login()
@@ -86,7 +91,7 @@ def _given_login() -> Login | None:
 
 async def _first_working(
     pool: SnapshotThreads, member: LocalEtcd, routes: list[Route], login: Login | None
-) -> tuple[dict[str, object], list[str]]:
+) -> tuple[dict[str, object], list[str], bool]:
     failures = []
     remedy = f"check that it runs and has quorum, or {SET_ADDRESS}; {SET_FILES}"
     for route in routes:
@@ -98,6 +103,7 @@ async def _first_working(
         try:
             state = await _check(client)
             etcd = await _etcd_section(client, member, login, notes)
+            roots = await served_roots(client, steps=_SEARCH_STEPS)
         except EtcdError as error:
             failures += [f"tried {route.address}{using}: {error}", *notes]
             if isinstance(error, EtcdDenied):
@@ -108,7 +114,7 @@ async def _first_working(
             lines = [f"Found {member.title}: {state}."]
             lines.append(f"Connected to {route.address}{using}.")
             lines += [f"Note: {note}." for note in (*notes, *_limits(route))]
-            return _keys_of(route) | etcd, list(map(printable, lines))
+            return _keys_of(route) | etcd, list(map(printable, lines)), bool(roots)
         finally:
             await client.close()
     raise Refusal(f"cannot use {member.title}; {remedy}", *failures)

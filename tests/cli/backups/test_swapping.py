@@ -7,11 +7,14 @@ from contextlib import redirect_stderr
 from pathlib import Path
 
 import yaml
+from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.backups import swapping
+from e2d.cli.backups.applications import Applications
 from e2d.cli.backups.swapping import EtcdSetup, SetupFinder
+from e2d.cli.init.distributions import KUBEADM, RKE2
 from e2d.cli.terminal import Failed
 from tests.harness.agents import swap_in
 
@@ -119,9 +122,36 @@ class StepsTests(Case):
             self.assertNotIn(words, text_of(setup_of(owner="9:9")))
 
     def test_unknown_setup(self) -> None:
-        """The steps say how to stop and start a unit, and a static pod."""
-        order = "(?s)systemctl stop.*manifests.*flock.*systemctl start.*etcd.yaml"
-        self.assertRegex(text_of(EtcdSetup()), order)
+        """The steps stop and start only what the distribution has."""
+        unit = text_of(EtcdSetup())
+        self.assertRegex(unit, "(?s)If Kubernetes.*stop etcd`.*flock.*systemctl start")
+        self.assertNotIn("manifests", unit)
+        pod = text_of(EtcdSetup().within(KUBEADM))
+        self.assertRegex(pod, "(?s)manifests.*flock.*etcd.yaml.*restart kubelet")
+        self.assertNotRegex(pod, "systemctl stop etcd|Patroni|token")
+        rke2 = text_of(EtcdSetup().within(RKE2))
+        self.assertRegex(rke2, "(?s)token.*rke2-killall.*flock.*start rke2-server")
+        self.assertNotRegex(rke2, "systemctl stop|/etc/kubernetes|kubelet")
+
+    def test_unit_with_certificates_of_kubeadm(self) -> None:
+        """An etcd that runs without a manifest is no pod."""
+        self.assertNotIn("manifests", text_of(setup_of(owner="9:9").within(KUBEADM)))
+
+    def test_pods(self) -> None:
+        """The warning is first, and containers stop before the data is swapped."""
+        self.manifest()
+        external = evolve(setup_of(), applications=Applications(kubernetes=True))
+        order = "(?s)volumes.*Jobs.*API servers.*crictl stop.*flock.*restart kubelet"
+        self.assertRegex(text_of(self.find()), order)
+        self.assertRegex(text_of(external), order)
+
+    def test_other_applications(self) -> None:
+        """Only those in the data are named."""
+        for patroni in (True, False):
+            found = Applications(kubernetes=False, patroni=patroni)
+            text = text_of(EtcdSetup(applications=found))
+            self.assertNotRegex(text, "(?i)kube|API server")
+            self.assertEqual("Patroni" in text, patroni)
 
     def sh(self, script):
         """Run steps in the directory, whose programs come first."""

@@ -215,6 +215,15 @@ class ChoiceTests(Case):
             refusal = self.refused(f"ETCDCTL_ENDPOINTS={url}", "ETCDCTL_ENDPOINTS")
             self.assertNotIn("planted", refusal)
 
+    def test_k3s_without_etcd(self) -> None:
+        """It has etcd's certificates even with another datastore."""
+        server = "/var/lib/rancher/k3s/server"
+        self.machine.sh(f"mkdir -p {server}/tls/etcd {server}/db")
+        self.machine.sh(f"cd {server}; touch token tls/etcd/server-ca.crt")
+        self.refused("", "has no etcd")
+        self.machine.sh(f"touch {server}/db/state.db")
+        self.assertNotIn("quorum", self.refused("", "SQLite", "cluster-init"))
+
     def test_several(self) -> None:
         """It lists them, and finds the files of the one that the operator chooses."""
         self.machine.start(etcd(f"http://{HOST}:2379", peer=2381))
