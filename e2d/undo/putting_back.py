@@ -198,7 +198,6 @@ class UndoPlan:
     :param undoes_marks: whether to also restore objects that Kubernetes has marked for
         deletion.
     :param objects: the keys of Kubernetes objects, which `Writer.run` does not write.
-    :param running: the keys of pods that are left, since they may run.
     :param spared: the keys to which ``overwrite`` does not apply.
     """
 
@@ -206,7 +205,6 @@ class UndoPlan:
     overwrite: bool
     undoes_marks: bool = False
     objects: Container[bytes] = ()
-    running: Container[bytes] = ()
     spared: Container[bytes] = ()
 
     def preview(self) -> tuple[Tally, int]:
@@ -261,8 +259,6 @@ class UndoPlan:
     def _fate(self, difference: Difference) -> Fate:
         if difference.is_own:
             return Fate.OWN
-        if difference.key in self.running:
-            return Fate.RUNNING
         overwrites = self.overwrite and difference.key not in self.spared
         fates = WRITES if overwrites else _WITHOUT_OVERWRITE
         usual = fates[difference.kind]
@@ -414,12 +410,14 @@ class Writer:
     the preview; see Note [One condition for each key].
 
     :ivar done: what has happened so far, also after an error or a cancellation.
+    :ivar revision: etcd's, after the last transaction.
     """
 
     _clock: IReactorTime
     _client: IEtcdClient
     _quota: Quota | None = None
     done: Tally = field(factory=Tally, init=False)
+    revision: int = field(default=0, init=False)
     _operations: int = field(default=MAX_OPERATIONS, init=False)
 
     async def run(self, plan: UndoPlan, progress: Callable[[int], None]) -> None:
@@ -502,6 +500,7 @@ class Writer:
         answer = await self.retried(
             lambda: self._client.transact(conditions, operations, [])
         )
+        self.revision = max(self.revision, answer.revision)
         return answer.succeeded
 
     async def get(self, key: bytes) -> KeyValue | None:

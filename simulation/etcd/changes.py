@@ -10,7 +10,7 @@ from zope.interface import implementer
 
 from e2d.archive.replay import Replay
 from e2d.archive.segments import Segment
-from e2d.interfaces import IChangeSource
+from e2d.interfaces import IChangeSource, KeyValue
 from e2d.model import LeaseID, Revision
 from e2d.model.changes import Change, Changes, TakeChanges
 from simulation.etcd.client import FakeEtcdClient
@@ -20,6 +20,11 @@ __all__ = ["FakeChangeSource", "StoreReplay"]
 
 _MOST_REVISIONS = 20
 """Of one answer, so that a backlog takes several segments."""
+
+
+def encode_row(item: KeyValue) -> bytes:
+    """A change's row, in the fake's own form."""
+    return json.dumps(row_of(item)).encode()
 
 
 @implementer(IChangeSource)
@@ -39,9 +44,7 @@ class FakeChangeSource(FakeEtcdClient):
         last = min(last, first + _MOST_REVISIONS)
         items = [each.item for each in events if each.item.mod_revision <= last]
         changes = [
-            Change(
-                each.mod_revision, not each.version, json.dumps(row_of(each)).encode()
-            )
+            Change(each.mod_revision, not each.version, encode_row(each))
             for each in items
         ]
         if changes:

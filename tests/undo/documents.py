@@ -3,14 +3,15 @@
 import json
 
 
-def stored(kind, uid, owner=None, spec=None, **metadata):
+def stored(kind, uid, owner=None, spec=None, status=None, **metadata):
     """An object. The owner is ``KIND/NAME``, and has its name for a UID."""
     if owner:
         of_kind, name = owner.split("/")
         reference = {"kind": of_kind, "name": name, "uid": name, "controller": True}
         metadata["ownerReferences"] = [reference]
     metadata["uid"] = uid
-    return json.dumps({"kind": kind, "metadata": metadata, "spec": spec}).encode()
+    document = {"kind": kind, "metadata": metadata, "spec": spec}
+    return json.dumps(document | ({"status": status} if status else {})).encode()
 
 
 def volume(uid, claim, policy="Delete"):

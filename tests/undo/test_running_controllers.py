@@ -47,12 +47,12 @@ class SimulationTests(SynchronousTestCase):
     @thorough
     def test_mutant_does_not_wait(self) -> None:
         """It starts a pod beside one that is stopping."""
-        self.caught("shared", "writing", "if pod.node and (", "if False and (")
+        self.caught("shared", "writing", "if pod.node", "if False")
 
     @thorough
     def test_mutant_keeps_workloads(self) -> None:
         """Its ReplicaSet waits for a pod that the namespace refused."""
-        self.caught("no pod", "writing", "is_running and not", "not")
+        self.caught("no pod", "writing", "if is_running and", "if")
 
     @thorough
     def test_mutant_writes_once(self) -> None:

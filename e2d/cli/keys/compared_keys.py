@@ -26,7 +26,7 @@ from e2d.undo.kubernetes.envelope import (
     read_envelope,
     was_marked_since,
 )
-from e2d.undo.kubernetes.keys import PODS, VOLUMES, Kubernetes
+from e2d.undo.kubernetes.keys import VOLUMES, Kubernetes
 from e2d.undo.kubernetes.objects import Objects
 from e2d.undo.kubernetes.routine import Deletes
 from e2d.undo.kubernetes_roots import MARKER, roots_near
@@ -49,7 +49,6 @@ class ComparedKeys:
     :ivar existed: whether any of the keys existed at the past revision.
     :ivar routine: how many deletes ``--until`` does not undo because they are routine.
     :ivar derived: the other objects that differ, but are left to Kubernetes.
-    :ivar running: the pods that `leave_running` has left.
     :ivar overdue: the objects that Kubernetes deleted after the span, because of it.
     :ivar changed: the keys that were changed during the span, and still differ.
     :ivar later: the other keys that were deleted after the span.
@@ -70,7 +69,6 @@ class ComparedKeys:
     existed: bool = field(init=False)
     routine: int = field(default=0, init=False)
     derived: list[bytes] = field(factory=list, init=False)
-    running: list[bytes] = field(factory=list, init=False)
     overdue: list[bytes] = field(factory=list, init=False)
     changed: list[bytes] = field(factory=list, init=False)
     later: list[bytes] = field(factory=list, init=False)
@@ -119,18 +117,6 @@ class ComparedKeys:
         found = derived(objects, set(filter(place, keys)))
         self.derived = sorted(found)
         objects.keep(lambda key: key not in found)
-
-    def leave_running(self, objects: Objects, written: list[bytes]) -> None:
-        """Find the pods that a write would end behind their kubelet's back."""
-        for key in written:
-            if objects.place(key).resource != PODS or key not in objects.now:
-                continue
-            pod = objects.now[key]
-            if pod and pod.is_marked:  # it is waited for, or goes by itself
-                if key not in objects.then:
-                    self.spared.add(key)
-            elif pod is None or pod.is_forced_by(objects.then.get(key)):
-                self.running.append(key)
 
     async def at(self, revision: int, *, overwrite: bool) -> ComparedKeys:
         """

@@ -30,6 +30,7 @@ _REFUSAL = (
     "nothing was changed, because Kubernetes would erase the data of a volume: follow"
     " the first warning above"
 )
+_FORCED = "nothing was changed, because pods may still run: follow the warning above"
 _HARMS = {
     Harm.RELEASED: "{keys} will be released, but keep its data, because {cause}.",
     Harm.DELETED: "Kubernetes will delete {keys}, because {cause}.",
@@ -105,8 +106,13 @@ class ObjectsPreview:
             "routine": self._compared.routine,
         }
         lines = "\n".join([*lines, *self._span(), *warnings]).splitlines()
+        forced = _FORCED if self._writer.order.forced() else ""
         return Addition(
-            lines, fields, _REFUSAL if erased else "", first=stop, last=stop and START
+            lines,
+            fields,
+            _REFUSAL if erased else forced,
+            first=stop,
+            last=stop and START,
         )
 
     def _single(self, key: bytes) -> str:

@@ -16,7 +16,13 @@ from e2d.cli.keys.compared_keys import ComparedKeys
 from e2d.cli.keys.objects_preview import ObjectsPreview
 from e2d.cli.keys.options import command_for
 from e2d.cli.keys.repairs import repairs_for
-from e2d.cli.keys.undo_output import Addition, RestoreOutput, print_source
+from e2d.cli.keys.undo_output import (
+    SHOWN,
+    Addition,
+    RestoreOutput,
+    print_source,
+    some_keys,
+)
 from e2d.cli.keys.whole_incident import whole_incident
 from e2d.cli.keys.workloads_preview import finished_line
 from e2d.cli.terminal import Failed, confirm_with_reactor, print_note
@@ -122,11 +128,8 @@ class Restore:
             return plan, None, Addition()
         keys = (write.key for write in plan.writes(objects.cluster.key))
         written = list(filter(objects.cluster.place, keys))
-        compared.leave_running(objects, written)
-        left = {*compared.running, *(compared.spared - objects.then.keys())}
-        written = [key for key in written if key not in left]
         order = Order(objects, written, self.selection)
-        plan = evolve(plan, objects=order.written, running=set(compared.running))
+        plan = evolve(plan, objects=order.written)
         ordered = ObjectWriter(session.cluster, writer, order, print_note)
         await ordered.prepare(compared.past, session.backups)
         preview = ObjectsPreview(
@@ -149,7 +152,7 @@ class Restore:
         self, session: Session, compared: ComparedKeys, order: Order
     ) -> list[str]:
         """The warning that ``--until`` ends within an incident, if it does."""
-        overdue = len(order.written.intersection(compared.overdue))
+        overdue = sorted(order.written.intersection(compared.overdue))
         selection = self.selection
         is_open = overdue or compared.later
         if not (is_open and self.until and isinstance(selection, Kubernetes)):
@@ -161,8 +164,8 @@ class Restore:
         lines = []
         if overdue:
             lines.append(
-                f"The incident went on after --until: Kubernetes deleted {overdue:,}"
-                " more of its objects. They are put back too."
+                "The incident went on after --until. These went with their namespace or"
+                f" owner, and are put back too: {some_keys(overdue, SHOWN)}."
             )
         try:
             whole = await whole_incident(
@@ -256,7 +259,7 @@ async def _write(
         if ordered is None:
             return []
         await ordered.write(show)
-    known = ordered.finished()
+    known = set(ordered.finished())
     await ordered.finish()
     finished = [key for key in ordered.finished() if key not in known]
     return [finished_line(finished)] if finished else []

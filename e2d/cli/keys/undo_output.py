@@ -182,7 +182,6 @@ _PLANNED = {
     Fate.OWN: "Leave out {keys} of e2d's own",
     Fate.LEADER: "Leave out {keys} with a former leader, or two could lead",
     Fate.STALE_INDEX: "Leave out {keys} of e2db indexes, for rows changed since",
-    Fate.RUNNING: "Leave {keys} of pods that may run",
 }
 _WRITTEN = {
     Fate.PUT_BACK: "put back {keys}",
@@ -193,7 +192,7 @@ _NOT_WRITTEN = {
     Fate.RACED: "Left {keys} that somebody wrote after the preview",
     Fate.LEASE_GONE: _PLANNED[Fate.LEASE_GONE].replace("Leave", "Left"),
     Fate.TOO_LARGE: "Could not write {keys}",
-    Fate.RUNNING: "Left {keys}, because pods have not stopped",
+    Fate.RUNNING: "Pods have not stopped, so the cluster still lacks {keys}",
     Fate.LOST: "Kubernetes has at once deleted, replaced or failed {keys}",
 }
 _UNFINISHED = {
@@ -329,7 +328,7 @@ class RestoreOutput:
             " the undo command of this one.",
             err=True,
         )
-        self._print(*map(str, self.repairs))
+        self._print(*map(str, self.repairs), *filter(None, [self._more.last]))
 
     def done(self, done: Tally, *notes: str) -> None:
         """Report the result of a restore that has tried all its keys."""

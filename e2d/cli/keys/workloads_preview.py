@@ -12,7 +12,7 @@ from e2d.undo.kubernetes.derived import is_certain
 from e2d.undo.kubernetes.writing import ObjectWriter
 from e2d.undo.putting_back import MAX_NAMED_KEYS
 
-START = "Now start kube-controller-manager and your operators again."
+START = "When all is back, start kube-controller-manager and your operators again."
 
 
 def stop_advice(writer: ObjectWriter) -> str:
@@ -88,16 +88,18 @@ def workload_warnings(
             f"WARNING: the owner of {some_keys(keys)} was already deleted at this"
             " revision: to get it back, try an earlier one."
         )
-    if compared.running:
-        commands = (
-            Command("kubectl delete pod", "-n", word(namespace), word(name)).line
-            for _, namespace, name in map(
-                objects.place, compared.running[:MAX_NAMED_KEYS]
-            )
+    if keys := order.rivals():
+        yield (
+            "WARNING: newer pods use the claims of what comes back, so two may write to"
+            f" one volume. Stop them first, unless it is meant to be shared:"
+            f" {some_keys(keys, SHOWN)}."
         )
-        yield "\n  ".join(
-            [
-                "WARNING: e2d replaces or deletes no pod that may run. First run",
-                *commands,
-            ]
+    if keys := order.forced()[:MAX_NAMED_KEYS]:
+        commands = "".join(
+            "\n  " + Command("kubectl delete pod", "-n", word(space), word(name)).line
+            for _, space, name in map(objects.place, keys)
+        )
+        yield (
+            f"WARNING: e2d replaces or deletes no pod that may run. First run{commands}"
+            f"\nTo keep them, {without(keys)}"
         )

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from e2d.undo.kubernetes.envelope import Envelope
 from e2d.undo.kubernetes.keys import API_SERVICES, DEFINITIONS, JOBS, PODS
-from e2d.undo.kubernetes.objects import Objects
+from e2d.undo.kubernetes.objects import UNKNOWN, Objects
 from e2d.undo.kubernetes.routine import is_generated
 
 _CONTROLLERS = {
@@ -54,7 +54,7 @@ def _reasons(
     yield from ({container} for container in objects.cluster.containers(key))
     yield objects.owners(key, envelope)
     if envelope and (claim := envelope.erased_with):
-        yield {objects.target(key, claim) or b""}
+        yield {objects.target(key, claim) or UNKNOWN}
 
 
 def derived(objects: Objects, keys: Collection[bytes]) -> set[bytes]:

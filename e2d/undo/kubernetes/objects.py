@@ -9,6 +9,9 @@ from e2d.undo.comparison import Comparison, Kind
 from e2d.undo.kubernetes.envelope import Envelope, Reference, read_envelope
 from e2d.undo.kubernetes.keys import Kubernetes, Place
 
+UNKNOWN = b""
+"""Stands for the key of an owner that existed at neither time."""
+
 
 class Objects(Comparison):
     """
@@ -119,9 +122,9 @@ class Objects(Comparison):
         return self.then.get(key, self.now.get(key))
 
     def owners(self, key: bytes, envelope: Envelope | None) -> set[bytes]:
-        """The keys of an object's owners; an empty one for any that is not known."""
+        """The keys of an object's owners."""
         owners = envelope.references[: len(envelope.owners)] if envelope else ()
-        return {self.target(key, owner) or b"" for owner in owners}
+        return {self.target(key, owner) or UNKNOWN for owner in owners}
 
     def was_orphan(self, key: bytes) -> bool:
         """

@@ -36,7 +36,7 @@ from e2d.undo.kubernetes.keys import (
     PODS,
     VOLUMES,
 )
-from e2d.undo.kubernetes.objects import Objects
+from e2d.undo.kubernetes.objects import UNKNOWN, Objects
 from e2d.undo.kubernetes.routine import MAX_OWNERS_DEEP
 
 WORKLOADS = {
@@ -120,6 +120,7 @@ class Order:
     :ivar endangered: the existing objects that Kubernetes may still delete because of
         the deletions that are undone.
     :ivar guarded: those of them that are written only if that happens.
+    :ivar abandoned: the UIDs of the objects that are replaced, or lose their owners.
     :ivar work: the unfinished Jobs and pods that may have to start again.
     """
 
@@ -147,6 +148,13 @@ class Order:
             for key in filter(selection.has, others - objects.recreated)
             if not objects.is_marked(key)
         }
+        replaced = {
+            key
+            for key in objects.recreated & self.written
+            if objects.place(key).resource not in {DEFINITIONS, NAMESPACES}
+        }
+        going = deleted_with(objects, objects.now, {UNKNOWN, *replaced})
+        self.abandoned = {each.uid for each in map(objects.now.get, going) if each}
         self._keys = self.written | self.guarded
         self.work = sorted(
             key
@@ -158,6 +166,9 @@ class Order:
     def risks(self) -> Iterator[tuple[bytes, str]]:
         """Yield the objects for which no order is safe, each with the reason."""
         objects = self.objects
+        for group in self.groups:
+            if group.uses and not group.is_late:
+                yield group.keys[0], "must start no pod until its old ones are gone"
         late = {key for group in self.groups if group.is_late for key in group.keys}
         for key in sorted(self._lost | self.endangered):
             resource, namespace, _ = objects.place(key)
@@ -170,6 +181,37 @@ class Order:
                 yield key, "has an owner whose own owner was deleted too"
             elif objects.either(key) is None and resource not in _DATA:
                 yield key, "cannot be read, so its owners are not known"
+
+    def is_exposed(self, key: bytes) -> bool:
+        """Whether a deletion in progress may take an object after it is written."""
+        return not self.endangered.isdisjoint(
+            [key, *self.objects.cluster.containers(key)]
+        )
+
+    def forced(self) -> list[bytes]:
+        """The pods that a write would end behind their kubelet's back."""
+        objects = self.objects
+        pods = (key for key in self.written if objects.place(key).resource == PODS)
+        return sorted(
+            key
+            for key in objects.now.keys() & pods
+            if not (objects.is_marked(key) and key in objects.then)  # it is waited for
+            if (pod := objects.now[key]) is None
+            or pod.is_forced_by(objects.then.get(key))
+        )
+
+    def rivals(self) -> list[bytes]:
+        """The newer pods that stay, and have a claim of a workload that comes back."""
+        objects = self.objects
+        uses = {use for group in self.groups for use in group.uses}
+        known = {each.uid for each in objects.then.values() if each} | self.abandoned
+        return sorted(
+            key
+            for key, pod in objects.now.items()
+            if pod and pod.may_run and not pod.is_marked
+            if known.isdisjoint([pod.uid, pod.controller])
+            and uses & uses_of(objects, key, pod)
+        )
 
     def _groups(self) -> list[Group]:
         late = self._late()
@@ -187,15 +229,33 @@ class Order:
         ranks = {key: self._rank(key) for key in keys}
         put = set(ranks.values()) - {Rank.REMOVED} or {Rank.REMOVED}
         rank = min(put) if min(put) <= Rank.NAMESPACE else max(put)
-        # A claim that still exists is saved only if its owner comes back at once.
-        is_urgent = any(ranks[key] <= Rank.VOLUME for key in self.endangered & {*keys})
-        keys.sort(key=lambda key: (len(self._chain(key)), ranks[key], key))
+        keys.sort(
+            key=lambda key: (
+                self.objects.cluster.comes_with_namespace(key),
+                len(self._chain(key)),
+                ranks[key],
+                key,
+            )
+        )
         return Group(
             rank,
             tuple(keys),
-            is_late=not is_urgent and any(key in late for key in keys),
+            is_late=any(key in late for key in keys)
+            and not any(map(self._must_stay, keys)),
             uses=frozenset(use for key in keys for use in late.get(key, ())),
         )
+
+    def _must_stay(self, key: bytes) -> bool:
+        """Whether deleting an object loses data, or what no second run puts back."""
+        if key in self.endangered and self._rank(key) <= Rank.VOLUME:
+            return True
+        old = self.objects.then.get(key)
+        new = self.objects.now.get(key)
+        is_newer = new is not None and (old is None or old.generation != new.generation)
+        is_memory = self.objects.place(key).resource == b"replicasets" and bool(
+            new and new.controller
+        )
+        return key in self.guarded and is_newer and not is_memory
 
     def _rank(self, key: bytes) -> Rank:
         resource = self.objects.place(key).resource

@@ -33,7 +33,8 @@ def as_pending(pod: bytes) -> bytes:
 def completions(job: bytes) -> int:
     """The number of pods that must succeed for a Job to be complete."""
     spec = read_document(job).get("spec") or {}
-    return int(spec.get("completions") or spec.get("parallelism") or 1)
+    count = spec.get("completions") or spec.get("parallelism")
+    return count if isinstance(count, int) and count > 0 else 1
 
 
 def as_succeeded(job: bytes) -> bytes:

@@ -52,6 +52,7 @@ class Transactions:
 
     :ivar saved: as past values, the guarded objects at the time of the preview.
     :ivar fates: what has become of each key.
+    :ivar revisions: when each key was last written.
     :ivar writes: the number of puts and deletes so far.
     :ivar divided: whether etcd's limits have divided a group.
     """
@@ -61,6 +62,7 @@ class Transactions:
     _outcomes: Outcomes
     saved: Comparison = field(factory=Comparison, init=False)
     fates: dict[bytes, Fate] = field(factory=dict, init=False)
+    revisions: dict[bytes, int] = field(factory=dict, init=False)
     writes: int = field(default=0, init=False)
     divided: bool = field(default=False, init=False)
     _deleted: set[bytes] = field(factory=set, init=False)
@@ -154,6 +156,7 @@ class Transactions:
             for _ in range(_ATTEMPTS):
                 now = {key: item async for key, item in self.read(part.keys)}
                 if not all(self._is_expected(*each) for each in now.items()):
+                    self.record(Fate.RACED, group.keys)
                     return
                 changes = [self._change(key, now[key]) for key in now if now[key]]
                 if await self._delete_first(changes, changes) is not Fate.RACED:
@@ -236,11 +239,22 @@ class Transactions:
             return item.value == planned.now
         known = objects.now.get(key), objects.then.get(key)
         if any(each and each.uid == new.uid for each in known):
-            is_going = key in self._order.endangered or new.is_marked
-            return is_going or _has_only_new_status(read_envelope(planned.now), new)
-        is_memory = is_generated(objects.cluster, key) and not new.is_work
+            return self._is_unedited(key, read_envelope(planned.now), new)
         is_automatic = objects.cluster.comes_with_namespace(key) and item.version == 1
-        return is_automatic or (is_memory and bool(new.controller))
+        return is_automatic or self._is_memory(key, new)
+
+    def _is_memory(self, key: bytes, new: Envelope) -> bool:
+        is_controlled = bool(new.controller) and not new.is_work
+        return is_controlled and is_generated(self._order.objects.cluster, key)
+
+    def _is_unedited(self, key: bytes, seen: Envelope | None, new: Envelope) -> bool:
+        if seen is None:
+            return new.is_marked
+        if seen.is_marked or new.is_marked or self._is_memory(key, new):
+            return seen.is_retained == new.is_retained
+        is_same = (seen.uid, seen.generation) == (new.uid, new.generation)
+        has_status = new.edits != new.managers
+        return is_same and has_status and seen.edits == new.edits
 
     def _is_erased(self, key: bytes) -> bool:
         """Whether the deletion of a volume or claim erases data."""
@@ -304,7 +318,9 @@ class Transactions:
 
     async def _send(self, changes: list[Difference]) -> Fate | None:
         self.writes += len(changes)
-        return await self._writer.attempt(changes) if changes else None
+        failure = await self._writer.attempt(changes) if changes else None
+        self.revisions.update((each.key, self._writer.revision) for each in changes)
+        return failure
 
 
 def _keys(groups: Iterable[Group]) -> list[bytes]:
@@ -314,9 +330,3 @@ def _keys(groups: Iterable[Group]) -> list[bytes]:
 def _halves(group: Group) -> list[Group]:
     half = len(group.keys) // 2
     return [evolve(group, keys=keys) for keys in (group.keys[:half], group.keys[half:])]
-
-
-def _has_only_new_status(seen: Envelope | None, new: Envelope) -> bool:
-    if seen is None or (seen.uid, seen.generation) != (new.uid, new.generation):
-        return False
-    return seen.edits == new.edits and new.edits != new.managers

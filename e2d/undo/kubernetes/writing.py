@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import nullcontext, suppress
 from datetime import UTC, datetime
 
@@ -18,7 +19,7 @@ from e2d.model import Revision
 from e2d.support.services import for_each
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.kubernetes.envelope import FAILED, Envelope, read_envelope
-from e2d.undo.kubernetes.keys import PODS
+from e2d.undo.kubernetes.keys import JOBS, PODS
 from e2d.undo.kubernetes.order import WORKLOADS, Group, Order, Rank, uses_of
 from e2d.undo.kubernetes.outcomes import Outcomes
 from e2d.undo.kubernetes.transactions import READS_AT_ONCE, Transactions
@@ -63,7 +64,6 @@ class ObjectWriter:
         self._outcomes = Outcomes(order.objects, order.work)
         self._transactions = Transactions(writer, order, self._outcomes)
         self._late = [group for group in order.groups if group.is_late]
-        self._ended: set[str] = set()
 
     async def prepare(self, past: Past, backups: Backups | None) -> None:
         """Read the guarded objects, and the outcomes of Jobs, before the preview."""
@@ -112,21 +112,35 @@ class ObjectWriter:
     async def write(self, progress: Callable[[int], None]) -> None:
         """Write all but the late groups. Raises as `Writer.run` does."""
         early = [group for group in self.order.groups if not group.is_late]
-        definitions = [group for group in early if group.rank is Rank.DEFINITION]
-        await self._write(definitions)
-        if definitions:  # an owner that is not served yet counts as deleted
-            await self._settle()
         await self._end_workloads()
-        for batch in self._transactions.batches(early[len(definitions) :]):
+        if any(group.rank is Rank.DEFINITION for group in early):
+            await self._write(list(filter(self._is_first, early)))
+            await self._settle()  # an owner that is not served yet counts as deleted
+        for batch in self._transactions.batches(early):
             await self._transactions.write(batch)
             progress(self._writer.done.writes)
         for _ in range(_PASSES if self.order.endangered else 0):
             await self._settle()
             before = self._transactions.writes
             await self._end_workloads()
-            await self._write(early)
+            await self._write(list(self._exposed(early)))
             if self._transactions.writes == before:
                 break
+
+    def _is_first(self, group: Group) -> bool:
+        is_ending = group.rank is Rank.NAMESPACE and self._objects.is_marked(
+            group.keys[0]
+        )
+        return is_ending or group.rank is Rank.DEFINITION
+
+    def _exposed(self, groups: list[Group]) -> Iterator[Group]:
+        """What a deletion in progress may have taken. A Job is put only once."""
+        put = self._transactions.fates
+        jobs = {key for key in put if self._objects.place(key).resource == JOBS}
+        for group in groups:
+            exposed = filter(self.order.is_exposed, group.keys)
+            if keys := tuple(key for key in exposed if key not in jobs):
+                yield evolve(group, keys=keys)
 
     async def finish(self) -> None:
         """Write the late groups, and check that Kubernetes keeps what was restored."""
@@ -141,9 +155,9 @@ class ObjectWriter:
         put = [key for key in fates if fates[key] in {Fate.PUT_BACK, Fate.OVERWRITTEN}]
         if not put:
             return
-        revision = await self._writer.retried(self._cluster.client.revision)
         await self._settle()
         async for key, item in transactions.read(sorted(put)):
+            revision = transactions.revisions.get(key, self._cluster.revision)
             if self._is_lost(key, item, revision):
                 transactions.record(Fate.LOST, [key])
 
@@ -175,22 +189,21 @@ class ObjectWriter:
         Kubernetes then ends their pods gracefully. See Note [Late groups].
         """
         objects = self._objects
-        pods = await self._pods(self._late)
-        for group in self._late:
+        pods = defaultdict[str, list[Envelope]](list)
+        for pod in (await self._pods(self._late)).values():
+            pods[pod.controller].append(pod)
+        resources = {b"controllerrevisions", *WORKLOADS} - {PODS}
+
+        async def end(group: Group) -> None:
             now = {key: found for key in group.keys if (found := objects.now.get(key))}
-            uids = {envelope.uid for envelope in now.values()}
-            own = [pod for pod in pods.values() if pod.controller in uids]
-            is_replaced = bool(objects.recreated & now.keys())
+            own = [pod for envelope in now.values() for pod in pods[envelope.uid]]
             is_running = own and not any(pod.is_marked for pod in own)
-            if is_running and not is_replaced:
-                continue
-            resources = {b"controllerrevisions", *WORKLOADS} - {PODS}
-            keys = [key for key in now if objects.place(key).resource in resources]
+            if is_running and objects.recreated.isdisjoint(now):
+                return
+            keys = (key for key in now if objects.place(key).resource in resources)
             await self._transactions.delete(evolve(group, keys=tuple(keys)))
-            if is_replaced:
-                self._ended |= uids
-        below = filter(None, objects.now.values())
-        self._ended |= {each.uid for each in below if each.controller in self._ended}
+
+        await for_each(self._late, end, READS_AT_ONCE)
 
     async def _write_late(self) -> None:
         clock = self._cluster.clock
@@ -202,16 +215,14 @@ class ObjectWriter:
             stopping = {
                 use: key
                 for key, pod in pods.items()
-                if pod.node and (pod.is_marked or pod.controller in self._ended)
+                if pod.node
+                and (pod.is_marked or {pod.uid, pod.controller} & self.order.abandoned)
                 for use in uses_of(self._objects, key, pod)
             }
-            ready = [group for group in waiting if group.uses.isdisjoint(stopping)]
-            waiting = [
-                group for group in waiting if not group.uses.isdisjoint(stopping)
-            ]
-            keys = {
-                stopping[use] for each in waiting for use in stopping.keys() & each.uses
-            }
+            blocked = set(stopping)
+            ready = [group for group in waiting if not group.uses & blocked]
+            waiting = [group for group in waiting if group.uses & blocked]
+            keys = {stopping[use] for group in waiting for use in group.uses & blocked}
             if keys and not limit:
                 grace = max(pods[key].grace_seconds for key in keys)
                 limit = min(grace + SPARE_SECONDS, MAX_WAIT_SECONDS)
@@ -220,6 +231,8 @@ class ObjectWriter:
                     f"waiting up to {limit} s until these pods have stopped:"
                     f" {escape_key(min(keys))}{more}"
                 )
+                if not all(pods[key].is_marked for key in keys):
+                    self._note("kube-controller-manager must run to delete them")
             await self._settle()  # a kubelet remembers a deleted pod for some seconds
             if ready:
                 await self._read_outcomes(self._cluster.revision, None)
