@@ -84,6 +84,7 @@ class TimeTests(SynchronousTestCase):
         self.assert_means("2026-12-27 11:50", "10 minutes ago", "9min 60 seconds ago")
         self.assert_means("2026-12-26 10:30", "1 day 1.5 hours ago", "25h30m ago")
         self.assert_means("2026-12-27 11:59:59.990", "10ms ago")
+        self.assert_means("2026-12-27 10:30", "90m", "1h30m", "1.5h")
 
     def test_own_output(self) -> None:
         """Each form that e2d prints is read."""

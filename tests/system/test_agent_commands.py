@@ -126,6 +126,23 @@ class LineTests(Case):
 class OtherTests(Case):
     """Other clusters, deletes and times."""
 
+    def test_history_after_restore(self) -> None:
+        """An incident from before the restore is named, and undone only on request."""
+        (member,) = self.plain()
+        (agent,) = self.guarded(member)
+        self.put("/registry/namespaces/kube-system", "x")
+        good = self.put("/registry/secrets/shop/db", "x")
+        self.ctl("del", "/registry/secrets/shop/db")
+        self.stored(self.put("later", "x"), agent)
+        words = ("snapshot", "restore", f"--revision={good}")
+        self.restore_as_printed(agent, [member], *words)
+        self.stored(self.put("later", "x"), agent)
+        said = agent.command("keys", "history", "--kubernetes", "--since=10m")
+        self.assertRegex(said, "(?s)was restored.*deleted secret shop/db")
+        self.assertNotRegex(said, "No history|undo:")
+        further = shlex.split(re.search("e2d (keys history .*) -c ", said)[1])
+        self.assertIn("undo:", agent.command(*further))
+
     def test_other_clusters(self) -> None:
         """With any ID and any lineage key, only the backups tell of the past."""
         (member,) = self.plain()

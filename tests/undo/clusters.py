@@ -53,9 +53,9 @@ class Cluster:
         }
         self.put(second, path, **more)
 
-    def put(self, second, path, spec=None, **metadata):
+    def put(self, second, path, spec=None, status=None, **metadata):
         """Put an object as it was created, but for these fields."""
-        item = self._objects[path]
+        item = self._objects[path] | ({"status": status} if status else {})
         value = json.dumps(
             item | {"spec": spec, "metadata": item["metadata"] | metadata}
         )

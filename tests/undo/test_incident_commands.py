@@ -46,8 +46,8 @@ class ShopCase(SynchronousTestCase):
         return {key.removeprefix(ROOT).decode(): values[key] for key in values}
 
     def text(self):
-        """The whole output."""
-        return "\n".join(report(*self.cluster.recorded()).lines)
+        """The whole output, without the breaks within long lines."""
+        return "\n".join(report(*self.cluster.recorded()).lines).replace("\n    ", " ")
 
 
 class LastStateTests(ShopCase):
@@ -172,7 +172,7 @@ class NeighbourTests(ShopCase):
         self.delete(100, WEB, OTHER, PRICES)
         self.cluster.create(101, OTHER)
         self.assertEqual(self.restored(namespaces=(b"shop",)).keys(), {WEB, PRICES})
-        self.assertIn("begin with the last", self.text())
+        self.assertIn("keep this order", self.text())
 
     def test_slow_rotation(self) -> None:
         """Mistakes are not joined by a replacement whose pods go late."""
@@ -220,7 +220,7 @@ class NeighbourTests(ShopCase):
         )
         self.delete(100, path)
         self.assertEqual(list(self.restored()), [path])
-        self.assertRegex(self.text(), "(?s)kubectl-edit.*with configmap shop/owned")
+        self.assertRegex(self.text(), "(?s)deleted configmap shop/owned.*kubectl-edit")
 
     def test_owner_outside(self) -> None:
         """A namespace's objects are listed and restored, even if their owner lives."""

@@ -9,6 +9,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.cli.keys.vanished import newest_with, vanished
 from e2d.undo.key_history import Revisions
 from e2d.undo.kubernetes import incidents as grouping
+from e2d.undo.kubernetes.envelope import read_envelope
 from e2d.undo.kubernetes.keys import Kubernetes
 from tests.harness.scenes import recording
 from tests.options import examples, thorough
@@ -79,6 +80,15 @@ def add_mistake(cluster, random, space, second):
     return [*paths, *[f"namespaces/{space}"] * (how == "namespace")]
 
 
+def declared(values):
+    """The objects that an undo does not leave to Kubernetes."""
+    return {
+        key: value
+        for key, value in values.items()
+        if not ((envelope := read_envelope(value)) and envelope.is_derived)
+    }
+
+
 class MixTests(SynchronousTestCase):
     """Mistakes amid steady deletes."""
 
@@ -101,7 +111,7 @@ class MixTests(SynchronousTestCase):
             wanted = {
                 key: before[key] for key in (ROOT + path.encode() for path in paths)
             }
-            self.assertEqual(selected(changes, incident), wanted, seed)
+            self.assertEqual(selected(changes, incident), declared(wanted), seed)
             doubts = [text for text in incident["doubts"] if "app0/web-*" not in text]
             self.assertEqual(doubts, [], seed)
 
@@ -136,8 +146,14 @@ class MixTests(SynchronousTestCase):
             }  # the API server creates those by itself
             counts = incident["deleted"].values()
             self.assertEqual(sum(kinds.total() for kinds in counts), len(wanted), name)
+            if name == "crd":  # its ReplicaSet is two levels below a widget
+                wanted = {
+                    key: wanted[key] for key in wanted if b"/replicasets/" not in key
+                }
             self.assertEqual(
-                selected(changes, incident, recording.ROOT.encode()), wanted, name
+                selected(changes, incident, recording.ROOT.encode()),
+                declared(wanted),
+                name,
             )
             self.assertEqual(
                 "--overwrite" in incident["undo"], name == "recreated", name
@@ -264,9 +280,9 @@ class IncidentTests(SynchronousTestCase):
             edit = {"manager": "kubectl-edit", "time": str(second // 50)}
             status = {"manager": "op", "time": str(second), "subresource": "status"}
             self.cluster.put(second, A, managedFields=[edit, status])
-        (line,) = report(*self.cluster.recorded(), since=at(50)).lines
+        line, before = report(*self.cluster.recorded(), since=at(50)).lines
         self.assertIn("changed configmap shop/a 2 times, by kubectl-edit", line)
-        self.assertIn(f"before: /k/{A} at revision 105", line)
+        self.assertIn(f"before: /k/{A} at revision 105", before)
 
 
 class VanishedTests(SynchronousTestCase):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import wraps
@@ -142,7 +143,9 @@ def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def parse_moment(text: str, now_at: datetime, option: str = "--time") -> datetime:
-    """Parse the time in an option, and refuse a time in the future."""
+    """Parse a time that is not in the future. As in kubectl, ``10m`` is an age."""
+    if re.fullmatch(r"([0-9.]+[smhd])+", text):
+        text += " ago"
     moment = parse_time(text, now_at, option)
     if moment > now_at:
         raise click.BadParameter(

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from e2d.cli.keys.undo_output import Addition
     from e2d.undo.history_reading import HistoryReader
 
-DEFAULT_SINCE = "1h ago"
+DEFAULT_SINCE = "1h"
 
 _READ_BEFORE_SINCE = timedelta(minutes=5)
 """
@@ -51,8 +51,8 @@ earlier.
 @click.option(
     "--since",
     metavar="T",
-    help="A time, such as '10m ago' or '2026-03-01 14:03:20', or a revision. Default:"
-    f" '{DEFAULT_SINCE}'; without backups, all that etcd has.",
+    help="An age such as 10m, a time such as '2026-03-01 14:03:20', or a revision."
+    f" Default: {DEFAULT_SINCE}; without backups, all that etcd has.",
 )
 @click.option(
     "--limit",
@@ -61,7 +61,7 @@ earlier.
     show_default=True,
     metavar="N",
     help="Show the last N changes. The largest deletes are always shown; for"
-    " Kubernetes, all deletes.",
+    " Kubernetes, all deletes, and by default only a few changes beside them.",
 )
 @generation_option
 @values_option
@@ -93,6 +93,7 @@ def history(
     from e2d.cli.keys.incidents import IncidentReport
     from e2d.undo.kubernetes.object_history import ObjectHistory
 
+    limit_source = click.get_current_context().get_parameter_source("limit")
     given = _since(since or DEFAULT_SINCE)
     moment = given if isinstance(given, datetime) else None
     if values and selection.is_prefix and not isinstance(selection, Kubernetes):
@@ -119,6 +120,8 @@ def history(
                     since=moment,
                     limit=limit,
                     offer=offer,
+                    is_brief=limit_source is click.core.ParameterSource.DEFAULT,
+                    is_earlier=reader is not readers[0],
                 )
                 reports[reader] = await _with_vanished(session, report, readers, given)
         print_history(
@@ -214,7 +217,7 @@ async def _with_vanished(
             searched = "in this history: check the name, or give an earlier --since"
             await session.require_namespace(namespace, searched)
     lines = lines or ["No changes were found. --since looks further back."]
-    if reader.snapshots and not keys.namespaces:
+    if reader is readers[0] and reader.snapshots and not keys.namespaces:
         lines.append("For a namespace that went earlier, give --namespace NAME.")
     fields = built.fields | {"vanished": [gone.fields for gone in additions]}
     return evolve(built, lines=lines, fields=fields)

@@ -113,7 +113,8 @@ def print_history(
             Line(f"  {diff(end, number)}"),
             Line(""),
         ]
-    print_lines([*lines, *body(own)])
+    # The first undo that is printed must be for the cluster as it is now.
+    print_lines([*body(own), *lines] if reports else [*lines, *body(own)])
 
 
 def _select(reader: HistoryReader, since: datetime | None, limit: int) -> _ShownChanges:
@@ -198,11 +199,16 @@ def _source_lines(
     for name, span in sorted(reader.sources.items(), key=lambda item: item[1]):
         yield Line(f"Read {_revisions(span)} from the {name}.")
     for span in missing:
-        if span.after > 1 and span.last - span.after >= ADDED_REVISIONS // 2:
+        is_leap = span.last - span.after >= ADDED_REVISIONS // 2
+        if is_leap and span.after > 1:
             yield Line(
                 f"The cluster was restored between revisions {span.after} and"
                 f" {span.last}."
-                " That may have undone changes before it."
+            )
+            yield Line("That may have undone changes before it.")
+        elif is_leap and reader.earlier:
+            yield Line(
+                f"The cluster was restored, and went on from revision {span.last}."
             )
         else:
             yield Line(f"No history is available for {_revisions(span)}.", Tone.CAUTION)

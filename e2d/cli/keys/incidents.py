@@ -9,13 +9,15 @@ import heapq
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime
+from operator import itemgetter
 from typing import Any
 
 from attrs import evolve, field, frozen
 
 from e2d.archive.rows import Selection
-from e2d.cli.backups.options import Wanted, local_time
+from e2d.cli.backups.options import Wanted
 from e2d.cli.key_access import word
+from e2d.cli.keys.incident_layout import headline, when, wrapped
 from e2d.cli.keys.undo_output import SHOWN, Addition, as_base64, short_key
 from e2d.cli.keys.values import ValueText
 from e2d.undo.history_reading import HistoryReader
@@ -56,8 +58,8 @@ names.
 
 _Entry = dict[str, Any]
 """
-An element of ``incidents`` in the JSON of ``e2d keys history``. Its field ``when`` is
-only for the table.
+An element of ``incidents`` in the JSON of ``e2d keys history``. Its field ``lines`` is
+only for the text.
 """
 
 
@@ -68,6 +70,9 @@ class IncidentReport:
     objects.
 
     :param offer: returns a ``keys`` command, for its verb, keys and other arguments.
+    :param is_brief: whether to print few changes, so that an undo stays on the screen.
+    :param is_earlier: whether the cluster has been restored by hand since. The text
+        then only names the incidents, which that may have undone.
     """
 
     reader: HistoryReader
@@ -75,6 +80,8 @@ class IncidentReport:
     since: datetime | None
     limit: int
     offer: Callable[[str, Selection, list[str]], str]
+    is_brief: bool = False
+    is_earlier: bool = False
     _values: ValueText = field(factory=ValueText, init=False)
 
     def build(self) -> tuple[Addition, set[bytes]]:
@@ -90,17 +97,12 @@ class IncidentReport:
         incidents = [
             incident for incident in incidents if self._concerns(incident.deletions)
         ]
-        entries = [self._incident(incident, series) for incident in incidents]
-        for prefix, steady in series.items():
-            if self._concerns(steady):
-                text = (
-                    f"steadily created and deleted: {short_key(prefix)}*,"
-                    f" {len(steady):,} times"
-                )
-                entry = _entry("series", steady[0].began, steady[-1].began, text)
-                entries.append(
-                    entry | {"notes": ["list them: " + self._listing(prefix)]}
-                )
+        deleted = [self._incident(incident, series) for incident in incidents]
+        steady = [
+            self._series(prefix, deletions)
+            for prefix, deletions in series.items()
+            if self._concerns(deletions)
+        ]
         edits = (
             edit
             for name, writes in self.history.objects(self.reader.span.after)
@@ -111,18 +113,20 @@ class IncidentReport:
         newest = heapq.nlargest(
             self.limit + 1, edits, key=lambda edit: (not edit.is_new, edit.last)
         )
-        entries += map(self._edit, newest[: self.limit])
-        entries.sort(key=lambda entry: entry["revision"])
-        lines = list(_table(entries))
-        if is_limited := len(newest) > self.limit:
-            lines.append("All deletes are shown, but not all changes: see --limit.")
-        if hidden := sum(self._concerns([gone]) for gone in routine):
-            lines.append(
-                f"Routine deletes are not shown ({hidden:,}). For every write, run: "
-                + self._listing(self.history.whole.key)
-            )
-        if sum(bool(entry["undo"]) for entry in entries) > 1:
-            lines.append("To undo several incidents, begin with the last one.")
+        changed = [self._edit(edit) for edit in newest[: self.limit]]
+        is_limited = len(newest) > self.limit
+        if self.is_earlier:
+            lines = list(self._overview(deleted))
+        else:
+            lines = list(self._text(deleted, steady, changed, len(newest)))
+            if hidden := sum(self._concerns([gone]) for gone in routine):
+                lines += wrapped(
+                    f"Routine deletes are not shown ({hidden:,}). For every write,"
+                    " run: " + self._listing(self.history.whole.key)
+                )
+        entries = sorted([*deleted, *steady, *changed], key=itemgetter("revision"))
+        for entry in entries:
+            del entry["lines"]
         fields = {
             "incidents": entries,
             "incidents_limited": is_limited,
@@ -148,6 +152,35 @@ class IncidentReport:
         selection = evolve(whole, excluded=(*whole.excluded, *incident.excluded))
         return self._command(selection, incident.first, *more)
 
+    def _text(
+        self,
+        deleted: list[_Entry],
+        steady: list[_Entry],
+        changed: list[_Entry],
+        edits: int,
+    ) -> Iterator[str]:
+        """The incidents in the order in which to undo them, and then the rest."""
+        commands = sum(bool(entry["undo"]) for entry in deleted)
+        if commands > 1:
+            yield "The newest incident is first. To undo several, keep this order."
+        for entry in sorted(
+            deleted, key=lambda each: (each["undone"], -each["revision"])
+        ):
+            yield from (*entry["lines"], "")
+        shown = changed[:SHOWN] if commands and self.is_brief else changed
+        others = sorted(shown, key=itemgetter("last_revision"), reverse=True)
+        for entry in (*others, *steady):
+            yield from entry["lines"]
+        if edits > len(shown):
+            yield "All deletes are shown, but not all changes: see --limit."
+
+    def _overview(self, deleted: list[_Entry]) -> Iterator[str]:
+        yield from (entry["lines"][0] for entry in reversed(deleted[-SHOWN:]))
+        yield from wrapped(
+            "For all its deletions and changes, run: "
+            + self.offer("history", self.history.selection, self._same_history)
+        )
+
     def _is_wanted(self, name: Name, at: Moment | None) -> bool:
         since = None if self.reader.clock_step else self.since
         is_old = since and at and at.before and at.before < since.timestamp()
@@ -156,56 +189,94 @@ class IncidentReport:
     def _concerns(self, deletions: Sequence[Deletion]) -> bool:
         return any(self._is_wanted(gone.name, gone.ended) for gone in deletions)
 
+    @property
+    def _same_history(self) -> list[str]:
+        generation = Wanted(None, self.reader.generation).arguments
+        return ["--since", str(self.reader.span.after + 1), *generation]
+
     def _listing(self, prefix: bytes) -> str:
         """The ``e2d keys history`` command that lists each write below a prefix."""
-        arguments = ["--since", str(self.reader.span.after + 1)]
-        if self.reader.generation:
-            arguments += ["--generation", str(self.reader.generation)]
-        return self.offer("history", Selection(prefix, is_prefix=True), arguments)
+        keys = Selection(prefix, is_prefix=True)
+        return self.offer("history", keys, self._same_history)
 
     def _command(self, selection: Selection, first: Moment, *more: str) -> str:
         good = first.revision - 1
         at = Wanted(good, self.reader.generation_at(good))
         return self.offer("restore", selection, [*at.arguments, *more])
 
-    def _incident(self, incident: Incident, series: Series) -> _Entry:
-        counts = _counts(incident.restored)
-        entry = _entry(
-            "deleted", incident.first, incident.last, "deleted " + _summary(counts)
+    def _series(self, prefix: bytes, steady: Sequence[Deletion]) -> _Entry:
+        text = (
+            f"steadily created and deleted: {short_key(prefix)}*, {len(steady):,} times"
         )
-        entry |= {"deleted": counts, "undone": incident.is_undone}
-        entry["notes"].append(f"It began with {_titles(incident.causes)}.")
-        if incident.is_undone:
-            lost = [gone for gone in incident.causes if gone.is_lost_again]
-            entry["notes"].append(
-                f"This was undone, but a later incident deleted {_titles(lost)} again."
-                if lost
-                else "This has been undone."
-            )
-            return entry
-        if replaced := incident.replaced:
-            entry["notes"].append(
-                "--overwrite replaces what was created again"
-                f" ({_summary(_counts(replaced))})."
-            )
-        if waiting := [
-            gone for gone in incident.deletions if not (gone.ended or gone.is_back)
-        ]:
-            entry["notes"].append(f"Still marked for deletion: {_titles(waiting)}.")
-        if not incident.is_cut:
-            entry["undo"] = self.undo(incident)
-        return entry | {
-            "doubts": [
+        note = "list them: " + self._listing(prefix)
+        entry = _entry("series", steady[0].began, steady[-1].began, text)
+        lines = [*wrapped(f"{when(steady[-1].began)}  {text}"), *wrapped("  " + note)]
+        return entry | {"notes": [note], "lines": lines}
+
+    def _incident(self, incident: Incident, series: Series) -> _Entry:
+        first = incident.first
+        counts = _counts(
+            [
+                gone
+                for gone in incident.deletions
+                if gone.created.revision < first.revision
+            ]
+        )
+        entry = _entry("deleted", first, incident.last, "deleted " + _summary(counts))
+        causes = _titles(incident.causes)
+        began = f"It began with {causes}."
+        notes = list(self._notes(incident))
+        entry |= {
+            "deleted": counts,
+            "undone": incident.is_undone,
+            "terminating": len(self._terminating(incident)),
+            "notes": [began, *notes],
+        }
+        if not entry["undone"]:
+            entry["undo"] = None if incident.is_cut else self.undo(incident)
+            entry["doubts"] = [
                 *self._open_ends(incident),
                 *self._doubts(incident, series),
                 *self._further_commands(incident),
             ]
-        }
+        top = _headline(incident)
+        below = [] if top.endswith(causes) else [began]
+        if len(incident.deletions) > 1:
+            below.append(entry["summary"])
+        below += notes
+        if entry["undo"]:
+            below.append("undo: " + entry["undo"])
+        below += ["caution: " + doubt for doubt in entry["doubts"]]
+        lines = (line for text in below for line in wrapped("  " + text))
+        return entry | {"lines": [top, *lines]}
+
+    def _terminating(self, incident: Incident) -> list[Deletion]:
+        """The deletions that are known not to have ended: a gap may hide an end."""
+        gaps = self.history.missing(self.reader.span)
+        known = gaps[-1].last if gaps else 0
+        return [gone for gone in incident.terminating if gone.began.revision > known]
+
+    def _notes(self, incident: Incident) -> Iterator[str]:
+        if incident.is_undone:
+            lost = [gone for gone in incident.causes if gone.is_lost_again]
+            yield (
+                f"This was undone, but a later incident deleted {_titles(lost)} again."
+                if lost
+                else "This has been undone."
+            )
+            return
+        if waiting := self._terminating(incident):
+            yield f"This incident is NOT OVER. Still terminating: {_titles(waiting)}."
+        if replaced := incident.replaced:
+            yield (
+                "--overwrite replaces what was created again"
+                f" ({_summary(_counts(replaced))})."
+            )
 
     def _open_ends(self, incident: Incident) -> Iterator[str]:
         span = self.reader.span
         moment = self.history.moment
-        if cut := [gone for gone in incident.deletions if gone.is_cut]:
+        if cut := [gone for gone in incident.declared if gone.is_cut]:
             yield (
                 f"the deletion of {_titles(cut)} began earlier: --since looks further"
                 " back"
@@ -215,19 +286,20 @@ class IncidentReport:
         ):
             yield "it may have begun earlier: --since looks further back"
         for after, last in self.history.missing(span):
-            if incident.touches(moment(after + 1), moment(last)):
+            if incident.may_reach(moment(after + 1), moment(last)):
                 yield (
                     f"a part may be in revisions {after + 1} to {last}, which are not"
                     " available"
                 )
         if incident.last.is_near(self.reader.end, INCIDENT_GAP_SECONDS):
             yield "it is at the end of the history, and may still be going on"
+        last_cause = max(gone.certain for gone in incident.causes)
         if not incident.first.is_exact:
             yield (
                 "there are no exact times, so it is grouped by revisions: check the"
                 " preview"
             )
-        elif not incident.first.is_near(incident.last, LONG_RUN_SECONDS):
+        elif not incident.first.is_near(last_cause, LONG_RUN_SECONDS):
             yield (
                 "it lasted minutes, so it may include unrelated deletes: run the"
                 " history again with --exclude PREFIX for those"
@@ -288,8 +360,11 @@ class IncidentReport:
         times = f" {edit.times:,} times" if edit.times > 1 else ""
         author = f", by {edit.manager}" if edit.manager else ""
         text = f"{verb} {_title(edit.name)}{times}{author}"
+        lines = wrapped(f"{when(edit.last)}  {text}")
         if not edit.is_new:
-            text += f"; before: {_key_before(edit.name, edit.first)}"
+            before = "before: " + _key_before(edit.name, edit.first)
+            text += "; " + before
+            lines += wrapped("  " + before)
         entry = _entry(verb, edit.first, edit.last, text)
         put = next(self.history.revisions(edit.last.revision - 1))
         if put.value is not None and put.key == edit.name.key:
@@ -300,6 +375,7 @@ class IncidentReport:
         return entry | {
             "key": as_base64(edit.name.key),
             "manager": edit.manager or None,
+            "lines": [*lines, *("  " + line for line in entry["notes"])],
         }
 
     def _namespaces(self, incidents: Sequence[Incident]) -> Iterator[dict[str, object]]:
@@ -321,20 +397,13 @@ def _entry(kind: str, first: Moment, last: Moment, summary: str) -> _Entry:
         datetime.fromtimestamp(at.before, UTC) if at.before else None
         for at in (first, last)
     )
-    is_exact = first.is_exact and last.is_exact
-    when = f"revision {first.revision}"
-    if began and ended:
-        when = (
-            _period(began, ended) if is_exact else f"{when}, before {local_time(ended)}"
-        )
     return {
-        "when": when,
         "type": kind,
         "revision": first.revision,
         "last_revision": last.revision,
         "began_by": began and began.isoformat(),
         "ended_by": ended and ended.isoformat(),
-        "exact": is_exact,
+        "exact": first.is_exact and last.is_exact,
         "summary": summary,
         "undo": None,
         "notes": [],
@@ -342,19 +411,15 @@ def _entry(kind: str, first: Moment, last: Moment, summary: str) -> _Entry:
     }
 
 
-def _table(entries: Sequence[_Entry]) -> Iterator[str]:
-    width = max((len(entry["when"]) for entry in entries), default=0)
-    for entry in entries:
-        yield f"{entry.pop('when'):{width}}  {entry['summary']}"
-        below = ["undo: " + entry["undo"]] if entry["undo"] else []
-        below += [*entry["notes"], *("caution: " + doubt for doubt in entry["doubts"])]
-        yield from (" " * (width + 2) + line for line in below)
-
-
-def _period(began: datetime, ended: datetime) -> str:
-    start, end = map(local_time, (began, ended))
-    day, time, _zone = start.split(" ", 2)
-    return end if start == end else f"{day} {time} to {end.removeprefix(day + ' ')}"
+def _headline(incident: Incident) -> str:
+    cause, *others = incident.causes
+    title = _title(cause.name)
+    if cause.name.is_release and cause.began != cause.ended:  # it was uninstalled
+        release = cause.name.name.removeprefix(b"sh.helm.release.v1.")
+        name = cause.name.namespace + b"/" + release.rpartition(b".")[0]
+        title = "Helm release " + short_key(name)
+    more = f" and {len(others):,} more" if others else ""
+    return headline(incident.first, "deleted " + title, more)
 
 
 def _counts(deletions: Sequence[Deletion]) -> dict[str, Counter[str]]:

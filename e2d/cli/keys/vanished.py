@@ -14,6 +14,7 @@ from e2d.archive.names import SnapshotName
 from e2d.archive.rows import Selection
 from e2d.cli.backups.options import Wanted, local_time
 from e2d.cli.backups.session import Session
+from e2d.cli.keys.incident_layout import wrapped
 from e2d.cli.keys.undo_output import Addition
 from e2d.interfaces import StoreError
 from e2d.undo.history_reading import HistoryReader
@@ -158,7 +159,7 @@ def _output(
         "undo": undo,
         "recreated": recreated_by is not None,
     }
-    return Addition(lines, fields)
+    return Addition([part for line in lines for part in wrapped(line)], fields)
 
 
 def _is_before(snapshot: SnapshotName, since: int | datetime) -> bool:

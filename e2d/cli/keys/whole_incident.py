@@ -63,7 +63,7 @@ async def whole_incident(
         reader=reader, history=history, since=None, limit=0, offer=offer
     )
     incident = _cut_incident(report, Revisions(past.revision, until))
-    return incident and report.undo(incident)
+    return report.undo(incident) if incident else None
 
 
 def _cut_incident(report: IncidentReport, span: Revisions) -> Incident | None:
@@ -74,13 +74,16 @@ def _cut_incident(report: IncidentReport, span: Revisions) -> Incident | None:
     _require_known(report, span, None)
     for incident in incidents:
         own = [
-            gone for gone in incident.deletions if history.selection.has(gone.name.key)
+            gone for gone in incident.declared if history.selection.has(gone.name.key)
         ]
         starts = (incident.first, *(gone.began for gone in own))
         if own and any(span.after < at.revision <= span.last for at in starts):
             _require_known(report, span, incident)
             missed = (gone for gone in own if gone.certain.revision > span.last)
-            if any(not (gone.is_generated or gone.is_back) for gone in missed):
+            if any(
+                gone.created.revision <= span.after and not gone.is_back
+                for gone in missed
+            ):
                 cut = incident
     return cut
 
@@ -97,6 +100,6 @@ def _require_known(
     if reader.span.last == reader.limit:
         gaps.append(Revisions(reader.limit, reader.limit + 1))
     for after, last in gaps:
-        is_near = incident and incident.touches(moment(after + 1), moment(last))
+        is_near = incident and incident.may_reach(moment(after + 1), moment(last))
         if after <= span.last or is_near:
             raise UndoError(f"the history after revision {after} was not read")

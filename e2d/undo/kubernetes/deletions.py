@@ -25,12 +25,27 @@ The number of seconds allowed for the graceful deletion of a Kubernetes object.
 A pod gets 30 to stop, and other deletes may wait for it.
 """
 
+_UNDO_SECONDS = 900
+"""How long an undo may wait for pods between deleting an object and its own put."""
+
 _CONTROL_PLANE = {
+    "clusterrole-aggregation-controller",
+    "k3s",
     "kube-apiserver",
     "kube-controller-manager",
     "kube-scheduler",
     "kubelet",
+    "kubelite",
 }
+"""
+The field managers of Kubernetes itself. By default a manager is named after its
+program, and k3s and MicroK8s have one program for all components.
+"""
+
+_BOUND = {b"pods", b"persistentvolumeclaims", b"persistentvolumes"}
+"""The resources that Kubernetes binds, often without a trace in ``managedFields``."""
+
+_DEFAULTS = {(b"serviceaccounts", b"default"), (b"configmaps", b"kube-root-ca.crt")}
 _UNKNOWN_MOMENT = Moment(0, None, None)
 _WITHOUT_STATUS = {b"secrets", b"configmaps"}
 _RELEASE = re.compile(rb"(.*/sh\.helm\.release\..*\.v)([0-9]{1,9})")
@@ -51,13 +66,16 @@ class State(NamedTuple):
         status: its time, a tab, and its quoted manager. The newest is the last.
     :param generation: the generation of the object's spec; None if the object has no
         status.
-    :param claim: for a volume, the UID of the volume claim whose deletion also deletes
-        the volume.
+    :param owner: the UID of the object whose deletion also deletes this one: a volume's
+        claim, the controller, or the only owner.
+    :param is_derived: whether an undo leaves it to Kubernetes.
+    :param node: the node of a pod.
     """
 
     uid: str
-    controller: str = ""
-    controller_name: str = ""
+    is_controlled: bool = False
+    owner: str = ""
+    owner_name: str = ""
     is_generated: bool = False
     is_readable: bool = True
     is_marked: bool = False
@@ -65,7 +83,8 @@ class State(NamedTuple):
     finalizers: int = 0
     edits: str = ""
     generation: str | None = None
-    claim: str = ""
+    is_derived: bool = False
+    node: str = ""
 
 
 class Write(NamedTuple):
@@ -101,6 +120,11 @@ class Name(NamedTuple):
         return self.resource == b"namespaces"
 
     @property
+    def is_default(self) -> bool:
+        """Whether Kubernetes creates this object in every namespace."""
+        return (self.resource, self.name) in _DEFAULTS
+
+    @property
     def is_release(self) -> bool:
         """Whether the object is Helm's record of a release."""
         return bool(_RELEASE.fullmatch(self.key))
@@ -118,7 +142,9 @@ class Deletion:
     :param began: when it was marked for deletion, or else when its key was deleted.
     :param ended: when its key was deleted; None while it is only marked.
     :param is_cut: whether it was marked before the known history begins.
-    :param back_at: the revision at which it was restored.
+    :param back: when it was restored.
+    :param absent_until: the revision at which its key had a live object again.
+    :param is_displaced: whether an undo deleted it, to put an older object back.
     :param is_replaced: whether another object has its key now.
     :param is_lost_again: whether it was restored, and then deleted once more.
     :param is_rotated: whether another object took its key at once.
@@ -134,7 +160,9 @@ class Deletion:
     began: Moment
     ended: Moment | None = None
     is_cut: bool = False
-    back_at: float = inf
+    back: Moment | None = None
+    absent_until: float = inf
+    is_displaced: bool = False
     is_replaced: bool = False
     is_lost_again: bool = False
     is_rotated: bool = False
@@ -156,15 +184,23 @@ class Deletion:
     @property
     def is_back(self) -> bool:
         """Whether the deleted Kubernetes object has been restored."""
-        return self.back_at < inf
+        return self.back is not None
 
     @property
-    def controller(self) -> str:
-        """
-        The UID of the deleted Kubernetes object's controlling owner; empty if none is
-        known.
-        """
-        return self.state.controller if self.state else ""
+    def is_terminating(self) -> bool:
+        """Whether the object is still there, and marked for deletion."""
+        is_marked = bool(self.state and self.state.is_marked)
+        return is_marked and not self.ended and self.absent_until == inf
+
+    @property
+    def owner(self) -> str:
+        """See `State`; empty if none is known."""
+        return self.state.owner if self.state else ""
+
+    @property
+    def is_derived(self) -> bool:
+        """Whether an undo leaves the object to Kubernetes."""
+        return bool(self.state and self.state.is_derived)
 
     @property
     def is_generated(self) -> bool:
@@ -202,7 +238,8 @@ def edits_of(name: Name, writes: Iterable[Write]) -> Iterable[Edit]:
     for write, manager in _with_authors(name, writes):
         if write.state is None or manager is None:
             continue
-        if write.state.controller and not manager.startswith("kubectl"):
+        is_managed = write.state.is_controlled or write.state.is_derived
+        if is_managed and not manager.startswith("kubectl"):
             continue
         is_new = write.version == 1
         edit = edits.get((manager, is_new))
@@ -223,23 +260,30 @@ def _with_authors(
     The manager is None unless the write is an edit from outside the control plane.
     """
     previous = None
-    last_uid = ""
+    uids = set()
     for write in writes:
         state = write.state
         manager = None
         if write.at.revision and state and not _is_being_deleted(name, state):
             was_deleted = previous is None or previous.is_marked
-            is_restored = was_deleted and state.uid == last_uid
+            is_restored = was_deleted and state.uid in uids
             if not is_restored:
                 manager = _manager(previous, state)
-        # Endpoints have a controller, but no owner.
-        is_controlled = manager == "" and name.resource == b"services/endpoints"
-        if is_controlled or manager in _CONTROL_PLANE:
+        if manager in _CONTROL_PLANE or (manager == "" and _is_automatic(name, write)):
             manager = None
         yield write, manager
         previous = state
         if state:
-            last_uid = state.uid
+            uids.add(state.uid)
+
+
+def _is_automatic(name: Name, write: Write) -> bool:
+    """Whether a put without a known author is taken for the work of Kubernetes."""
+    if name.resource == b"services/endpoints":
+        return True
+    if write.version == 1:
+        return name.is_default
+    return name.resource in _BOUND and bool(write.state and write.state.is_readable)
 
 
 def _manager(previous: State | None, state: State) -> str | None:
@@ -370,6 +414,7 @@ class _DeletionFinder:
     Follows the writes of one etcd key, and collects the deletions of the Kubernetes
     objects that were stored under it.
 
+    :ivar _displaced: the deletions by which an undo made room.
     :ivar _by_uid: the deletions, by each UID that the deleted object had.
     :ivar _uids: the UIDs that the key has had since its last deletion.
     :ivar _state: the key's state after the previous write.
@@ -381,6 +426,7 @@ class _DeletionFinder:
 
     _name: Name
     _deletions: list[Deletion] = field(factory=list)
+    _displaced: list[Deletion] = field(factory=list)
     _by_uid: dict[str, Deletion] = field(factory=dict)
     _uids: set[str] = field(factory=set)
     _state: State | None = None
@@ -405,6 +451,8 @@ class _DeletionFinder:
         if write.at.revision and is_deleting:
             self._note_deletion(write)
         elif state is not None:
+            if self._deletions and self._deletions[-1].absent_until == inf:
+                self._deletions[-1].absent_until = write.at.revision
             self._note_restore(state.uid, write.at)
             self._prepared = self._preparation(write, state)
             if author is not None and _is_plain_put(self._state, state):
@@ -424,7 +472,7 @@ class _DeletionFinder:
             deletion.is_lost_again = (
                 deletion.is_back and not self._deletions[-1].is_back
             )
-        return self._deletions
+        return self._deletions + self._displaced
 
     def _note_creation(self, at: Moment) -> None:
         self._created = at
@@ -461,12 +509,18 @@ class _DeletionFinder:
         Record that a put has restored a deleted Kubernetes object, if one had this UID.
         """
         undone = self._by_uid.pop(uid, None)
-        if undone is None or undone.is_back or undone not in self._deletions:
+        if undone is None or undone.is_back:
             return
-        undone.back_at = at.revision
-        latest = self._deletions[-1]
-        if undone is not latest and latest.began.is_near(at, GRACE_SECONDS):
-            self._deletions.pop()  # the restore has deleted a newer object first
+        undone.back = at
+        if undone not in self._deletions[:-1]:
+            return
+        newer = self._deletions[-1]
+        is_direct = newer.began == newer.ended and not newer.is_back  # never marked
+        if is_direct and newer.began.is_near(at, _UNDO_SECONDS):
+            newer.is_displaced = True
+            self._displaced.append(self._deletions.pop())
+        elif newer.began.is_near(at, GRACE_SECONDS):
+            self._deletions.pop()
 
     def _preparation(self, write: Write, state: State) -> Moment | None:
         """

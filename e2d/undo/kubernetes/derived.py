@@ -20,7 +20,7 @@ _CONTROLLERS = {
 }
 """The built-in kinds that control pods."""
 
-_USUALLY_DERIVED = {PODS, b"endpointslices", b"services/endpoints"}
+USUALLY_DERIVED = {PODS, b"endpointslices", b"services/endpoints"}
 
 
 def deleted_with(
@@ -63,7 +63,7 @@ def derived(objects: Objects, keys: Collection[bytes]) -> set[bytes]:
     found = of_api_server(objects, keys)
     for key, envelope in state.items():
         resource = objects.place(key).resource
-        is_derived = envelope.is_derived if envelope else resource in _USUALLY_DERIVED
+        is_derived = envelope.is_derived if envelope else resource in USUALLY_DERIVED
         is_memory = is_generated(objects.cluster, key) and resource not in {JOBS, PODS}
         if (
             is_derived
@@ -95,7 +95,7 @@ def is_certain(objects: Objects, key: bytes) -> bool:
     envelope = objects.either(key)
     resource = objects.place(key).resource
     if envelope is None:
-        return resource not in _USUALLY_DERIVED
+        return resource not in USUALLY_DERIVED
     if resource == PODS:
         return bool(envelope.controlling and envelope.controlling.kind in _CONTROLLERS)
     is_transient = objects.cluster.is_transient(key)

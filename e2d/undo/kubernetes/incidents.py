@@ -4,7 +4,8 @@ Groups Kubernetes deletions into incidents, and finds the revisions that undo th
 Note [Incidents]
 ----------------
 A *cascade* is a deletion that somebody asked for, with those that Kubernetes derives
-from it, however late: of the object's dependents, or of all that is in a namespace.
+from it, however late: of the object's dependents, of all that is in a namespace or of
+a CRD, of a service's Endpoints, and of a node's pods.
 A routine deletion (see `e2d.undo.kubernetes.routine`) is in no cascade.
 Cascades of similar objects that are created and deleted in turn are a *series*.
 The other cascades are one *incident* if they are near in time, or overlap.
@@ -24,6 +25,7 @@ from typing import NamedTuple
 from attrs import frozen
 
 from e2d.undo.key_history import Moment
+from e2d.undo.kubernetes.cascades import Cascade, find_cascades, left_to_kubernetes
 from e2d.undo.kubernetes.deletions import (
     GRACE_SECONDS,
     HELM_TIMEOUT,
@@ -76,18 +78,6 @@ keys.
 """
 
 
-@frozen
-class Cascade:
-    """
-    A requested deletion, with the deletions that Kubernetes derived from it.
-
-    :param deletions: all of them, beginning with the cause.
-    """
-
-    cause: Deletion
-    deletions: Sequence[Deletion]
-
-
 class _Step(NamedTuple):
     """The write that began or ended the deletion of a Kubernetes object."""
 
@@ -100,7 +90,8 @@ class Incident:
     """
     Deletions of Kubernetes objects that belong together, to be undone as a group.
 
-    :param causes: the deletions that do not follow from another deletion.
+    :param declared: the deletions whose objects an undo does not leave to Kubernetes.
+    :param causes: the deletions that do not follow from another, the main one first.
     :param first: the group's first write. The revision before is the last good one.
     :param last: the write by which all its objects were deleted, or marked for
         deletion.
@@ -114,6 +105,7 @@ class Incident:
     """
 
     deletions: Sequence[Deletion]
+    declared: Sequence[Deletion]
     causes: Sequence[Deletion]
     first: Moment
     last: Moment
@@ -131,6 +123,17 @@ class Incident:
             first, INCIDENT_GAP_SECONDS
         )
 
+    def may_reach(self, first: Moment, last: Moment) -> bool:
+        """Whether a part of it may lie in a period whose history is not known."""
+        is_open = any(deletion.is_terminating for deletion in self.declared)
+        is_later = last.revision > self.first.revision
+        return (is_open and is_later) or self.touches(first, last)
+
+    @property
+    def terminating(self) -> list[Deletion]:
+        """The deletions that keep this incident from being over."""
+        return [deletion for deletion in self.deletions if deletion.is_terminating]
+
     @property
     def restored(self) -> list[Deletion]:
         """
@@ -139,7 +142,7 @@ class Incident:
         """
         first = self.first.revision
         return [
-            deletion for deletion in self.deletions if deletion.created.revision < first
+            deletion for deletion in self.declared if deletion.created.revision < first
         ]
 
     @property
@@ -157,7 +160,7 @@ class Incident:
         first = self.first.revision
         restored = {deletion.name for deletion in self.restored}
         inexact = {}
-        for deletion in self.deletions:
+        for deletion in self.declared:
             if deletion.is_generated or deletion.is_back:
                 continue
             put = deletion.prepared or deletion.began
@@ -194,29 +197,28 @@ class Incident:
         oldest revision that was read. If so, no revision that was read can undo it.
         """
         return _is_cut(self.deletions) or all(
-            deletion.is_cut for deletion in self.deletions
+            deletion.is_cut for deletion in self.declared
         )
 
     @property
     def is_undone(self) -> bool:
         """
         Whether this group of deletions has been undone: its Kubernetes objects were
-        restored. Those created after the deletions began may have been replaced
-        instead.
+        restored. Those created after the deletions began, and those that a restored
+        namespace gets at once, may have been replaced instead.
         """
         owners = {deletion.state.uid for deletion in self.deletions if deletion.state}
-        names = {
-            deletion.name for deletion in self.restored if deletion.controller in owners
-        }
-        names |= {
-            deletion.name for deletion in self.deletions if not deletion.is_generated
-        }
-        left = (
-            deletion
-            for deletion in self.deletions
-            if deletion.name in names and not deletion.is_back
+        spaces = {gone.name.name for gone in self.deletions if gone.name.is_namespace}
+        names = {gone.name for gone in self.restored if gone.owner in owners}
+        names |= {gone.name for gone in self.declared if not gone.is_generated}
+        is_whole = all(
+            gone.name.is_default and gone.name.namespace in spaces
+            for gone in self.replaced
+        ) and all(
+            gone.is_back or gone.is_replaced
+            for gone in self.declared
+            if gone.name in names
         )
-        is_whole = not self.replaced and all(deletion.is_replaced for deletion in left)
         return is_whole and any(deletion.is_back for deletion in self.deletions)
 
 
@@ -233,7 +235,7 @@ def group(
         series of similar objects that are created and deleted in turn; and the routine
         deletions by controllers.
     """
-    cascades = _cascades(sorted(_without_derived(deletions), key=_began))
+    cascades = find_cascades(sorted(_without_derived(deletions), key=_began))
     _backdate_releases(cascades)
     requested = [cascade for cascade in cascades if not cascade.cause.is_pruned]
     routine = set(deletions)
@@ -250,7 +252,7 @@ def group(
             mixed += run
     groups += [[cascade] for cascade in mixed if _is_cut(cascade.deletions)]
 
-    steps = [step for cascade in cascades for step in _steps(cascade.deletions)]
+    steps = [step for cascade in cascades for step in _steps(_declared(cascade))]
     steps.sort(key=_revision)
     incidents = [_incident(members, steps, near=[]) for members in groups]
     uncut = [cascade for cascade in mixed if not _is_cut(cascade.deletions)]
@@ -373,6 +375,15 @@ def _split_rotations(cascades: Sequence[Cascade]) -> Iterator[list[Cascade]]:
         yield from _neighbours(part)
 
 
+def _declared(cascade: Cascade) -> list[Deletion]:
+    left = left_to_kubernetes(cascade.deletions) - {cascade.cause}
+    return [deletion for deletion in cascade.deletions if deletion not in left]
+
+
+def _prominence(cause: Deletion) -> tuple[bool, bool, int]:
+    return not cause.name.is_namespace, cause.name.is_default, _began(cause)
+
+
 def _began(deletion: Deletion) -> int:
     return deletion.began.revision
 
@@ -390,74 +401,6 @@ def _steps(deletions: Iterable[Deletion]) -> Iterator[_Step]:
         yield _Step(deletion.began, deletion)
         if deletion.ended is not None and deletion.ended != deletion.began:
             yield _Step(deletion.ended, deletion)
-
-
-def _cascades(deletions: Sequence[Deletion]) -> list[Cascade]:
-    """
-    Group Kubernetes deletions by their root cause, leaving out a controller's routine
-    work.
-    """
-    owners = _index_owners(deletions)
-    effects: dict[Deletion, list[Deletion]] = {}
-    for deletion in deletions:
-        chain = [deletion]
-        parent = _parent(deletion, owners)
-        while parent is not None and parent not in chain:
-            chain.append(parent)
-            parent = _parent(parent, owners)
-        cause = chain[-1]
-        is_cycle = parent is not None
-        if is_cycle or not cause.is_generated:
-            members = effects.setdefault(cause, [cause])
-            if deletion is not cause:
-                members.append(deletion)
-    return [Cascade(cause, members) for cause, members in effects.items()]
-
-
-def _index_owners(deletions: Iterable[Deletion]) -> dict[object, list[Deletion]]:
-    """
-    Index deletions of Kubernetes objects by the ways in which other objects refer to
-    the deleted one.
-
-    The key is the object's UID or, if the object is unreadable, its namespace and name.
-    A deleted namespace is also indexed by its name alone.
-    """
-    owners = defaultdict[object, list[Deletion]](list)
-    for deletion in deletions:
-        if deletion.state and deletion.state.is_readable:
-            owners[deletion.state.uid].append(deletion)
-        else:
-            owners[deletion.name.namespace, deletion.name.name].append(deletion)
-        if deletion.name.is_namespace:
-            owners[deletion.name.name].append(deletion)
-    return owners
-
-
-def _parent(
-    deletion: Deletion, owners: dict[object, list[Deletion]]
-) -> Deletion | None:
-    """
-    The deletion of a namespace, volume claim or controller that caused this deletion.
-    """
-    for namespace in owners.get(deletion.name.namespace, ()):
-        start = 0 if namespace.is_cut else _began(namespace)
-        end = namespace.ended.revision if namespace.ended else namespace.back_at
-        if namespace is not deletion and start < _began(deletion) <= end:
-            return namespace
-    if deletion.state is None:
-        return None
-    owner_uid = deletion.state.claim or deletion.controller
-    if not owner_uid:
-        return None
-    owner_name = (deletion.name.namespace, deletion.state.controller_name.encode())
-    for owner in owners.get(owner_uid) or owners.get(owner_name, []):
-        # `kubectl delete all` deletes pods just before their owners.
-        if (
-            deletion.began.is_near(owner.began, INCIDENT_GAP_SECONDS)
-            and _began(deletion) < owner.back_at
-        ):
-            return owner
-    return None
 
 
 def _steady(similar: Sequence[Deletion]) -> set[Deletion]:
@@ -536,10 +479,13 @@ def _reach(cascades: Iterable[Cascade]) -> dict[Deletion, int]:
     reach = {}
     for cascade in cascades:
         cause = cascade.cause
+        # Nobody waits for the pods of a node, which are collected a minute later.
+        is_node = cause.name.resource == b"minions"
+        seconds = INCIDENT_GAP_SECONDS if is_node else LONG_RUN_SECONDS
         prompt = [
             deletion
             for deletion in cascade.deletions
-            if cause.began.is_near(deletion.began, LONG_RUN_SECONDS)
+            if cause.began.is_near(deletion.began, seconds)
         ]
         reach[cause] = max(deletion.certain.revision for deletion in prompt)
         steps += [
@@ -572,7 +518,8 @@ def _incident(
         deletion for cascade in cascades for deletion in cascade.deletions
     )
     deletions = sorted(own, key=lambda deletion: (_began(deletion), deletion.name))
-    causes = [cascade.cause for cascade in cascades]
+    declared = {deletion for cascade in cascades for deletion in _declared(cascade)}
+    causes = sorted((cascade.cause for cascade in cascades), key=_prominence)
     first = _beginning(deletions, causes)
     last = max(deletion.certain for deletion in deletions)
 
@@ -591,6 +538,7 @@ def _incident(
     apart = (cascade.cause for cascade in near if cascade.cause not in own)
     return Incident(
         deletions=deletions,
+        declared=[deletion for deletion in deletions if deletion in declared],
         causes=causes,
         first=first,
         last=last,

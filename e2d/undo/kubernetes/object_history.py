@@ -17,6 +17,7 @@ from e2d.archive.rows import numbers_in, read_varint, split_row
 from e2d.model.changes import Change
 from e2d.undo.key_history import TIMES, KeyHistory, Moment, Revisions
 from e2d.undo.kubernetes.deletions import Name, State, Write
+from e2d.undo.kubernetes.derived import USUALLY_DERIVED
 from e2d.undo.kubernetes.envelope import read_envelope
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.kubernetes.routine import Deletes
@@ -118,21 +119,31 @@ class ObjectHistory(KeyHistory):
 
     def _state(self, key: bytes, value: bytes) -> State:
         if (envelope := read_envelope(value)) is None:
-            return State(str(crc32(value)), is_readable=False)
-        names = {owner.uid: owner.name for owner in envelope.references}
+            place = self.whole.place(key)
+            is_derived = place is not None and place.resource in USUALLY_DERIVED
+            return State(
+                str(crc32(value)),
+                is_readable=False,
+                is_generated=is_derived,
+                is_derived=is_derived,
+            )
+        only = envelope.references[0] if len(envelope.owners) == 1 else None
+        owner = envelope.erased_with or envelope.controlling or only
         edits = [entry for entry in envelope.managers if entry.subresource != "status"]
         has_status = len(edits) < len(envelope.managers)
         return State(
             uid=envelope.uid,
-            controller=envelope.controller,
+            is_controlled=bool(envelope.controller),
+            owner=owner.uid if owner else "",
+            owner_name=owner.name if owner else "",
             is_generated=Deletes(self.whole).is_routine(key, envelope),
-            controller_name=names.get(envelope.controller, ""),
             is_marked=envelope.is_marked,
             is_stopped=envelope.is_stopped,
             finalizers=envelope.finalizers,
             edits="\n".join(f"{entry.time!a}\t{entry.name!a}" for entry in edits),
             generation=envelope.generation if has_status else None,
-            claim=envelope.erased_with.uid if envelope.erased_with else "",
+            is_derived=envelope.is_derived,
+            node=str(envelope.node).encode(errors="replace").decode(),
         )
 
     def discard(self, span: Revisions) -> None:

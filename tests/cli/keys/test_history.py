@@ -53,5 +53,5 @@ class RecreatedTests(SynchronousTestCase):
         for kind, since in (("changed", 90), ("deleted", 12), ("deleted", at(12))):
             lines = self.lines(kind, since)
             self.assertEqual(lines[0], kind)
-            self.assertTrue(lines[2].endswith("diff --revision 10 --until 20"))
+            self.assertRegex("\n".join(lines), "diff --revision 10 --until 20\n")
             self.assertNotIn("undo:", "".join(lines))

@@ -7,6 +7,7 @@ from tests.options import long
 from tests.undo.samples import stored_objects
 
 OBJECTS = stored_objects("before")
+DECLARED = {key for key in OBJECTS if b"/shop" in key and b"/pods/" not in key}
 SYSTEM = {b"/registry/namespaces/kube-system": b"x"}
 
 
@@ -29,6 +30,17 @@ class CompactedTests(UndoCase):
         self.assertEqual(gone["deleted"], {"shop": {"secrets": 1}})
         self.assertEqual(new["notes"], ["a value"])
 
+    def test_cut(self) -> None:
+        """The backups tell a restore that its ``--until`` is too early."""
+        self.begin(newest())
+        self.write(OBJECTS | SYSTEM)
+        first = self.delete(b"/registry/secrets/")
+        last = self.delete(b"/registry/example.com/")
+        self.compact()
+        span = (f"--revision={first - 1}", f"--until={first}")
+        said = self.keys("restore", "--kubernetes", *span, "--dry-run").out
+        self.assertRegex(said, f"cuts .*\n.* --until {last} ")
+
     def test_only_snapshots(self) -> None:
         """The first command brings back a namespace that went before ``--since``."""
         self.begin_without_log(newest())
@@ -40,10 +52,9 @@ class CompactedTests(UndoCase):
         command(self.node, "snapshot", "save")
         for since in ([], [f"--since={now + 1}"]):
             said = self.keys("history", "--namespace=shop", *since).out
-            self.assertRegex(said, "vanished between the snapshot of .* and that of")
+            self.assertRegex(said, r"vanished between the snapshot of .*\sand\s+that")
         self.keys(*self.advised(said, "restore"), "--yes")
-        inside = {key for key in OBJECTS if b"/shop" in key}
-        self.assertLessEqual(inside, self.content(b"/registry/").keys())
+        self.assertLessEqual(DECLARED, self.content(b"/registry/").keys())
 
     def test_recreated(self) -> None:
         """The first command replaces a newer namespace, and keeps what is new in it."""
@@ -58,8 +69,6 @@ class CompactedTests(UndoCase):
         command(self.node, "snapshot", "save")
         history = ("history", "--namespace=shop", f"--since={now + 1}")
         self.keys(*self.advised(self.keys(*history).out, "restore"), "--yes")
-        inside = {
-            key for key in OBJECTS | newer if b"/shop" in key and b"/events/" not in key
-        }
+        inside = DECLARED | newer.keys()
         self.assertEqual(inside - self.content(b"/registry/").keys(), set())
         self.assertNotIn("vanished", self.keys(*history).out)
