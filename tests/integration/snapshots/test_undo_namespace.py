@@ -10,6 +10,7 @@ from tests.options import long
 from tests.undo.samples import stored_objects
 
 BEFORE, MARKED = stored_objects("before"), stored_objects("marked")
+DECLARED = {key: BEFORE[key] for key in BEFORE if b"/pods/" not in key}
 OWN, VOLUME = b"/registry/namespaces/shop", b"/registry/persistentvolumes/disk"
 OTHERS = dict.fromkeys(
     (b"/registry/a.io/shop/one", b"/registry/health", b"/registry/pods/shop-2/shop"),
@@ -51,10 +52,10 @@ class NamespaceTests(UndoCase):
         self.assertIn("persistentvolumes/disk", planned["warnings"][0])
         self.assertIn(CRD.decode(), planned["warnings"][1])
         self.assertIn("encryption key", planned["warnings"][2])
-        self.assertEqual((planned["kinds"]["Pod"], planned["not_understood"]), (1, 1))
+        self.assertEqual((planned["derived"], planned["not_understood"]), (1, 1))
         self.compact()
         self.assertEqual(self.told(*words, "--yes")["kinds"], planned["kinds"])
-        own = {key: value for key, value in BEFORE.items() if key != VOLUME}
+        own = {key: value for key, value in DECLARED.items() if key != VOLUME}
         self.assertEqual(self.content(b"/registry/"), own)
         self.assertEqual(self.get(OWN, f"--revision={self.late}").stdout, MARKED[OWN])
 
@@ -142,15 +143,14 @@ class NamespaceTests(UndoCase):
         self.delete(b"/registry/secrets/")
         self.keys(*self.advised(self.keys("history", SHOP).out, "restore"), "--yes")
         # The pod's ReplicaSet lives on, and starts another.
-        kept = {key: BEFORE[key] for key in BEFORE if b"/pods/" not in key}
-        self.assertEqual(self.content(b"/registry/"), kept | OTHERS)
+        self.assertEqual(self.content(b"/registry/"), DECLARED | OTHERS)
         self.assertIn("undone", self.keys("history", SHOP).out)
 
     @long
     def test_made_again(self) -> None:
         """The preview says so, and the history takes the repair for no deletion."""
         again = b'{"kind": "Namespace", "metadata": {"uid": "new"}}'
-        self.write({OWN: again, b"/registry/pods/shop/new": b"x"})
+        self.write({OWN: again, b"/registry/secrets/shop/new": b"x"})
         words = ("restore", SHOP, f"--revision={self.good}")
         self.assertIn("recreated", self.keys(*words, "--dry-run").out)
         self.assertNotIn("WARNING", self.keys(*words, "--overwrite", "--yes").out)
@@ -160,7 +160,9 @@ class NamespaceTests(UndoCase):
     @long
     def test_openshift(self) -> None:
         """The same keys below its root."""
-        moved = {k.replace(b"registry", b"kubernetes.io"): v for k, v in BEFORE.items()}
+        moved = {
+            k.replace(b"registry", b"kubernetes.io"): v for k, v in DECLARED.items()
+        }
         self.delete(b"/registry/")
         good = self.write(moved)
         self.delete(b"/kubernetes.io/")

@@ -88,7 +88,7 @@ class UntilTests(ObjectsCase):
             }
         )
         self.remove("configmaps/shop/b")
-        back = ("deployments/shop/web", "pods/shop/web", "a.io/tenants/acme")
+        back = ("deployments/shop/web", "a.io/tenants/acme")
         old = {name: OBJECTS[name] for name in (*back, "configmaps/blog/a")}
         exclude = f"--exclude={ROOT.decode()}configmaps/blog/ci-"
         return [ALL, self.good, f"--until={last}", exclude], self.objects() | old
@@ -99,7 +99,9 @@ class UntilTests(ObjectsCase):
         before = self.objects()
         done = self.told("restore", *words, "--overwrite", "--yes")
         self.assertEqual(self.objects(), expected)
-        self.assertEqual((done["routine"], len(done["warnings"])), (3, 1))
+        self.assertEqual((done["routine"], done["derived"]), (3, 1))
+        (warning,) = done["warnings"]
+        self.assertIn("--until cuts an incident", warning)
         self.assertEqual(self.version("configmaps/blog/a"), 1)
         self.assertEqual(self.version("a.io/tenants/acme"), 3)
         newer = {"configmaps/blog/new": b"edited", "configmaps/shop/c": b"new"}
@@ -117,7 +119,7 @@ class UntilTests(ObjectsCase):
         command(self.node, "snapshot", "save")
         self.node.ctl("compact", "--physical", str(self.gateway.put("other", "x")))
         counts = self.told("diff", *words)["counts"]
-        self.assertEqual(counts, {"deleted": 2, "changed": 2, "added": 0, "own": 0})
+        self.assertEqual(counts, {"deleted": 1, "changed": 2, "added": 0, "own": 0})
         self.put({"deployments/shop/web": OBJECTS["deployments/shop/web"]})
         done = self.told("restore", *words, "--overwrite", "--yes")
         self.assertEqual((done["source"], self.objects()), ("store", expected))
@@ -176,7 +178,8 @@ class UntilTests(ObjectsCase):
         command(self.node, "snapshot", "save")
         self.node.ctl("compact", "--physical", str(self.remove("")))
         self.keys("restore", ALL, self.good, "--yes")
-        self.assertEqual(OBJECTS.keys() - self.objects().keys(), {"events/shop/e"})
+        derived = {"events/shop/e", "pods/shop/web", "pods/blog/job"}
+        self.assertEqual(OBJECTS.keys() - self.objects().keys(), derived)
 
     @long
     def test_refusals(self) -> None:
@@ -215,9 +218,10 @@ class ReferenceTests(ObjectsCase):
         self.assertIn(CRD, self.objects())
 
     def test_encrypted_owner(self) -> None:
-        """It is known by its name, so that its pod is no routine delete."""
+        """It is known by its name, so that its ReplicaSet is no routine delete."""
+        self.put({"replicasets/shop/web": stored("ReplicaSet", "r", "Deployment/web")})
         self.good = f"--revision={self.put({'deployments/shop/web': b'k8s:enc:1'})}"
-        self.remove("deployments/", "pods/shop/")
+        self.remove("deployments/", "replicasets/")
         self.put({"deployments/shop/web": b"k8s:enc:2"})
         self.assertIn("web was recreated", self.warnings(ALL)[0])
 
@@ -272,15 +276,19 @@ class ReferenceTests(ObjectsCase):
         self.assertIn(b"taken", self.objects()["ipaddresses/10.0.0.9"])
 
     def test_other_node(self) -> None:
-        """A pod that was scheduled since is deleted first, also with all keys."""
-        bound = stored("Pod", "pod", "Deployment/web", {"nodeName": "n1"})
+        """A pod that was scheduled since is refused while it may run."""
+        self.good = f"--revision={self.put({'pods/shop/web': stored('Pod', 'pod')})}"
+        bound = stored("Pod", "pod", None, {"nodeName": "n1"})
+        ended = stored("Pod", "pod", None, {"nodeName": "n1"}, {"phase": "Succeeded"})
         for which in (
             ROOT.decode() + "pods/shop/web",
             "--prefix=",
             "--prefix=/clusters/",
         ):
             self.put({"pods/shop/web": bound})
-            self.keys("restore", which, self.good, "--overwrite", "--yes")
-            self.assertEqual(
-                (self.objects(), self.version("pods/shop/web")), (OBJECTS, 1)
-            )
+            words = ("restore", which, self.good, "--overwrite", "--yes")
+            self.assertIn("kubectl delete pod", self.keys(*words, code=1).out)
+            self.assertEqual(self.objects()["pods/shop/web"], bound)
+        self.put({"pods/shop/web": ended})
+        self.keys(*words)
+        self.assertEqual(self.version("pods/shop/web"), 1)
