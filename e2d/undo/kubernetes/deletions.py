@@ -11,6 +11,7 @@ from typing import NamedTuple
 from attrs import define, field
 
 from e2d.undo.key_history import Moment
+from e2d.undo.kubernetes.keys import IN_EVERY_NAMESPACE
 
 INCIDENT_GAP_SECONDS = 10
 """The number of seconds without a delete after which a burst of deletions is over."""
@@ -45,7 +46,6 @@ program, and k3s and MicroK8s have one program for all components.
 _BOUND = {b"pods", b"persistentvolumeclaims", b"persistentvolumes"}
 """The resources that Kubernetes binds, often without a trace in ``managedFields``."""
 
-_DEFAULTS = {(b"serviceaccounts", b"default"), (b"configmaps", b"kube-root-ca.crt")}
 _UNKNOWN_MOMENT = Moment(0, None, None)
 _WITHOUT_STATUS = {b"secrets", b"configmaps"}
 _RELEASE = re.compile(rb"(.*/sh\.helm\.release\..*\.v)([0-9]{1,9})")
@@ -122,7 +122,7 @@ class Name(NamedTuple):
     @property
     def is_default(self) -> bool:
         """Whether Kubernetes creates this object in every namespace."""
-        return (self.resource, self.name) in _DEFAULTS
+        return (self.resource, self.name) in IN_EVERY_NAMESPACE
 
     @property
     def is_release(self) -> bool:

@@ -42,7 +42,10 @@ _TRANSIENT = (
     b"peerserverleases/",
     b"ranges/",
 )
-_AUTOMATIC = {(b"serviceaccounts", b"default"), (b"configmaps", b"kube-root-ca.crt")}
+IN_EVERY_NAMESPACE = {
+    (b"serviceaccounts", b"default"),
+    (b"configmaps", b"kube-root-ca.crt"),
+}
 _PLACE = re.compile(
     rb"((?:services|[^/.]*\.[^/]*)/[^/]+|(?!services/)[^/.]+)/(?:([^/]+)/)?(.*)",
     re.DOTALL,
@@ -111,7 +114,7 @@ class Kubernetes(Selection):
     def comes_with_namespace(self, key: bytes) -> bool:
         """Whether Kubernetes creates this object in every namespace."""
         place = self.place(key)
-        return place is not None and (place.resource, place.name) in _AUTOMATIC
+        return place is not None and (place.resource, place.name) in IN_EVERY_NAMESPACE
 
     def is_transient(self, key: bytes) -> bool:
         """
