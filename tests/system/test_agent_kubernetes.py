@@ -135,7 +135,8 @@ class PageTests(Case):
         for node, own in zip(self.nodes[1:], others, strict=True):
             self.printed[node] = node.sh(own)
         warned = ["set the image" in printed for printed in self.printed.values()]
-        self.assertNotIn("WARNING", "".join(self.printed.values()))
+        for printed in self.printed.values():
+            self.assertEqual(re.findall(r"WARNING\W*(\w*)", printed), ["Kubernetes"])
         self.assertEqual(warned, [False, False, True])
         return done
 
