@@ -25,6 +25,24 @@ class DerivedTests(ShopCase):
         self.delete(300, POD)
         self.assertNotIn("NOT OVER", self.text())
 
+    def test_interrupted_undo(self) -> None:
+        """Both commands in their order bring the original back."""
+        self.delete(100, WEB)
+        self.cluster.create(150, WEB)
+        self.delete(300, WEB)
+        older, newer = self.found()
+        self.assertIn("--overwrite", older["undo"])
+        self.assertIn("was interrupted", newer["doubts"][0])
+
+    def test_claim_of_routine(self) -> None:
+        """Its loss is shown, although its owner's is routine."""
+        job, claim = "jobs/shop/a", "persistentvolumeclaims/shop/results"
+        self.cluster.create(1, job, WEB)
+        self.cluster.create(1, claim, job)
+        self.delete(100, job)
+        self.delete(101, claim)
+        self.assertIn("deleted persistentvolumeclaim shop/results", self.text())
+
     def test_end_in_gap(self) -> None:
         """A namespace may have gone on terminating in any later gap."""
         self.cluster.delete(100, SHOP, grace=250)

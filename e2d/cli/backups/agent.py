@@ -119,7 +119,8 @@ async def restore_steps(
     """
     build = Command("e2d snapshot restore", *given, "--to-dir", "restored.etcd")
     if distribution.program:
-        return _RESET.format(build=build, name=distribution.name)
+        reset = build.with_options("--cluster-reset")
+        return _RESET.format(build=reset, name=distribution.name)
     heartbeat = await last_heartbeat(store, backup)
     bump = ADDED_REVISIONS + (
         heartbeat.revision if heartbeat else 0

@@ -44,8 +44,12 @@ if TYPE_CHECKING:
 @path_option(
     "--to-dir",
     metavar="DIR",
-    help="For a backup agent: build one member's data, or a snapshot for k3s or RKE2,"
-    " in this new or empty directory.",
+    help="For a backup agent: build one member's data in this new or empty directory.",
+)
+@click.option(
+    "--cluster-reset",
+    is_flag=True,
+    help="For k3s and RKE2: build a snapshot there instead, for their own restore.",
 )
 @click.option("--member", metavar="NAME", help="That member. Default: this machine's.")
 @click.option(
@@ -65,6 +69,7 @@ def restore(
     config: str | None,
     *,
     to_dir: str | None,
+    cluster_reset: bool,
     options: RecoveryOptions,
     opening: KeyOptions,
     wanted: Wanted,
@@ -88,13 +93,14 @@ def restore(
 
     loaded = load_or_refuse(config, needs.EVERYTHING)
     is_agent = loaded.configuration.is_agent
-    if to_dir is None and any(membership.values()):
-        raise WrongUsage("--member, --initial-cluster and --attempt need --to-dir")
-    if to_dir is not None and (not is_agent or options.gone or options.now):
-        raise WrongUsage(
-            "--to-dir needs a backup agent's -c FILE, and no --gone or --now"
-        )
+    _check_to_dir(to_dir, membership, options, is_agent=is_agent)
     distribution = distribution_of(loaded.configuration.ca_cert)
+    can_reset = distribution.program and to_dir and not any(membership.values())
+    if cluster_reset and not can_reset:
+        raise WrongUsage(
+            "--cluster-reset needs --to-dir and the caCert of k3s or RKE2, and takes no"
+            " --member, --initial-cluster or --attempt"
+        )
     common = [*key_arguments(opening), "-c", config or loaded.source]
 
     async def make(
@@ -126,6 +132,7 @@ def restore(
                 options=common,
                 distribution=distribution,
                 directory=to_dir,
+                cluster_reset=cluster_reset,
                 dry_run=options.dry_run,
             ).run(**membership)
             return {"version": backup.title, **origin.document, **built}
@@ -182,4 +189,19 @@ async def _warn_of_log(
             f"note: {note} for signatures and encryption; `e2d snapshot verify` reads"
             " all of it",
             err=True,
+        )
+
+
+def _check_to_dir(
+    to_dir: str | None,
+    membership: dict[str, str | None],
+    options: RecoveryOptions,
+    *,
+    is_agent: bool,
+) -> None:
+    if to_dir is None and any(membership.values()):
+        raise WrongUsage("--member, --initial-cluster and --attempt need --to-dir")
+    if to_dir is not None and (not is_agent or options.gone or options.now):
+        raise WrongUsage(
+            "--to-dir needs a backup agent's -c FILE, and no --gone or --now"
         )

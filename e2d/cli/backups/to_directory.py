@@ -1,7 +1,7 @@
 """
 ``e2d snapshot restore --to-dir``: builds one member's data directory from a backup, for
-an etcd cluster that e2d backs up but does not run. k3s and RKE2 get a snapshot
-instead, unless members are named: see Note [Cluster reset].
+an etcd cluster that e2d backs up but does not run. With ``--cluster-reset``, it builds
+a snapshot instead: see Note [Cluster reset].
 
 Note [One attempt]: the command is run once for each member, at different times, while
 the store changes. So the first run decides everything, and prints the arguments for the
@@ -83,6 +83,7 @@ class RestoreToDirectory:
     _options: list[str]
     _distribution: Distribution
     _directory: str
+    _cluster_reset: bool
     _dry_run: bool
 
     async def run(
@@ -105,9 +106,15 @@ class RestoreToDirectory:
             )
         try:
             _require_unused(Path(os.path.realpath(self._directory)))
-            if self._distribution.program and not (member or cluster or attempt):
+            if self._cluster_reset:
                 built = await self._build_snapshot(heartbeat)
                 return {"member": None, "initial_cluster": None, "steps": []} | built
+            if self._distribution.program and not attempt:
+                print_note(
+                    "a data directory only suits servers that still have their other"
+                    f" files: add --cluster-reset for {self._distribution.name}'s own"
+                    " restore"
+                )
             return await self._for_member(heartbeat, member, cluster, attempt)
         except JobFailed as error:
             raise Failed(str(error)) from None

@@ -82,6 +82,8 @@ class IncidentReport:
     offer: Callable[[str, Selection, list[str]], str]
     is_brief: bool = False
     is_earlier: bool = False
+    _older: set[Deletion] = field(factory=set, init=False)
+    _newer: set[Deletion] = field(factory=set, init=False)
     _values: ValueText = field(factory=ValueText, init=False)
 
     def build(self) -> tuple[Addition, set[bytes]]:
@@ -97,6 +99,7 @@ class IncidentReport:
         incidents = [
             incident for incident in incidents if self._concerns(incident.deletions)
         ]
+        self._note_rivals(incidents)
         deleted = [self._incident(incident, series) for incident in incidents]
         steady = [
             self._series(prefix, deletions)
@@ -124,6 +127,15 @@ class IncidentReport:
                     f"Routine deletes are not shown ({hidden:,}). For every write,"
                     " run: " + self._listing(self.history.whole.key)
                 )
+            if unread := [
+                gone
+                for gone in routine
+                if gone.is_encrypted and gone.is_derived and self._concerns([gone])
+            ]:
+                lines += wrapped(
+                    f"Pods and endpoints that cannot be read are among them"
+                    f" ({len(unread):,}), although a person may have created those."
+                )
         entries = sorted([*deleted, *steady, *changed], key=itemgetter("revision"))
         for entry in entries:
             del entry["lines"]
@@ -143,10 +155,22 @@ class IncidentReport:
             name.name for name in names if name.is_namespace
         }
 
+    def _note_rivals(self, incidents: Sequence[Incident]) -> None:
+        """Find the keys that several incidents would restore."""
+        last: dict[Name, Deletion] = {}
+        for incident in incidents:
+            missing = {
+                gone.name: gone for gone in incident.restored if not gone.is_back
+            }
+            for name in missing.keys() & last.keys():
+                self._older.add(last[name])
+                self._newer.add(missing[name])
+            last |= {} if incident.is_undone else missing
+
     def undo(self, incident: Incident) -> str:
         """The command that undoes an incident."""
         more = ["--until", str(incident.last.revision)]
-        if incident.replaced:
+        if incident.replaced or self._older.intersection(incident.declared):
             more.append("--overwrite")
         whole = self.history.whole
         selection = evolve(whole, excluded=(*whole.excluded, *incident.excluded))
@@ -313,6 +337,11 @@ class IncidentReport:
             ):
                 yield f"the steady deletes of {short_key(prefix)}* are not part of it"
         for deletions, text in (
+            (
+                [gone for gone in incident.causes if gone in self._newer],
+                "an earlier incident has an older {}: if its undo was interrupted, run"
+                " that again instead",
+            ),
             (incident.strays, "the command also puts back {}, which may be unrelated"),
             (
                 incident.rotated,

@@ -192,7 +192,7 @@ _NOT_WRITTEN = {
     Fate.RACED: "Left {keys} that somebody wrote after the preview",
     Fate.LEASE_GONE: _PLANNED[Fate.LEASE_GONE].replace("Leave", "Left"),
     Fate.TOO_LARGE: "Could not write {keys}",
-    Fate.RUNNING: "Pods have not stopped, so the cluster still lacks {keys}",
+    Fate.RUNNING: "Pods have not stopped, so {keys} must wait",
     Fate.LOST: "Kubernetes has at once deleted, replaced or failed {keys}",
 }
 _UNFINISHED = {

@@ -12,7 +12,7 @@ from e2d.undo.kubernetes.derived import is_certain
 from e2d.undo.kubernetes.writing import ObjectWriter
 from e2d.undo.putting_back import MAX_NAMED_KEYS
 
-START = "When all is back, start kube-controller-manager and your operators again."
+START = "Once a run says Done, start kube-controller-manager and your operators again."
 
 
 def stop_advice(writer: ObjectWriter) -> str:

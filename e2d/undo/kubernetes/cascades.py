@@ -12,7 +12,7 @@ from e2d.undo.kubernetes.deletions import (
     INCIDENT_GAP_SECONDS,
     Deletion,
 )
-from e2d.undo.kubernetes.keys import DEFINITIONS, JOBS, SERVICES
+from e2d.undo.kubernetes.keys import CLAIMS, DEFINITIONS, JOBS, SERVICES
 
 _Index = dict[object, list[Deletion]]
 
@@ -41,6 +41,9 @@ def find_cascades(deletions: Sequence[Deletion]) -> list[Cascade]:
             chain.append(parent)
             parent = parents[parent]
         cause = chain[-1]
+        if cause.is_generated:  # the loss of a declared claim is never routine
+            claims = (gone for gone in chain if gone.name.resource == CLAIMS)
+            cause = next((gone for gone in claims if not gone.is_generated), cause)
         is_cycle = parent is not None
         if is_cycle or not (cause.is_generated or cause.is_displaced):
             members = effects.setdefault(cause, [cause])

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from attrs import define, field
 
 from e2d.undo.key_history import Moment
-from e2d.undo.kubernetes.keys import IN_EVERY_NAMESPACE
+from e2d.undo.kubernetes.keys import IN_EVERY_NAMESPACE, WORKLOADS
 
 INCIDENT_GAP_SECONDS = 10
 """The number of seconds without a delete after which a burst of deletions is over."""
@@ -516,7 +516,9 @@ class _DeletionFinder:
             return
         newer = self._deletions[-1]
         is_direct = newer.began == newer.ended and not newer.is_back  # never marked
-        if is_direct and newer.began.is_near(at, _UNDO_SECONDS):
+        waits = self._name.resource in {b"controllerrevisions", *WORKLOADS}
+        seconds = _UNDO_SECONDS if waits else GRACE_SECONDS
+        if is_direct and newer.began.is_near(at, seconds):
             newer.is_displaced = True
             self._displaced.append(self._deletions.pop())
         elif newer.began.is_near(at, GRACE_SECONDS):

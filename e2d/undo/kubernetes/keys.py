@@ -29,6 +29,17 @@ NAMESPACES = b"namespaces"
 PODS = b"pods"
 VOLUMES = (b"persistentvolumes", b"snapshot.storage.k8s.io/volumesnapshotcontents")
 
+WORKLOADS = {
+    b"controllers",
+    b"cronjobs",
+    b"daemonsets",
+    b"deployments",
+    b"replicasets",
+    JOBS,
+    PODS,
+}
+"""The resources that an undo puts back only when their old pods have stopped."""
+
 _FOREIGN = (PREFIX, VOLATILE, b"/e2db/")
 """
 The prefixes that never hold Kubernetes objects, even if the API server's prefix is

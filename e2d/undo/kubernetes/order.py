@@ -35,20 +35,10 @@ from e2d.undo.kubernetes.keys import (
     NAMESPACES,
     PODS,
     VOLUMES,
+    WORKLOADS,
 )
 from e2d.undo.kubernetes.objects import UNKNOWN, Objects
 from e2d.undo.kubernetes.routine import MAX_OWNERS_DEEP
-
-WORKLOADS = {
-    b"controllers",
-    b"cronjobs",
-    b"daemonsets",
-    b"deployments",
-    b"replicasets",
-    JOBS,
-    PODS,
-}
-"""The resources that can be late."""
 
 _DATA = {b"secrets", b"configmaps"}
 

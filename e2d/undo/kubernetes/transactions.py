@@ -133,6 +133,8 @@ class Transactions:
 
         :raises UndoError: a CRD, namespace or volume has changed since the preview.
         """
+        failure: Fate | None = Fate.RACED
+        changes: list[Difference] = []
         for _ in range(_ATTEMPTS):
             groups, changes = await self._changes(groups)
             failure = await self._attempt(changes)

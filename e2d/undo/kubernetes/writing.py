@@ -19,8 +19,8 @@ from e2d.model import Revision
 from e2d.support.services import for_each
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.kubernetes.envelope import FAILED, Envelope, read_envelope
-from e2d.undo.kubernetes.keys import JOBS, PODS
-from e2d.undo.kubernetes.order import WORKLOADS, Group, Order, Rank, uses_of
+from e2d.undo.kubernetes.keys import JOBS, PODS, WORKLOADS
+from e2d.undo.kubernetes.order import Group, Order, Rank, uses_of
 from e2d.undo.kubernetes.outcomes import Outcomes
 from e2d.undo.kubernetes.transactions import READS_AT_ONCE, Transactions
 from e2d.undo.past import Past
@@ -128,10 +128,9 @@ class ObjectWriter:
                 break
 
     def _is_first(self, group: Group) -> bool:
-        is_ending = group.rank is Rank.NAMESPACE and self._objects.is_marked(
-            group.keys[0]
-        )
-        return is_ending or group.rank is Rank.DEFINITION
+        """Whether a group is a CRD, or ends a deletion that could erase a volume."""
+        is_ending = self.order.is_exposed(group.keys[0])
+        return group.rank <= (Rank.VOLUME if is_ending else Rank.DEFINITION)
 
     def _exposed(self, groups: list[Group]) -> Iterator[Group]:
         """What a deletion in progress may have taken. A Job is put only once."""
@@ -208,7 +207,14 @@ class ObjectWriter:
     async def _write_late(self) -> None:
         clock = self._cluster.clock
         began = clock.seconds()
-        waiting = self._late
+        fates = self._transactions.fates
+        # For a group that could not be late, the stopped controllers have to wait.
+        waiting = [
+            group
+            for group in self.order.groups
+            if (group.is_late or group.uses)
+            and Fate.RACED not in map(fates.get, group.keys)
+        ]
         limit = 0
         while waiting:
             pods = await self._pods(waiting)

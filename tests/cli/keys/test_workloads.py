@@ -144,7 +144,8 @@ class ControllerTests(RestoreCase):
         }
         self.lose(DATABASE | owned)
         self.assertRegex(
-            self.restore(), r"(?s)\ASTOP.*129 keys.\nWhen all is back, start[^\n]*\n\Z"
+            self.restore(),
+            r"(?s)\ASTOP.*129 keys.\nOnce a run says Done, start[^\n]*\n\Z",
         )
 
     def test_deleted_again(self) -> None:
@@ -204,7 +205,7 @@ class WaitingTests(RestoreCase):
         )
         for writes in (True, False):
             said = self.restore(overwrite=True, fails=Failed, writes=writes)
-            self.assertRegex(said, f"still lacks 1 key:\n.*{self.web}")
+            self.assertRegex(said, f"1 key must wait:\n.*{self.web}")
 
     def test_rival(self) -> None:
         """A pod that has taken its place is named."""
@@ -222,7 +223,8 @@ class WaitingTests(RestoreCase):
         """It is not deleted, since no second run would put it back."""
         self.good = self.put({})
         self.last = self.put(self.objects | self.stopping | ENDING)
-        self.assertRegex(self.restore(), "^STOP")
+        said = self.restore(fails=Failed, writes=True)
+        self.assertRegex(said, "(?s)^STOP.*must wait")
         self.assertEqual(self.put({}), self.last + 1)
 
     def test_job_runs_once(self) -> None:
