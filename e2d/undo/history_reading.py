@@ -200,6 +200,8 @@ class HistoryReader:
                     await past.read(
                         self._backups, revision, self.generation_at(revision)
                     )
+                except NotRestorable:  # counted below; its advice is for a restore
+                    stored.forget()
                 except (ArchiveError, StoreError, UndoError) as error:
                     stored.forget()
                     if not isinstance(error, ArchiveError):
