@@ -364,7 +364,7 @@ class Quota:
         default = None if self._is_agent else DEFAULT_QUOTA_BYTES
         assumed = self._quota_bytes or default
         try:
-            reported = await self._client.gauge(_QUOTA)
+            reported = await self._reported_limit()
         except EtcdUnavailable as error:
             problem = f"cannot read etcd's quota ({error})"
             if assumed is None:
@@ -383,6 +383,11 @@ class Quota:
             size = mebibytes(self._quota_bytes)
             self._note_once(f"etcd's metrics do not tell its quota; assuming {size}")
         return self._quota_bytes
+
+    async def _reported_limit(self) -> int | None:
+        with suppress(EtcdUnavailable):  # a busy machine misses the short time limit
+            return await self._client.gauge(_QUOTA)
+        return await self._client.gauge(_QUOTA)
 
     def _note_once(self, text: str) -> None:
         if text not in self._noted:

@@ -14,7 +14,7 @@ from tests.harness.machines import HERE
 from tests.harness.manual import shell_at
 from tests.harness.scenes.background import BUSY
 from tests.harness.scenes.case import BusyClusterCase, is_noise
-from tests.harness.scenes.mistakes import SCENES, Recreated, Terminating
+from tests.harness.scenes.mistakes import SCENES, Recreated, Terminating, Together
 from tests.harness.scenes.recording import DERIVED
 from tests.harness.watching import until
 from tests.options import long
@@ -44,10 +44,19 @@ class SceneTests(BusyClusterCase):
         kinds = {kind.name: kind for kind in (*SCENES, Terminating)}
         names = os.environ.get("E2D_SCENES", ",".join(kinds)).split(",")
         scenes = self.install(kinds[name] for name in names)
+        self.repeat(scenes, scenes)
+
+    def test_together(self) -> None:
+        """One command undoes them all. A round takes as long as its slowest scene."""
+        scenes = self.install(SCENES)
+        self.repeat([Together(scenes)], scenes)
+
+    def repeat(self, played, scenes) -> None:
+        """Play all rounds, and then upgrade the applications."""
         self.await_quiet(DISCOVERY)
         self.transcript = []
         self.addCleanup(self.tell)
-        for scene in scenes * ROUNDS:
+        for scene in played * ROUNDS:
             self.play(scene)
             print("undone:", scene.name, flush=True)  # noqa: T201 - for people
         for scene in scenes:
@@ -61,7 +70,7 @@ class SceneTests(BusyClusterCase):
         objects = self.objects()
         mistake = self.blunder(scene)
         command = self.first_command(scene)
-        self.assertEqual("--overwrite" in command, isinstance(scene, Recreated))
+        self.assertEqual("--overwrite" in command, Recreated in map(type, scene.parts))
 
         began = self.revision()
         printed = self.typed(command)
@@ -79,7 +88,10 @@ class SceneTests(BusyClusterCase):
         self.assertEqual((objects - now, now - objects), (set(), set()), scene.name)
         scene.await_pods(scene.pods)
         until(
-            "the Services lead to the pods", lambda: self.are_served(scene), SETTLING, 1
+            "the Services lead to the pods",
+            lambda: all(map(self.are_served, scene.parts)),
+            SETTLING,
+            1,
         )
         self.assert_addresses_allocated()
         self.assertIsNone(self.scheduler.poll(), self.kube.output(SCHEDULER)[-2000:])
@@ -88,7 +100,8 @@ class SceneTests(BusyClusterCase):
         """The first one that the history prints."""
         self.stored(self.revision(), self.node)
         history = self.typed("e2d keys history --kubernetes --since 2m")
-        self.assertIn(scene.namespaces[0], history.partition("e2d keys restore")[0])
+        names = "|".join(part.namespaces[0] for part in scene.parts)
+        self.assertRegex(history.partition("e2d keys restore")[0], names)
         return re.search("e2d keys restore .*", history)[0]
 
     def written(self, began, ended):

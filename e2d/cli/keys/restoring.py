@@ -204,7 +204,9 @@ class Restore:
             lambda prefix: replacing.command(Selection(prefix, is_prefix=True)),
         )
         output.repairs = await repairs(is_written=False)
-        output.preview(tally, selection, existed=compared.existed)
+        output.preview(
+            tally, selection, existed=compared.existed, overwrite=plan.overwrite
+        )
         if more.refusal:
             if self.dry_run and self.as_json:
                 output.unchanged(tally, dry_run=True)

@@ -227,16 +227,27 @@ class RestoreOutput:
     repairs: Sequence[Repair] = field(default=(), init=False)
     _undo: dict[str, object] = field(factory=dict, init=False)
 
-    def preview(self, planned: Tally, selection: Selection, *, existed: bool) -> None:
+    def preview(
+        self,
+        planned: Tally,
+        selection: Selection,
+        *,
+        existed: bool,
+        overwrite: bool = True,
+    ) -> None:
         """
         Print what ``e2d keys restore`` would do.
 
         :param planned: the counts of keys, by what would happen to them.
         :param selection: the keys that the operator asked to restore.
         :param existed: whether any of the keys existed at the revision to restore.
+        :param overwrite: False if only marks for deletion are overwritten.
         """
+        marks = (
+            {} if overwrite else {Fate.OVERWRITTEN: "Call off the deletion of {keys}"}
+        )
         lines = list(
-            _groups(planned, _PLANNED, SHOWN if self._diff else MAX_NAMED_KEYS)
+            _groups(planned, _PLANNED | marks, SHOWN if self._diff else MAX_NAMED_KEYS)
         )
         puts = planned.counts[Fate.PUT_BACK] + planned.counts[Fate.OVERWRITTEN]
         if not (planned.writes if self._until else puts):

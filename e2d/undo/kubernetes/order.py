@@ -178,6 +178,11 @@ class Order:
             [key, *self.objects.cluster.containers(key)]
         )
 
+    def runs_once(self, key: bytes) -> bool:
+        """Whether a key had a running pod that ends when its containers have ended."""
+        old = self.objects.either(key)
+        return bool(old and old.may_run and old.is_work)
+
     def forced(self) -> list[bytes]:
         """The pods that a write would end behind their kubelet's back."""
         objects = self.objects
@@ -320,5 +325,6 @@ class Order:
             for key, used in uses.items()
             if objects.place(key).namespace in self.terminating
             or used & in_use
+            or self.runs_once(key)
             or (used and key in objects.recreated)
         }

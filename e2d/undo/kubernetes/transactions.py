@@ -50,7 +50,7 @@ class Transactions:
     """
     The transactions of one restore of Kubernetes objects.
 
-    :ivar saved: as past values, the guarded objects at the time of the preview.
+    :ivar saved: the guarded objects, which the comparison may lack.
     :ivar fates: what has become of each key.
     :ivar revisions: when each key was last written.
     :ivar writes: the number of puts and deletes so far.
@@ -69,13 +69,8 @@ class Transactions:
 
     def planned(self, key: bytes) -> Difference:
         """A key's value to restore, and what the preview has seen there."""
-        objects = self._order.objects
-        if key in self._order.written:
-            return objects.difference(key)
-        value = seen = self.saved.past_value(key)
-        if key in self._order.work:  # the deletion may have made it fail
-            value = objects.past_value(key) or seen
-        return Difference(key, value, None, 0, seen, 0, lease_gone=False)
+        source = self._order.objects if key in self._order.written else self.saved
+        return source.difference(key)
 
     def fits(self, group: Group) -> bool:
         """Whether etcd's default limits allow a group in one transaction."""

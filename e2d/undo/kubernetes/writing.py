@@ -34,6 +34,14 @@ SETTLE_SECONDS = 5
 SPARE_SECONDS = 60
 """How long a pod is waited for beyond its grace period."""
 
+FORGET_SECONDS = 90
+"""
+How long a kubelet may keep the dead containers of a deleted pod.
+
+A pod with the same UID would get their exit status. They are collected every minute
+(``ContainerGCPeriod`` in ``pkg/kubelet``).
+"""
+
 MAX_WAIT_SECONDS = 3600
 
 _PASSES = 12
@@ -68,15 +76,22 @@ class ObjectWriter:
     async def prepare(self, past: Past, backups: Backups | None) -> None:
         """Read the guarded objects, and the outcomes of Jobs, before the preview."""
         cluster = self._cluster
+        work = set(self.order.work)
 
         async def save(key: bytes) -> None:
             page = await cluster.client.page(key, b"", 1, Revision(cluster.revision))
             item = page.items[0] if page.items else await self._writer.get(key)
-            self._transactions.saved.add_past(
-                [(key, 0, 0, item.value if item else None)]
-            )
+            now = [item] if item else []
+            value = item.value if item else None
+            if key in work:  # the deletion may have made it fail
+                value = self._objects.past_value(key) or value
+            self._transactions.saved.add_past([(key, 0, 0, value)])
+            self._transactions.saved.add_range((), now)
 
         await for_each(self.order.guarded, save, READS_AT_ONCE)
+        # The preview must not say that these are left as they are.
+        late = {key for group in self._late for key in group.keys} & self.order.guarded
+        self._objects.keep(lambda key: key not in late)
         await self._read_outcomes(past.revision, backups)
 
     async def _read_outcomes(self, after: int, backups: Backups | None) -> None:
@@ -143,7 +158,13 @@ class ObjectWriter:
 
     async def finish(self) -> None:
         """Write the late groups, and check that Kubernetes keeps what was restored."""
-        await self._write_late()
+        if pods := await self._write_late():
+            self._note(
+                f"waiting {FORGET_SECONDS} s until the kubelet has forgotten"
+                f" {escape_key(pods[0].keys[0])}"
+            )
+            await deferLater(self._cluster.clock, FORGET_SECONDS)
+            await self._write(pods)
         transactions = self._transactions
         if transactions.divided:
             self._note(
@@ -204,7 +225,9 @@ class ObjectWriter:
 
         await for_each(self._late, end, READS_AT_ONCE)
 
-    async def _write_late(self) -> None:
+    async def _write_late(self) -> list[Group]:
+        """Write groups as their pods stop; return those of pods that run once."""
+        last: list[Group] = []
         clock = self._cluster.clock
         began = clock.seconds()
         fates = self._transactions.fates
@@ -239,14 +262,17 @@ class ObjectWriter:
                 )
                 if not all(pods[key].is_marked for key in keys):
                     self._note("kube-controller-manager must run to delete them")
-            await self._settle()  # a kubelet remembers a deleted pod for some seconds
+            await self._settle()  # a controller has to see that its workload is gone
             if ready:
                 await self._read_outcomes(self._cluster.revision, None)
-                await self._write(ready)
+                once = {group for group in ready if self.order.runs_once(group.keys[0])}
+                await self._write([group for group in ready if group not in once])
+                last += (group for group in ready if group in once)
             if clock.seconds() - began > limit:
                 break
         for group in waiting:
             self._transactions.record(Fate.RUNNING, group.keys)
+        return last
 
     async def _pods(self, groups: Sequence[Group]) -> dict[bytes, Envelope]:
         """The pods that are now in the namespaces of some groups."""

@@ -75,6 +75,15 @@ class PodTests(RestoreCase):
         status = json.loads(self.get(POD))["status"]
         self.assertEqual(status, {"phase": "Pending", "qosClass": "BestEffort"})
 
+    def test_not_restarted(self) -> None:
+        """It comes last, when its kubelet has collected the dead containers."""
+        once = stored("Pod", "a", None, {"nodeName": "n", "restartPolicy": "Never"})
+        self.lose(DATABASE | {POD: once})
+        seen = []
+        self.clock.callLater(70, lambda: seen.extend(map(self.get, (SET, POD))))
+        self.assertIn("may run again", self.restore())
+        self.assertEqual([*seen, self.get(POD)], [DATABASE[SET], None, once])
+
     def test_unknown(self) -> None:
         """That of an operator is named, and so is an encrypted one."""
         for value in (pod(owner="Cluster/c"), b"k8s:enc:1"):

@@ -2,6 +2,7 @@
 
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 from itertools import cycle
 
 from tests.harness.kubernetes import SETTLING
@@ -26,6 +27,7 @@ class Scene:
     def __init__(self, kube, directory) -> None:
         self.kube = kube
         self.directory = directory / self.name
+        self.parts = [self]
 
     def kubectl(self, *words, given=""):
         """Run kubectl in the first namespace."""
@@ -261,6 +263,32 @@ class Terminating(DeletedAll):
         time.sleep(next(self._delays))
 
     _delays = cycle((8, 0, 29, 1, 31, 2, 33, 20, 35, 3))
+
+
+class Together:
+    """Several scenes at the same moment, which are then one incident."""
+
+    name = "together"
+
+    def __init__(self, scenes) -> None:
+        self.parts = scenes
+        self.pods = [scene.pods for scene in scenes]
+        self.pods_left = [scene.pods_left for scene in scenes]
+
+    def precede(self) -> None:
+        """See `Scene.precede`."""
+        for scene in self.parts:
+            scene.precede()
+
+    def blunder(self) -> None:
+        """Make all mistakes."""
+        with ThreadPoolExecutor(len(self.parts)) as pool:
+            list(pool.map(lambda scene: scene.blunder(), self.parts))
+
+    def await_pods(self, numbers) -> None:
+        """Wait until each has its number."""
+        for scene, number in zip(self.parts, numbers, strict=True):
+            scene.await_pods(number)
 
 
 SCENES = (
