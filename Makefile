@@ -59,7 +59,7 @@ long_snapshots := $(call system,change_log% log_% loss_window orderly_stop repla
 	snapshots drill kubernetes azure) $(call modules_in,integration/snapshots)
 long_restores := $(call system,restore_% total_loss survivors old_machines old_nodes \
 	lying_store escrow_key disaster_pages interrupts gone)
-long_agent := $(call system,agent% kubernetes_scenes)
+long_agent := $(call system,agent% kubernetes_scenes kubelet)
 long_large := $(call system,large)
 long_package := tests.debian $(call modules_in,integration/packaging)
 long_clusters := $(filter-out $(foreach part,$(parts),$(long_$(part))),$(real))
@@ -171,6 +171,7 @@ long-programs: programs
 	@scripts/fetch-patroni || test -z "$$CI"
 	@test "$$(id -u)" != 0 || scripts/make-debian-root || test -z "$$CI"
 	@test "$$(id -u)" != 0 || scripts/make-debian-root 12 || test -z "$$CI"
+	@test "$$(id -u)" != 0 || scripts/make-guest || test -z "$$CI"
 
 # What several targets need and would install at the same time, were they started together.
 setup: $(VENV)/.installed-check

@@ -43,8 +43,8 @@ jobs:
           apt-get update -qq
           apt-get install -y -qq --no-install-recommends \
             binutils chromium chromium-driver curl e2fsprogs groff iproute2 make mmdebstrap \
-            nftables npm podman procps python3 python3-venv rsync runc strace \
-            systemd-container zstd
+            nftables npm podman procps python3 python3-venv qemu-system-x86 rsync runc \
+            strace systemd-container zstd
       - uses: actions/checkout@v5
         with:
           # The tests of upgrades run earlier releases.

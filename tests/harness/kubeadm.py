@@ -158,7 +158,8 @@ class KubeadmTestCase(AgentTestCase):
 
     def control_plane(self, size, **flags) -> None:
         """Start etcd with those flags beside kubeadm's, and the API server."""
-        self.etcds, network = Etcds(line_at_hand("3.6")), Network()
+        self.etcds = Etcds(line_at_hand("3.6"))
+        self.network = network = Network()
         self.addCleanup(network.close)
         self.addCleanup(self.etcds.close)
         with (storage := network.machine(9)).entered():
@@ -202,10 +203,10 @@ class KubeadmTestCase(AgentTestCase):
             node.path(path).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(self.first.path(path), node.path(path))
 
-    def serve(self) -> None:
+    def serve(self, *flags) -> None:
         """Start the API server with kubeadm's flags for etcd. It compacts often."""
         own = [e for e in self.first.flags_of("kube-apiserver") if "--etcd-" in e]
-        self.kube.serve([], None, *own, "--etcd-compaction-interval=5s")
+        self.kube.serve([], None, *own, "--etcd-compaction-interval=5s", *flags)
 
     def start_agents(self) -> None:
         """Start them with one passphrase, and wait until the log is written."""

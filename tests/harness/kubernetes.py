@@ -130,7 +130,7 @@ class Kubernetes:
 
         until("the API server is ready", ready, SETTLING, 1.0)
 
-    def control(self) -> None:
+    def control(self, *flags: str) -> None:
         """Start the default controllers."""
         self.start(
             CONTROLLERS,
@@ -139,6 +139,7 @@ class Kubernetes:
             "--leader-elect=false",
             f"--root-ca-file={self._directory / 'ca.crt'}",
             f"--flex-volume-plugin-dir={self._directory / 'plugins'}",
+            *flags,
         )
 
     def schedule(self) -> subprocess.Popen[bytes]:

@@ -177,6 +177,13 @@ class Network:
         self._connect(name, host, f"10.77.0.{100 + number}")
         return Machine(host, host, name)
 
+    def tap(self, number: int) -> Machine:
+        """The place of one virtual machine, whose emulator finds ``tap0`` there."""
+        self._ip(self._switch, "tuntap add tap0 mode tap")
+        self._ip(self._switch, "link set tap0 master br0 up")
+        host = f"10.77.0.{number}"
+        return Machine(host, host, self._switch)
+
     def translated(self, number: int) -> Machine:
         """One behind a router, which translates its addresses."""
         router = self._namespace(f"router-{number}")

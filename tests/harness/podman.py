@@ -20,7 +20,7 @@ from tests.harness.environments import Outcome, must, run, workshop
 from tests.harness.watching import until
 from tests.options import scaled
 
-__all__ = ["PodmanTestCase", "build"]
+__all__ = ["PodmanTestCase", "build", "save"]
 
 BASE = "localhost/debian:13"
 BUILD_SECONDS = scaled(1200)
@@ -73,6 +73,12 @@ def build(command: str, directory: Path) -> None:
     options = f"--network host --pull=never --build-arg BASE={BASE}"
     line = command.replace("podman build", f"podman build {options}")
     must(run("sh", "-c", line, cwd=directory, env=_variables(), seconds=BUILD_SECONDS))
+
+
+def save(image: str, path: Path) -> Path:
+    """Write the archive of an image, and return its path."""
+    must(run("podman", "save", "--output", path, image, env=_variables()))
+    return path
 
 
 class PodmanTestCase(SynchronousTestCase):

@@ -1,0 +1,1 @@
+"""A real kubelet in a virtual machine, and applications for it to run."""
