@@ -1,6 +1,8 @@
 """What Kubernetes and an undo derive from a deletion, by what the history prints."""
 
-from tests.undo.clusters import Cluster, report
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.undo.clusters import Cluster, incidents, report, selected
 from tests.undo.samples import at
 from tests.undo.test_incident_commands import OTHER, PRICES, SHOP, WEB, ShopCase
 
@@ -174,3 +176,21 @@ class UndoTests(ShopCase):
         self.cluster.put(200, inner)
         self.cluster.create(201, replicas, inner)
         self.assert_undone()
+
+
+class RepeatedTests(SynchronousTestCase):
+    """The same mistake, after its undo."""
+
+    def test_encrypted_release(self) -> None:
+        """Its second put is now Helm's ``uninstalling``, and not the installation."""
+        release = "secrets/shop/sh.helm.release.v1.web.v1"
+        cluster = Cluster(encrypted="secrets/")
+        cluster.create(1, release, spec="pending-install")
+        for second in (2, 200):
+            cluster.put(second, release, spec="deployed")
+            cluster.put(second + 100, release, spec="uninstalling")
+            cluster.put(second + 101, release, spec="uninstalled")
+            cluster.delete(second + 102, release)
+        changes, marks = cluster.recorded()
+        (value,) = selected(changes, incidents(changes, marks)[-1]).values()
+        self.assertIn(b"deployed", value)

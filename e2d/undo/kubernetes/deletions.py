@@ -421,6 +421,7 @@ class _DeletionFinder:
     :ivar _pending: the last deletion, until a live object is put again.
     :ivar _created: when the object was created, for its `Deletion`.
     :ivar _prepared: the put that may have prepared a deletion, as by scaling to zero.
+    :ivar _restored: the revision at which an undo last put an object back.
     :ivar _edited: the revision at which a user last edited the object; else 0.
     """
 
@@ -434,6 +435,7 @@ class _DeletionFinder:
     _created: Moment = _UNKNOWN_MOMENT
     _prepared: Moment | None = None
     _edited: int = 0
+    _restored: int | None = None
 
     def add(self, write: Write, author: str | None) -> None:
         """
@@ -512,6 +514,7 @@ class _DeletionFinder:
         if undone is None or undone.is_back:
             return
         undone.back = at
+        self._restored = at.revision
         if undone not in self._deletions[:-1]:
             return
         newer = self._deletions[-1]
@@ -530,7 +533,10 @@ class _DeletionFinder:
         deletion, as by scaling it to zero.
         """
         is_release = self._name.is_release
-        puts_to_create = _PUTS_TO_INSTALL if is_release else 1
+        # A release that an undo has put back was complete with that one put.
+        is_restored = self._restored == self._created.revision
+        is_new = not is_restored and self._created.is_near(write.at, HELM_TIMEOUT)
+        puts_to_create = _PUTS_TO_INSTALL if is_release and is_new else 1
         if write.version <= puts_to_create:
             return None
         window = HELM_TIMEOUT if is_release else GRACE_SECONDS
@@ -539,7 +545,9 @@ class _DeletionFinder:
             first = self._prepared
         if not state.is_readable:
             if is_release:  # Helm writes it for each hook, also while it installs
-                only_last_counts = self._created.is_near(first, GRACE_SECONDS)
+                only_last_counts = is_new and self._created.is_near(
+                    first, GRACE_SECONDS
+                )
             else:
                 only_last_counts = self._name.resource in _WITHOUT_STATUS
             return write.at if only_last_counts else first
