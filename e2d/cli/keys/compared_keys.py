@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import datetime
+from math import inf
 
 from attrs import define, evolve, field
 
@@ -254,7 +255,7 @@ class ComparedKeys:
     def _deleted(self, objects: Objects, end: SpanEnd) -> set[bytes]:
         then = dict(objects.then)
         deletes = Deletes(objects.cluster)
-        in_span, at_end = _split(objects, end)
+        in_span, at_end = _split(objects, self.past.revision, end)
         deleted = deleted_with(objects, at_end, in_span)
         for key in deleted:
             if (envelope := then[key]) and objects.was_orphan(key):
@@ -278,9 +279,9 @@ class ComparedKeys:
 
 
 def _split(
-    objects: Objects, end: SpanEnd
+    objects: Objects, begin: int, end: SpanEnd
 ) -> tuple[set[bytes], dict[bytes, Envelope | None]]:
-    """The objects that a span deleted or marked, and the intact ones at its end."""
+    """The objects that a span deleted or marked, and those that may have followed."""
     in_span = set()
     at_end = {}
     for key, envelope in objects.then.items():
@@ -288,7 +289,7 @@ def _split(
         was_marked = envelope and envelope.is_marked
         if value is None or (is_marked(value) and not was_marked):
             in_span.add(key)
-        elif not was_marked:
+        elif not was_marked and objects.modified.get(key, inf) > begin:
             at_end[key] = read_envelope(value) if value else envelope
     return in_span, at_end
 

@@ -82,11 +82,10 @@ _SPECS: dict[str, _Fields] = {
         18: ("clusterIPs", [str]),
     },
 }
+_CONDITIONS = ("conditions", [{1: ("type", str), 2: ("status", str)}])
 _STATUSES: dict[str, _Fields] = {
-    "Job": {
-        1: ("conditions", [{1: ("type", str), 2: ("status", str)}]),
-    },
-    "Pod": {1: ("phase", str), 9: ("qosClass", str)},
+    "Job": {1: _CONDITIONS},
+    "Pod": {1: ("phase", str), 2: _CONDITIONS, 9: ("qosClass", str)},
 }
 _OUTCOMES = {"Complete": SUCCEEDED, SUCCEEDED: SUCCEEDED, FAILED: FAILED}
 """The conditions of a finished Job, and the phases of a finished pod."""
@@ -170,6 +169,7 @@ class Envelope(NamedTuple):
     :param is_retained: whether the data of a volume or snapshot outlives its claim.
     :param is_derived: whether a controller derives it from what runs now.
     :param outcome: `SUCCEEDED` or `FAILED` for a finished Job or pod; else empty.
+    :param is_disrupted: whether Kubernetes ends a pod, as when its node is deleted.
     :param expires: whether it is a Job with a time to live.
     :param is_work: whether it is a Job, or a pod that runs to completion.
     :param claims: the names of the claims that a pod mounts.
@@ -193,6 +193,7 @@ class Envelope(NamedTuple):
     has_generated_name: bool = False
     is_derived: bool = False
     outcome: str = ""
+    is_disrupted: bool = False
     expires: bool = False
     is_work: bool = False
     claims: tuple[str, ...] = ()
@@ -304,6 +305,7 @@ def _from_document(document: Any) -> Envelope:  # noqa: ANN401 - JSON
         bound["kind"] = "ServiceAccount"
     ports = [port.get("nodePort") for port in spec.get("ports") or ()]
     addresses = [*spec.get("clusterIPs", ()), *ports, spec.get("healthCheckNodePort")]
+    states = _states(document) if is_core and kind in _STATUSES else []
     mounted = (volume.get(_MOUNTED) for volume in spec.get("volumes") or ())
     managers = (
         FieldManager(*(str(entry.get(name, "")) for name in _MANAGED))
@@ -333,7 +335,8 @@ def _from_document(document: Any) -> Envelope:  # noqa: ANN401 - JSON
         generation=str(metadata.get("generation", "")),
         has_generated_name=bool(metadata.get("generateName")),
         is_derived=_is_derived(kind, group, metadata),
-        outcome=_outcome(document) if is_core and kind in _STATUSES else "",
+        outcome=next((_OUTCOMES[each] for each in states if each in _OUTCOMES), ""),
+        is_disrupted="DisruptionTarget" in states,
         expires="ttlSecondsAfterFinished" in spec,
         is_work=is_core
         and (kind == "Job" or spec.get("restartPolicy", "Always") != "Always"),
@@ -353,12 +356,12 @@ def _is_derived(kind: str, group: str, metadata: dict[str, Any]) -> bool:
     return kind == "VolumeAttachment" and group in {"", "storage.k8s.io"}
 
 
-def _outcome(document: dict[str, Any]) -> str:
+def _states(document: dict[str, Any]) -> list[str]:
+    """The phase of a pod or Job, and the conditions that hold."""
     status = document.get("status") or {}
-    states = [status.get("phase")]
     conditions = status.get("conditions") or ()
-    states += [each["type"] for each in conditions if each["status"] == "True"]
-    return next((_OUTCOMES[state] for state in states if state in _OUTCOMES), "")
+    holding = (each["type"] for each in conditions if each["status"] == "True")
+    return [status.get("phase", ""), *holding]
 
 
 def _is_stopped(document: object) -> bool:

@@ -20,6 +20,7 @@ class Objects(Comparison):
 
     :ivar then: the past metadata by key; None for a value that cannot be decoded.
     :ivar now: likewise, the present metadata.
+    :ivar modified: the revision of each present object.
     :ivar recreated: the keys that now hold another object.
     """
 
@@ -29,6 +30,7 @@ class Objects(Comparison):
         self.then: dict[bytes, Envelope | None] = {}
         self.now: dict[bytes, Envelope | None] = {}
         self.recreated: set[bytes] = set()
+        self.modified: dict[bytes, int] = {}
         self._created: dict[bytes, int] = {}
         self._by_uid: dict[str, bytes] = {}
         self._unread: dict[tuple[bytes, bytes], list[bytes]] = {}
@@ -43,6 +45,7 @@ class Objects(Comparison):
             if self.cluster.place(item.key):
                 self.now[item.key] = _read(item.value)
                 self._created[item.key] = item.create_revision
+                self.modified[item.key] = item.mod_revision
 
     def forget(self) -> None:
         """
@@ -52,6 +55,7 @@ class Objects(Comparison):
         """
         super().forget()
         self.now.clear()
+        self.modified.clear()
 
     def complete(self) -> None:
         """

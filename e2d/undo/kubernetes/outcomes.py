@@ -26,7 +26,7 @@ class Outcomes(KeyHistory):
 
     :param work: their keys.
     :ivar _ends: by UID, the first finished version's revision, outcome and value.
-    :ivar _marked: by UID, when it or a pod of it was first marked for deletion.
+    :ivar _marked: by UID, when it or a pod of it was first marked or disrupted.
     :ivar _successes: by a Job's UID, its pods that succeeded.
     """
 
@@ -50,7 +50,7 @@ class Outcomes(KeyHistory):
             if envelope is None:
                 continue
             self._note_success(envelope)
-            if envelope.is_marked:
+            if envelope.is_marked or envelope.is_disrupted:
                 for uid in self._uids & {envelope.uid, envelope.controller}:
                     self._marked[uid] = min(self._marked[uid], revision)
             if envelope.is_finished and envelope.uid in self._uids:

@@ -265,7 +265,12 @@ class ObjectWriter:
             await self._settle()  # a controller has to see that its workload is gone
             if ready:
                 await self._read_outcomes(self._cluster.revision, None)
-                once = {group for group in ready if self.order.runs_once(group.keys[0])}
+                again = set(self.order.work).difference(self.finished())
+                once = {
+                    group
+                    for group in ready
+                    if group.keys[0] in again and self.order.runs_once(group.keys[0])
+                }
                 await self._write([group for group in ready if group not in once])
                 last += (group for group in ready if group in once)
             if clock.seconds() - began > limit:

@@ -84,6 +84,19 @@ class PodTests(RestoreCase):
         self.assertIn("may run again", self.restore())
         self.assertEqual([*seen, self.get(POD)], [DATABASE[SET], None, once])
 
+    def test_node_deleted(self) -> None:
+        """Kubernetes fails it before it deletes it. It starts again."""
+        spec = {"nodeName": "n", "restartPolicy": "Never"}
+        condition = {"type": "DisruptionTarget", "status": "True"}
+        failed = {"phase": "Failed", "conditions": [condition]}
+        self.good = self.put(
+            {POD: stored("Pod", "a", None, spec, {"phase": "Running"})}
+        )
+        self.put({POD: stored("Pod", "a", None, spec, failed)})
+        self.last = self.put({POD: None})
+        self.restore()
+        self.assertIn(b"Pending", self.get(POD))
+
     def test_unknown(self) -> None:
         """That of an operator is named, and so is an encrypted one."""
         for value in (pod(owner="Cluster/c"), b"k8s:enc:1"):

@@ -45,6 +45,11 @@ class Row(NamedTuple):
     lease: int
 
     @property
+    def mod_revision(self):
+        """As in a ``KeyValue``."""
+        return self.revision
+
+    @property
     def at(self):
         """Its time."""
         return datetime.fromtimestamp(self.seconds, UTC)
