@@ -117,5 +117,6 @@ def _two_clusters(situation: Situation) -> Halt | None:
         code=Code.TWO_IN_STORE,
         reason="two clusters use the snapshot store, so no snapshots are pruned: the"
         f" other one is {other}",
-        remedy=f"for each cluster that you keep, {_NEW_FOLDER}",
+        remedy="after a restore, wait: this ends some minutes after the old etcd's last"
+        f" write. If both run: for each cluster that you keep, {_NEW_FOLDER}",
     )

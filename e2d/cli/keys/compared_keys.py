@@ -23,6 +23,7 @@ from e2d.undo.comparison import Comparison, Kind
 from e2d.undo.kubernetes.derived import deleted_with, derived, of_api_server
 from e2d.undo.kubernetes.envelope import (
     Envelope,
+    has_only_new_status,
     is_marked,
     read_envelope,
     was_marked_since,
@@ -146,7 +147,11 @@ class ComparedKeys:
         changed = {old.key for old in first.differences(Kind.CHANGED)}
         if isinstance(first, Objects):
             other.spared = {key for key in changed if not first.is_same(key)}
-        other.edited = changed - other.spared
+        other.edited = {
+            old.key
+            for old in map(first.difference, changed - other.spared)
+            if not has_only_new_status(old.was, old.now)
+        }
         return other
 
     async def _compare(self, wanted: int | datetime, generation: int | None) -> None:
@@ -268,7 +273,7 @@ class ComparedKeys:
             if is_other and not deletes.is_routine(key, then[key]):
                 if old.now is None:
                     self.later.append(key)
-                elif end.past_value(key):
+                elif end.past_value(key) and not has_only_new_status(old.was, old.now):
                     self.changed.append(key)
         routine = {key for key in deleted if deletes.is_routine(key, then[key])}
         routine |= of_api_server(objects, deleted)

@@ -105,11 +105,11 @@ def print_history(
         number = other.reader.generation
         end = other.reader.span.last
         heading = (
-            f"Generation {number}, before a disk was rolled back or restored by hand:"
+            f"Generation {number}, before etcd was restored or its disk rolled back:"
         )
         lines += [Line(heading, Tone.CAUTION), *body(other)]
         lines += [
-            Line("The cluster may lack these changes. To see what is gone, run"),
+            Line("The cluster may lack the last of these changes. To check, run"),
             Line(f"  {diff(end, number)}"),
             Line(""),
         ]

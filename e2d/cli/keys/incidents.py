@@ -196,10 +196,12 @@ class IncidentReport:
         for entry in (*others, *steady):
             yield from entry["lines"]
         if edits > len(shown):
-            yield "All deletes are shown, but not all changes: see --limit."
+            yield "All incidents are shown, but not all changes: see --limit."
 
     def _overview(self, deleted: list[_Entry]) -> Iterator[str]:
         yield from (entry["lines"][0] for entry in reversed(deleted[-SHOWN:]))
+        if earlier := deleted[:-SHOWN]:
+            yield f"and {len(earlier):,} earlier incidents"
         yield from wrapped(
             "For all its deletions and changes, run: "
             + self.offer("history", self.history.selection, self._same_history)
@@ -211,7 +213,9 @@ class IncidentReport:
         return not is_old and self.history.selection.has(name.key)
 
     def _concerns(self, deletions: Sequence[Deletion]) -> bool:
-        return any(self._is_wanted(gone.name, gone.ended) for gone in deletions)
+        return any(
+            self._is_wanted(gone.name, gone.ended or gone.back) for gone in deletions
+        )
 
     @property
     def _same_history(self) -> list[str]:

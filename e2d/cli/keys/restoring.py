@@ -173,7 +173,9 @@ class Restore:
             )
         except UndoError as error:
             return [*lines, f"Cannot check whether --until cuts an incident: {error}."]
-        if whole:
+        if whole and overdue and not compared.later:
+            lines.append(f"The whole incident's command is\n  {whole}")
+        elif whole:
             lines.append(
                 f"WARNING: --until cuts an incident. To undo all of it, run\n  {whole}"
             )
@@ -227,7 +229,7 @@ class Restore:
             # Clients may have written since the preview.
             output.repairs = await repairs(is_written=True)
         except BaseException:
-            output.interrupted(writer.done, tally)
+            output.interrupted(writer.done, tally, ordered.missing() if ordered else [])
             raise
         output.done(writer.done, *notes)
         output.require_finished(writer.done)

@@ -225,6 +225,7 @@ class RestoreOutput:
     _more: Addition = field(factory=Addition, kw_only=True)
     _until: int | None = field(default=None, kw_only=True)
     repairs: Sequence[Repair] = field(default=(), init=False)
+    _overwrite: bool = field(default=True, init=False)
     _undo: dict[str, object] = field(factory=dict, init=False)
 
     def preview(
@@ -243,6 +244,7 @@ class RestoreOutput:
         :param existed: whether any of the keys existed at the revision to restore.
         :param overwrite: False if only marks for deletion are overwritten.
         """
+        self._overwrite = overwrite
         marks = (
             {} if overwrite else {Fate.OVERWRITTEN: "Call off the deletion of {keys}"}
         )
@@ -331,8 +333,19 @@ class RestoreOutput:
             f"  {undo}",
         )
 
-    def interrupted(self, done: Tally, planned: Tally) -> None:
-        """Report how far the restore got before an error or Ctrl-C."""
+    def interrupted(
+        self, done: Tally, planned: Tally, missing: Sequence[bytes] = ()
+    ) -> None:
+        """
+        Report how far the restore got before an error or Ctrl-C.
+
+        :param missing: the keys that it has deleted, in order to put them back.
+        """
+        if missing:
+            self._print(
+                "WARNING: this restore has deleted objects, and NOT YET put them back:"
+                f" {some_keys(list(missing), SHOWN)}."
+            )
         click.echo(
             f"Stopped after at least {done.writes:,} of {counted_keys(planned.writes)}."
             " Run the same command again to write the rest. To undo both runs, keep"
@@ -344,9 +357,10 @@ class RestoreOutput:
     def done(self, done: Tally, *notes: str) -> None:
         """Report the result of a restore that has tried all its keys."""
         counts = done.counts
+        marks = {} if self._overwrite else {Fate.OVERWRITTEN: "unmarked {keys}"}
         phrases = [
             text.format(keys=counted_keys(counts[fate]))
-            for fate, text in _WRITTEN.items()
+            for fate, text in (_WRITTEN | marks).items()
             if counts[fate]
         ]
         outcome = "Not finished" if self._problem(done) else "Done"

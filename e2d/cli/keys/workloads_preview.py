@@ -50,7 +50,7 @@ def workload_lines(compared: ComparedKeys, writer: ObjectWriter) -> Iterator[str
     if late := [group.keys[0] for group in order.groups if group.is_late]:
         yield (
             f"Put back when their old pods have stopped: {some_keys(late, SHOWN)}."
-            " Until then, these are missing."
+            " Those that still exist may be DELETED until then."
         )
 
 

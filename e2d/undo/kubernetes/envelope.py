@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from itertools import chain
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from e2d.archive.bbolt.reader import BboltError
@@ -288,6 +289,16 @@ def was_marked_since(was: bytes | None, now: bytes | None) -> bool:
     if old is None or new is None:
         return False
     return old.uid == new.uid and new.is_marked and not old.is_marked
+
+
+def has_only_new_status(was: bytes | None, now: bytes | None) -> bool:
+    """Whether two values are known to differ only by updates of the status."""
+    old = read_envelope(was)
+    new = read_envelope(now)
+    if old is None or new is None or new.edits == new.managers:
+        return False
+    compared = attrgetter("uid", "generation", "edits", "is_marked", "is_retained")
+    return compared(old) == compared(new)
 
 
 def _from_document(document: Any) -> Envelope:  # noqa: ANN401 - JSON

@@ -23,7 +23,12 @@ from e2d.cluster.maintenance.prefixes import escape_key
 from e2d.interfaces import KeyValue
 from e2d.support.services import for_each
 from e2d.undo.comparison import Comparison, Difference
-from e2d.undo.kubernetes.envelope import Envelope, is_marked, read_envelope
+from e2d.undo.kubernetes.envelope import (
+    Envelope,
+    has_only_new_status,
+    is_marked,
+    read_envelope,
+)
 from e2d.undo.kubernetes.keys import JOBS, NAMESPACES, PODS
 from e2d.undo.kubernetes.order import Group, Order, Rank
 from e2d.undo.kubernetes.outcomes import Outcomes
@@ -159,6 +164,10 @@ class Transactions:
                 if await self._delete_first(changes, changes) is not Fate.RACED:
                     break
 
+    def missing(self) -> list[bytes]:
+        """The keys that the restore may have deleted, and has not put back."""
+        return sorted(self._deleted - self.fates.keys())
+
     def record(self, fate: Fate, keys: Iterable[bytes]) -> None:
         """Count keys under an outcome, unless they already have it."""
         for key in keys:
@@ -236,7 +245,8 @@ class Transactions:
             return item.value == planned.now
         known = objects.now.get(key), objects.then.get(key)
         if any(each and each.uid == new.uid for each in known):
-            return self._is_unedited(key, read_envelope(planned.now), new)
+            is_going = self._is_going(key, read_envelope(planned.now), new)
+            return is_going or has_only_new_status(planned.now, item.value)
         is_automatic = objects.cluster.comes_with_namespace(key) and item.version == 1
         return is_automatic or self._is_memory(key, new)
 
@@ -244,14 +254,12 @@ class Transactions:
         is_controlled = bool(new.controller) and not new.is_work
         return is_controlled and is_generated(self._order.objects.cluster, key)
 
-    def _is_unedited(self, key: bytes, seen: Envelope | None, new: Envelope) -> bool:
+    def _is_going(self, key: bytes, seen: Envelope | None, new: Envelope) -> bool:
+        """Whether Kubernetes would discard a change anyway, or has made it itself."""
         if seen is None:
             return new.is_marked
-        if seen.is_marked or new.is_marked or self._is_memory(key, new):
-            return seen.is_retained == new.is_retained
-        is_same = (seen.uid, seen.generation) == (new.uid, new.generation)
-        has_status = new.edits != new.managers
-        return is_same and has_status and seen.edits == new.edits
+        is_passing = seen.is_marked or new.is_marked or self._is_memory(key, new)
+        return is_passing and seen.is_retained == new.is_retained
 
     def _is_erased(self, key: bytes) -> bool:
         """Whether the deletion of a volume or claim erases data."""

@@ -18,7 +18,12 @@ from e2d.interfaces import EtcdRefused, KeyValue, StoreError
 from e2d.model import Revision
 from e2d.support.services import for_each
 from e2d.undo.history_reading import HistoryReader
-from e2d.undo.kubernetes.envelope import FAILED, Envelope, read_envelope
+from e2d.undo.kubernetes.envelope import (
+    FAILED,
+    Envelope,
+    has_only_new_status,
+    read_envelope,
+)
 from e2d.undo.kubernetes.keys import JOBS, PODS, WORKLOADS
 from e2d.undo.kubernetes.order import Group, Order, Rank, uses_of
 from e2d.undo.kubernetes.outcomes import Outcomes
@@ -89,9 +94,14 @@ class ObjectWriter:
             self._transactions.saved.add_range((), now)
 
         await for_each(self.order.guarded, save, READS_AT_ONCE)
-        # The preview must not say that these are left as they are.
+        # The preview must not say that these were changed, and are left.
         late = {key for group in self._late for key in group.keys} & self.order.guarded
-        self._objects.keep(lambda key: key not in late)
+        same = {
+            old.key
+            for old in map(self._objects.difference, self.order.guarded)
+            if has_only_new_status(old.was, old.now)
+        }
+        self._objects.keep(lambda key: key not in late and key not in same)
         await self._read_outcomes(past.revision, backups)
 
     async def _read_outcomes(self, after: int, backups: Backups | None) -> None:
@@ -113,6 +123,10 @@ class ObjectWriter:
         """The Jobs and pods that have finished since the revision, as far as known."""
         planned = map(self._transactions.planned, self.order.work)
         return [old.key for old in planned if self._outcomes.finished(old.was or b"")]
+
+    def missing(self) -> list[bytes]:
+        """See `Transactions.missing`."""
+        return self._transactions.missing()
 
     def risk(self) -> tuple[bytes, str] | None:
         """An object that cannot be restored safely while controllers run, and why."""

@@ -229,6 +229,14 @@ class WaitingTests(RestoreCase):
             said = self.restore(overwrite=True, fails=Failed, writes=writes)
             self.assertRegex(said, f"1 key must wait:\n.*{self.web}")
 
+    def test_stopped_while_missing(self) -> None:
+        """The workload that the restore itself has deleted is named."""
+        self.put(self.objects | OLD_DISK)
+        self.lose({}, self.stopping | ENDING)
+        self.clock.callLater(3, self.put, dict.fromkeys(OLD_DISK))
+        said = self.restore(fails=UndoError, writes=True)
+        self.assertRegex(said, f"NOT YET put them back.*{self.web}")
+
     def test_rival(self) -> None:
         """A pod that has taken its place is named."""
         self.lose(self.objects)

@@ -141,7 +141,10 @@ class NamespaceTests(UndoCase):
         self.delete(b"/registry/pods/")
         self.write({OWN: BEFORE[OWN]})
         self.delete(b"/registry/secrets/")
-        self.keys(*self.advised(self.keys("history", SHOP).out, "restore"), "--yes")
+        words = self.advised(self.keys("history", SHOP).out, "restore")
+        unread = "/registry/pods/shop-2/shop"
+        self.assertIn(f"cannot be read: {unread}", self.keys(*words, "--yes").out)
+        self.keys("restore", unread, f"--revision={self.good}", "--yes")
         # The pod's ReplicaSet lives on, and starts another.
         self.assertEqual(self.content(b"/registry/"), DECLARED | OTHERS)
         self.assertIn("undone", self.keys("history", SHOP).out)
