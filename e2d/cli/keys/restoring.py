@@ -229,8 +229,10 @@ class Restore:
             # Clients may have written since the preview.
             output.repairs = await repairs(is_written=True)
         except BaseException:
-            output.interrupted(writer.done, tally, ordered.missing() if ordered else [])
+            output.interrupted(writer.done, tally)
             raise
+        finally:
+            output.missing(ordered.missing() if ordered else [])
         output.done(writer.done, *notes)
         output.require_finished(writer.done)
 

@@ -333,19 +333,16 @@ class RestoreOutput:
             f"  {undo}",
         )
 
-    def interrupted(
-        self, done: Tally, planned: Tally, missing: Sequence[bytes] = ()
-    ) -> None:
-        """
-        Report how far the restore got before an error or Ctrl-C.
-
-        :param missing: the keys that it has deleted, in order to put them back.
-        """
-        if missing:
+    def missing(self, keys: list[bytes]) -> None:
+        """Name the keys that the restore has deleted in order to put them back."""
+        if keys:
             self._print(
                 "WARNING: this restore has deleted objects, and NOT YET put them back:"
-                f" {some_keys(list(missing), SHOWN)}."
+                f" {some_keys(keys, SHOWN)}."
             )
+
+    def interrupted(self, done: Tally, planned: Tally) -> None:
+        """Report how far the restore got before an error or Ctrl-C."""
         click.echo(
             f"Stopped after at least {done.writes:,} of {counted_keys(planned.writes)}."
             " Run the same command again to write the rest. To undo both runs, keep"

@@ -12,7 +12,10 @@ from e2d.undo.kubernetes.derived import is_certain
 from e2d.undo.kubernetes.writing import ObjectWriter
 from e2d.undo.putting_back import MAX_NAMED_KEYS
 
-START = "Once a run says Done, start kube-controller-manager and your operators again."
+START = (
+    "When all is back and the old pods are gone, start kube-controller-manager and your"
+    " operators again."
+)
 
 
 def stop_advice(writer: ObjectWriter) -> str:

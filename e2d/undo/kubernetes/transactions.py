@@ -166,7 +166,8 @@ class Transactions:
 
     def missing(self) -> list[bytes]:
         """The keys that the restore may have deleted, and has not put back."""
-        return sorted(self._deleted - self.fates.keys())
+        done = {*WRITES.values(), Fate.LOST}
+        return sorted(key for key in self._deleted if self.fates.get(key) not in done)
 
     def record(self, fate: Fate, keys: Iterable[bytes]) -> None:
         """Count keys under an outcome, unless they already have it."""

@@ -263,7 +263,8 @@ class ObjectWriter:
                 for use in uses_of(self._objects, key, pod)
             }
             blocked = set(stopping)
-            ready = [group for group in waiting if not group.uses & blocked]
+            free = (group for group in waiting if not group.uses & blocked)
+            ready = [group for group in free if group.is_late]
             waiting = [group for group in waiting if group.uses & blocked]
             keys = {stopping[use] for group in waiting for use in group.uses & blocked}
             if keys and not limit:

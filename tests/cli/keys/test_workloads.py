@@ -167,7 +167,7 @@ class ControllerTests(RestoreCase):
         self.lose(DATABASE | owned)
         self.assertRegex(
             self.restore(),
-            r"(?s)\ASTOP.*129 keys.\nOnce a run says Done, start[^\n]*\n\Z",
+            r"(?s)\ASTOP.*129 keys.\nWhen all is back.* start[^\n]*\n\Z",
         )
 
     def test_deleted_again(self) -> None:
@@ -228,6 +228,7 @@ class WaitingTests(RestoreCase):
         for writes in (True, False):
             said = self.restore(overwrite=True, fails=Failed, writes=writes)
             self.assertRegex(said, f"1 key must wait:\n.*{self.web}")
+            self.assertEqual("NOT YET" in said, writes)
 
     def test_stopped_while_missing(self) -> None:
         """The workload that the restore itself has deleted is named."""
