@@ -15,8 +15,8 @@ class KubeletTestCase(KubeadmTestCase):
     def setUp(self) -> None:
         """Start them all, and wait until the node is ready."""
         self.control_plane(1)
-        console = self.etcds.directory / "console"
-        self.guest = Guest(self.network.tap(20), self.first.machine, console)
+        directory = self.etcds.directory / "guest"
+        self.guest = Guest(self.network.tap(20), self.first.machine, directory)
         self.addCleanup(self.guest.close)
         self.first.sh(f"ip route add 10.96.0.0/16 via {self.guest.host}")
         self.start_agents()

@@ -13,6 +13,7 @@ import subprocess
 from pathlib import Path, PurePosixPath
 
 from tests.harness.children import dying_with_parent
+from tests.harness.guest.image import move_files
 from tests.harness.watching import until
 from tests.options import scaled
 from tests.packaging.tree import ROOT
@@ -71,20 +72,25 @@ class Guest:
 
     :param tap: its place in the network, from `Network.tap`.
     :param neighbour: the machine from which the test reaches it.
-    :param console: a file for its console's output.
+    :param directory: is made, for its console's output and a second disk.
     """
 
-    def __init__(self, tap, neighbour, console) -> None:
-        self.host, self._neighbour, self._console = tap.host, neighbour, console
+    def __init__(self, tap, neighbour, directory) -> None:
+        self.host, self._neighbour = tap.host, neighbour
+        self._console, self._disk = directory / "console", directory / "disk"
+        directory.mkdir()
+        with self._disk.open("wb") as disk:
+            disk.truncate(4 << 30)
         command = tap.command(
             _QEMU, "-accel", "tcg", "-m", "3072", "-nodefaults", "-no-reboot",
             "-display", "none", "-serial", "stdio",
             "-kernel", f"{_FILES}/kernel", "-initrd", f"{_FILES}/initrd",
             "-append", f"console=ttyS0 quiet panic=-1 {_FASTER} address={self.host}",
             "-drive", f"file={_FILES}/disk,format=raw,if=virtio,snapshot=on",
+            "-drive", f"file={self._disk},format=raw,if=virtio,readonly=on",
             "-nic", "tap,ifname=tap0,script=no,downscript=no,model=virtio-net-pci",
         )  # fmt: skip
-        with console.open("wb") as log:
+        with self._console.open("wb") as log:
             self._process = subprocess.Popen(
                 dying_with_parent(command),
                 stdin=subprocess.DEVNULL,
@@ -125,9 +131,18 @@ class Guest:
         )
 
     def load(self, image) -> None:
-        """Give containerd the archive of an image."""
-        self.sh("cat >/image.tar", image.read_bytes())
+        """
+        Give containerd one image from ``podman save``, while no pod starts.
+
+        The guest would hash and unpack it for many minutes. So it imports the image's
+        configuration with an empty layer, on which the files are then mounted.
+        """
+        self.sh("cat >/image.tar", move_files(image, self._disk))
         self._import("/image.tar")
+        self.sh(
+            "cd /var/lib/containerd/*.overlayfs/snapshots; "
+            "mount -r -t ext4 /dev/vdb $(ls | sort -n | tail -n 1)/fs"
+        )
 
     def _import(self, path) -> None:
         self.sh(f"ctr --connect-timeout {SLOWLY}s -n k8s.io images import {path}")
