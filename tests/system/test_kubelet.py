@@ -140,7 +140,13 @@ class KubeletTests(KubeletTestCase):
         self.guest.load(save("e2d", self.etcds.directory / "image.tar"))
         self.assertEqual(self.first.stop(), 0)
         self.configure_static_pod()
-        self.guest.write(f"{MANIFESTS}/e2d-agent.yaml", POD)
+        # Otherwise the kubelet's threads leave the pod almost no processor.
+        self.guest.sh("echo 1000 >/sys/fs/cgroup/kubepods/cpu.weight")
+        manifest = yaml.safe_load(POD)
+        probe = manifest["spec"]["containers"][0]["livenessProbe"]
+        # Emulated, Python takes minutes to start.
+        probe["initialDelaySeconds"] = round(2 * SLOWLY)
+        self.guest.write(f"{MANIFESTS}/e2d-agent.yaml", yaml.safe_dump(manifest))
         pod = ("-n=kube-system", "pod/e2d-agent-guest")
         revision = self.revision()
 
@@ -154,13 +160,10 @@ class KubeletTests(KubeletTestCase):
             return backups["drill"]["passed"] and stored > revision
 
         try:
-            until("it stores changes, and a drill passes", has_drilled, SLOWLY, 5)
+            until("it stores changes, and a drill passes", has_drilled, 2 * SLOWLY, 15)
         finally:
             tell(self.kube.attempt("logs", *pod).stdout)
-        (container,) = yaml.safe_load(POD)["spec"]["containers"]
-        probe = container["livenessProbe"]["exec"]["command"]
-        self.kube.kubectl("exec", *pod, "--", *probe)
-        tell(self.kube.kubectl("exec", *pod, "--", "e2d", "status"))
+        self.kube.kubectl("exec", *pod, "--", *probe["exec"]["command"])
         restarts = self.kube.kubectl("get", *pod, "-o=jsonpath={..restartCount}")
         self.assertEqual(restarts, "0")
 

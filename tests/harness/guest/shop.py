@@ -156,7 +156,7 @@ class Shop:
             self._kube.kubectl("wait", has_it, f"pod/{name}", f"--timeout={SLOWLY}s")
 
     def _keep_asking(self) -> None:
-        while not self._closed.wait(0.5):
+        while not self._closed.wait(1):
             self.wrong |= self._ask_all().items() - self._data.items()
 
     def _ask_all(self):
