@@ -1,8 +1,6 @@
 # e2d's backup agent on a control plane node of kubeadm: see docs/agent-reference.rst.
 # Write /etc/e2d/e2d.yaml, set the image, and copy this file to
 # /etc/kubernetes/manifests/e2d-agent.yaml.
-#
-# The tests have kube-apiserver validate this file. No kubelet has run it.
 apiVersion: v1
 kind: Pod
 metadata:

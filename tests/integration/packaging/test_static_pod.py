@@ -1,4 +1,4 @@
-"""The agent's static pod, before a real API server. No kubelet runs it."""
+"""The agent's static pod, before a real API server."""
 
 from __future__ import annotations
 
