@@ -152,13 +152,14 @@ class ControlNode(Agent):
 class KubeadmTestCase(AgentTestCase):
     """Has `nodes`, an S3 server, and on `first` the API server `kube`."""
 
+    etcd_line = "3.6"
     skip = kubernetes_missing() or namespaces_missing() or s3_missing()
     if KUBEADM is None:
         skip = "no kubeadm: run scripts/fetch-kubernetes"
 
     def control_plane(self, size, **flags) -> None:
         """Start etcd with those flags beside kubeadm's, and the API server."""
-        self.etcds = Etcds(line_at_hand("3.6"))
+        self.etcds = Etcds(line_at_hand(self.etcd_line))
         self.network = network = Network()
         self.addCleanup(network.close)
         self.addCleanup(self.etcds.close)

@@ -10,6 +10,7 @@ from tests.harness.watching import until
 class KubeletTestCase(KubeadmTestCase):
     """Also has the `guest`. Its Services can be reached from `first`."""
 
+    etcd_line = "3.7"  # every bundle has it, for the drill
     skip = KubeadmTestCase.skip or guest_missing()
 
     def setUp(self) -> None:
