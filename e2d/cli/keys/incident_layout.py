@@ -10,7 +10,7 @@ from e2d.cli.backups.options import local_time
 from e2d.undo.key_history import Moment
 
 COLUMNS = 80
-_NO_BREAK = "\N{NO-BREAK SPACE}"
+_NO_BREAK = chr(0xA0)  # pydoctor cannot render this space as a literal
 
 
 def when(at: Moment) -> str:
