@@ -27,7 +27,7 @@ URL = "https://127.0.0.1:2379"
 SERVER = "/var/lib/rancher/k3s/server"
 K3S = f"""\
 test -s {SERVER}/token
-etcdutl snapshot restore "${{4#--cluster-reset-restore-path=}}" --data-dir reset
+etcdutl snapshot restore "$5" --data-dir reset
 """
 """Stands in for k3s's reset, which checks the snapshot's hash and raises nothing."""
 

@@ -34,9 +34,9 @@ Then run this, adding any flags of the service except --server. It keeps the old
   {start}
 4. Each OTHER server needs the token, and a "server:" or --server that leads to this
 one, or it would create an empty cluster. Then run there, on one at a time:
-  (test ! -e {data} || mv -T {data} {old}) && {start}
+  (test ! -e {data} || {move}) && {start}
 5. On ALL workers, since their caches are newer than the data:
-  systemctl restart {program}-agent
+  {restart}
 Also restart any controller that kept running, and delete the Nodes of lost machines.
 Delete {snapshot}: it is not encrypted.
 Running backup agents continue by themselves; on a fresh machine, start e2d-agent."""
@@ -60,12 +60,12 @@ def reset_steps(distribution: Distribution, snapshot: str, label: str) -> list[s
         warning=KUBERNETES_WARNING,
         needs="\n".join(wrapped(distribution.not_in_backups)),
         name=distribution.name,
-        program=program,
+        restart=quoted("systemctl", "restart", f"{program}-agent"),
         config=f"/etc/rancher/{program}/config.yaml",
         stop=stop,
-        reset=quoted(*reset, f"--cluster-reset-restore-path={snapshot}"),
+        reset=quoted(*reset, "--cluster-reset-restore-path", snapshot),
         start=distribution.start,
         data=quoted(data),
-        old=quoted(f"{data}-old-{label}"),
+        move=quoted("mv", "-T", data, f"{data}-old-{label}"),
         snapshot=snapshot,
     ).splitlines()

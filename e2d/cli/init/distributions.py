@@ -13,7 +13,11 @@ from contextlib import suppress
 
 from attrs import evolve, frozen
 
+from e2d.advice import quoted
+
 _RANCHER_CA = "/server/tls/etcd/server-ca.crt"
+_PODS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
+_PARK = quoted("mv", "-b", *(f"{pod}.yaml" for pod in _PODS), "..")
 _ENCRYPTION = (
     "any file of the API server's --encryption-provider-config, without which encrypted"
     " Secrets are lost"
@@ -64,8 +68,7 @@ KUBEADM = Distribution(
     ca="/pki/etcd/ca.crt",
     kept="/pki",
     needs=f"{{}}, and {_ENCRYPTION}",
-    stop="(cd /etc/kubernetes/manifests && mv -b etcd.yaml kube-apiserver.yaml"
-    " kube-controller-manager.yaml kube-scheduler.yaml ..)",
+    stop=f"(cd /etc/kubernetes/manifests && {_PARK})",
     start="mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests",
 )
 K3S = Distribution(
