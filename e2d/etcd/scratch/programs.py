@@ -143,7 +143,7 @@ class ProgramRunner:
 
     _reactor: IDaemonReactor
     _environment: Mapping[str, str]
-    _low_priority: bool
+    low_priority: bool
 
     @asynccontextmanager
     async def running(
@@ -156,7 +156,7 @@ class ProgramRunner:
         :raises JobFailed: no process could be made.
         """
         program = Program(self._reactor)
-        low = self._low_priority
+        low = self.low_priority
         script = ("-", str(os.getpid()), directory, "low" if low else "normal")
         try:
             self._reactor.spawnProcess(

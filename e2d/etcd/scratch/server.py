@@ -73,6 +73,8 @@ Certificates are then checked as on loopback.
 _LISTEN_SECONDS = 120.0
 """
 Seconds that a temporary etcd may take to create its sockets, before it reads data.
+
+At the lowest priority it gets `BOOT_SECONDS`: a busy machine hardly runs it.
 """
 
 _MAX_TLS_FAILURES = 20
@@ -253,7 +255,8 @@ class ScratchServer:
         self, program: Program, directory: str, socket: Address
     ) -> str:
         """Wait until etcd has made its socket or ended, and return the directory."""
-        deadline = self._clock.seconds() + _LISTEN_SECONDS
+        seconds = BOOT_SECONDS if self._runner.low_priority else _LISTEN_SECONDS
+        deadline = self._clock.seconds() + seconds
         while program.exit_code is None:
             for place in (directory, *program.working_directories()):
                 with suppress(OSError):
@@ -262,8 +265,9 @@ class ScratchServer:
                         return place
             if self._clock.seconds() > deadline:
                 raise JobFailed(
-                    f"{directory}: the temporary etcd made no socket there: if"
-                    " etcd.binary is a script, let it keep the working directory"
+                    f"{directory}: the temporary etcd made no socket there within"
+                    f" {seconds:.0f} s: check this machine's load, and if etcd.binary"
+                    " is a script, let it keep the working directory"
                 )
             await deferLater(self._clock, _POLL_SECONDS)
         return directory
