@@ -30,10 +30,10 @@ from e2d.archive.change_log import LogName
 from e2d.archive.retention import RetentionPolicy
 from e2d.interfaces import IDaemonReactor
 from e2d.model import Revision
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.stores.s3 import open_s3_store
+from e2d.snapshots.reading.before_start import StoreSurvey
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.stores.s3.store import open_s3_store
 from e2d.snapshots.stores.wrappers import LazyStore
-from e2d.snapshots.survey import StoreSurvey
 from e2d.tap.threads import SnapshotThreads
 
 sys.path.append(str(Path(__file__).parent.parent))

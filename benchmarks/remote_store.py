@@ -63,8 +63,8 @@ from e2d.archive.segments import (
     public_hash,
 )
 from e2d.model.changes import Change
-from e2d.snapshots.encryption_keys import load_keys
-from e2d.snapshots.log_reading import name_of
+from e2d.snapshots.reading.change_log import name_of
+from e2d.snapshots.reading.encryption_keys import load_keys
 
 sys.path.append(str(Path(__file__).parent.parent))
 

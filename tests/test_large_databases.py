@@ -34,8 +34,8 @@ from tests.cli.test_rolling_restart import status
 from tests.cluster import builders, removals
 from tests.convergence import members
 from tests.etcd.client.test_connection import AtOnce, Header, SilentChannel
-from tests.snapshots import test_service
-from tests.snapshots.drill import test_service as drills
+from tests.snapshots.restoring.drill import test_service as drills
+from tests.snapshots.writing import test_scheduler
 
 LARGE = 8_000_000_000
 
@@ -142,7 +142,7 @@ def slow_down_hashes(case, clock, seconds) -> None:
     case.patch(FakeEtcdClient, "hash_kv", slowly)
 
 
-class HashedSnapshotTests(test_service.SavingCase):
+class HashedSnapshotTests(test_scheduler.SavingCase):
     """A snapshot for a drill."""
 
     def test_slow_hash(self) -> None:

@@ -61,7 +61,7 @@ OWN = {
     "e2d.etcd.certs.ca_directory": {"_cert", "_key"},
     "e2d.etcd.client.session": {"_has_fresh_token", "_share_token", "_token_time"},
     "e2d.gossip.rejoin.peer_cache": {"_peers"},
-    "e2d.snapshots.stores.s3_client": {"_at"},
+    "e2d.snapshots.stores.s3.client": {"_at"},
     "e2d.snapshots.stores.wrappers": {"_upload"},
     "e2d.status.histograms": {"_bucket", "_sum"},
     "e2d.tap.kept_code": {"_loaders"},

@@ -2,7 +2,7 @@
 Detects a client address that leads to several etcd members, such as a load balancer.
 
 A backup takes several connections, and relies on all of them reaching one member: see
-Note [What a snapshot holds at least] in `e2d.snapshots.taking`.
+Note [What a snapshot holds at least] in `e2d.snapshots.writing.taking`.
 """
 
 from __future__ import annotations

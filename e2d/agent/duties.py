@@ -7,7 +7,7 @@ from attrs import evolve
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.backups.drills import DrillView
 from e2d.cluster.observation import Observation
-from e2d.snapshots.duties import SnapshotDuties
+from e2d.snapshots.writing.duties import SnapshotDuties
 
 
 class AgentDuties(SnapshotDuties):

@@ -12,7 +12,7 @@ from e2d.cluster.backups.agents import Agent, OtherAgents
 from e2d.cluster.etcd_keys import agent_key
 from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient, KeyValue
 from e2d.model import LeaseID
-from e2d.snapshots.cluster_state import read_own_keys
+from e2d.snapshots.reading.cluster_state import read_own_keys
 
 LEASE_SECONDS = 6
 """

@@ -27,7 +27,7 @@ from e2d.cluster.etcd_keys import LINEAGE, ClusterKeys, encode_lineage, read_key
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.interfaces import Compare, EtcdRefused, Page, Put
 from e2d.model import LeaseID, StoredCluster
-from e2d.snapshots.cluster_state import read_own_keys
+from e2d.snapshots.reading.cluster_state import read_own_keys
 
 MARK_SECONDS = 10 * 365 * 24 * 3600
 """

@@ -11,7 +11,7 @@ from attrs import define, field
 
 from e2d.cluster.backups.snapshots import own_snapshot
 from e2d.interfaces import ILoop, StoreError
-from e2d.snapshots.unlogged import UnloggedChanges
+from e2d.snapshots.writing.unlogged import UnloggedChanges
 from e2d.support.services import InterruptibleService
 
 _CHECK_SECONDS = 10.0

@@ -34,8 +34,8 @@ from e2d.model import (
     StoreState,
     format_id,
 )
-from e2d.snapshots.cluster_state import read_own_keys
-from e2d.snapshots.generations import GenerationCheck
+from e2d.snapshots.reading.cluster_state import read_own_keys
+from e2d.snapshots.writing.generations import GenerationCheck
 from e2d.status.node_status import plan_report
 from e2d.support.loop_state import LoopState
 from e2d.support.services import PeriodicService
@@ -64,7 +64,7 @@ class EtcdMonitor(PeriodicService):
     That state includes the keys that e2d keeps in etcd only if backups may continue.
 
     :param store: returns the result of the last check of the snapshot store, as
-        `e2d.snapshots.store_check.StoreCheck.current_answer` does.
+        `e2d.snapshots.reading.polling.StoreCheck.current_answer` does.
     :param fails: returns whether this agent's attempts to write backups are failing.
     """
 

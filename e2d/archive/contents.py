@@ -5,7 +5,7 @@ Note [Reading on demand]
 ------------------------
 A store may have a million objects, and an answer depends on a few of them. So the
 answers come from `Contents`, whose tables begin empty. A missing entry raises `Unread`:
-`e2d.snapshots.contents` reads that entry from the store, and asks again.
+`e2d.snapshots.reading.contents` reads that entry from the store, and asks again.
 """
 
 from __future__ import annotations

@@ -46,7 +46,7 @@ RESTORE_CLAIM = re.compile(r"(?P<lineage>[0-9a-f]{16})/(?P<generation>[0-9]{6})\
 Matches the name of the file that a restore creates in the snapshot store, so that no
 competing restore makes the same successor (generation) of a cluster.
 
-See `e2d.snapshots.claims`.
+See `e2d.snapshots.reading.claims`.
 """
 
 

@@ -288,7 +288,7 @@ def snapshot_warnings(loaded: Loaded) -> tuple[Problem, ...]:
     if snapshot.file is None or not any(uses_keys):
         return ()
     from e2d.interfaces import StoreError
-    from e2d.snapshots.encryption_keys import load_keys
+    from e2d.snapshots.reading.encryption_keys import load_keys
 
     try:
         keys = load_keys(loaded.configuration, only_to_open=True)

@@ -1,6 +1,6 @@
 """
-Takes snapshots of etcd, keeps them in a store, and fetches them from it.
+The backups.
 
-`service` takes them on schedule, by way of `taking`. What a backup consists of is
-defined in `e2d.archive`.
+`stores` moves bytes, and `reading` turns them into values. `writing` and `restoring`
+use both, but not each other.
 """

@@ -31,7 +31,7 @@ __all__ = ["has_plugin", "open_plugin"]
 
 GROUP = "e2d.snapshot_stores"
 
-_AZURE = "e2d.snapshots.stores.azure:AzureStore"
+_AZURE = "e2d.snapshots.stores.azure.store:AzureStore"
 
 
 def _factory_for(scheme: str) -> EntryPoint | None:
@@ -59,7 +59,7 @@ def store_problem(url: str) -> str | None:
 
     The message leaves out the URL, which may contain a secret.
     """
-    from e2d.snapshots.stores.azure_settings import URL  # noqa: PLC0415
+    from e2d.snapshots.stores.azure.settings import URL  # noqa: PLC0415
 
     if not is_own_azure(url):
         return None

@@ -26,7 +26,7 @@ from e2d.etcd.performance_watch import PerformanceWatch
 from e2d.interfaces import IFeature
 from e2d.model import NodeName
 from e2d.model.warning_codes import WarningCode
-from e2d.snapshots.encryption_keys import load_keys
+from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.status.performance import AgentPerformance
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, coded

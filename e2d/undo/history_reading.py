@@ -30,7 +30,7 @@ from e2d.etcd.compaction import oldest_revision
 from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
 from e2d.model import Revision
 from e2d.model.changes import MAX_BACKLOG, Change
-from e2d.snapshots.log_reading import LogReader, list_log
+from e2d.snapshots.reading.change_log import LogReader, list_log
 from e2d.support.services import for_each
 from e2d.undo.comparison import Comparison
 from e2d.undo.key_history import KeyHistory, Moment, Revisions

@@ -27,21 +27,21 @@ from e2d.cluster.etcd_keys import (
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import IChangeSource, ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import StoreAnswer
-from e2d.snapshots.changes.database import DatabaseChanges
-from e2d.snapshots.changes.last_writes import UPLOAD_SECONDS, LastWrites
-from e2d.snapshots.changes.recording import Recorder
-from e2d.snapshots.changes.service import ChangeLogService
-from e2d.snapshots.changes.spool import Spool, Uploader
-from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
-from e2d.snapshots.contents import LogRuns
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.fetching import SnapshotFetcher
-from e2d.snapshots.heartbeats import HeartbeatService, HeartbeatWriter
-from e2d.snapshots.inventory.check import InventoryCheck
-from e2d.snapshots.pruning import Pruner
-from e2d.snapshots.service import SnapshotService
-from e2d.snapshots.survey import StoreSurvey
-from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
+from e2d.snapshots.reading.before_start import StoreSurvey
+from e2d.snapshots.reading.contents import LogRuns
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.writing.changes.database import DatabaseChanges
+from e2d.snapshots.writing.changes.last_writes import UPLOAD_SECONDS, LastWrites
+from e2d.snapshots.writing.changes.recording import Recorder
+from e2d.snapshots.writing.changes.service import ChangeLogService
+from e2d.snapshots.writing.changes.spool import Spool, Uploader
+from e2d.snapshots.writing.changes.upkeep import LogUpkeep, log_bases
+from e2d.snapshots.writing.heartbeats import HeartbeatService, HeartbeatWriter
+from e2d.snapshots.writing.pruning import Pruner
+from e2d.snapshots.writing.scheduler import SnapshotService
+from e2d.snapshots.writing.taking import SnapshotSettings, SnapshotTaker
+from e2d.snapshots.writing.vanished.check import InventoryCheck
 from e2d.support.services import InterruptibleService, Repeater
 from e2d.undo.past import Comparer
 from e2d.undo.sources import Backups, look_at_cluster

@@ -21,8 +21,8 @@ from e2d.archive.rows import Selection
 from e2d.interfaces import EtcdRefused, KeyValue
 from e2d.model import SnapshotSource
 from e2d.model.recovery import RestoreOffer
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.stores.listing import all_catalogues
 from e2d.snapshots.stores.objects import revision_of
 from e2d.undo.comparison import Comparison, PastRow

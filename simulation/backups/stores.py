@@ -18,8 +18,8 @@ from e2d.archive.recipients import Passphrase, Secret
 from e2d.archive.sealing import WrappedKey
 from e2d.archive.segments import Header, Segment
 from e2d.interfaces import IUpload, StoreError
-from e2d.snapshots.changes.spool import Spooled
-from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.writing.changes.spool import Spooled
 from simulation.snapshot_store import MemorySnapshotStore
 
 __all__ = ["Bucket", "MemorySpool", "StoreConnection", "keys_of"]
@@ -112,7 +112,7 @@ class StoreConnection(MemorySnapshotStore):
 
 @define(eq=False)
 class MemorySpool:
-    """As `e2d.snapshots.changes.spool.Spool`."""
+    """As `e2d.snapshots.writing.changes.spool.Spool`."""
 
     _files: dict[tuple[int, int], tuple[Header, bytes]] = field(factory=dict)
     directory: str = "spool"

@@ -19,7 +19,7 @@ from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage, read_keys
 from e2d.model import ClusterID
-from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from simulation.backups.etcd import LifeClient
 from simulation.backups.product import Daemon, Disk, Parts, Surroundings
 from simulation.backups.questions import Answer, Questions, Refusal

@@ -17,20 +17,20 @@ from e2d.cluster.policy import Policy
 from e2d.config.quantities import DAY
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import IChangeSource, ISnapshotStore
-from e2d.snapshots.changes.service import ChangeLogService
-from e2d.snapshots.changes.spool import Spool
-from e2d.snapshots.changes.upkeep import log_bases
-from e2d.snapshots.claims import StoreClaims
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.heartbeats import (
+from e2d.snapshots.reading.claims import StoreClaims
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.polling import StoreCheck
+from e2d.snapshots.writing.changes.service import ChangeLogService
+from e2d.snapshots.writing.changes.spool import Spool
+from e2d.snapshots.writing.changes.upkeep import log_bases
+from e2d.snapshots.writing.heartbeats import (
     HeartbeatService,
     HeartbeatWriter,
     heartbeat_interval,
 )
-from e2d.snapshots.pruning import Pruner
-from e2d.snapshots.service import SnapshotService
-from e2d.snapshots.store_check import StoreCheck
-from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
+from e2d.snapshots.writing.pruning import Pruner
+from e2d.snapshots.writing.scheduler import SnapshotService
+from e2d.snapshots.writing.taking import SnapshotSettings, SnapshotTaker
 from e2d.support.loop_state import LoopState
 from simulation.cluster.calls import Caller
 from simulation.cluster.parts import DaemonParts

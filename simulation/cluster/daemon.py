@@ -43,7 +43,7 @@ from e2d.interfaces import (
     IGossipRing,
 )
 from e2d.model import ChildFailed, ChildState, NodeName, Serving, Starting
-from e2d.snapshots.changes.service import ChangeLogService
+from e2d.snapshots.writing.changes.service import ChangeLogService
 from e2d.support.jobs import JobRunner
 from e2d.support.loop_state import LoopState
 from simulation.cluster.backups import BackupContext, Backups, make_backups

@@ -21,13 +21,13 @@ from e2d.etcd.repair import SpaceRepair
 from e2d.interfaces import (
     IEtcdDataDirectory,
 )
-from e2d.snapshots.changes.recording import Recorder
-from e2d.snapshots.changes.service import ChangeLogService
-from e2d.snapshots.changes.upkeep import LogUpkeep
-from e2d.snapshots.claims import StoreClaims
-from e2d.snapshots.duties import SnapshotDuties
-from e2d.snapshots.log_reading import LogReader
-from e2d.snapshots.store_check import StoreCheck
+from e2d.snapshots.reading.change_log import LogReader
+from e2d.snapshots.reading.claims import StoreClaims
+from e2d.snapshots.reading.polling import StoreCheck
+from e2d.snapshots.writing.changes.recording import Recorder
+from e2d.snapshots.writing.changes.service import ChangeLogService
+from e2d.snapshots.writing.changes.upkeep import LogUpkeep
+from e2d.snapshots.writing.duties import SnapshotDuties
 from simulation.etcd.data_directory import FakeDataDirectory, FakeMount
 
 __all__ = ["REAL_PARTS", "DaemonParts"]

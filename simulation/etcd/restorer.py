@@ -41,8 +41,8 @@ from e2d.model import (
     SnapshotSource,
     SurvivorSource,
 )
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.log_reading import LogReader
+from e2d.snapshots.reading.change_log import LogReader
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from simulation.etcd.changes import StoreReplay
 from simulation.etcd.client import FakeEtcdClient
 from simulation.etcd.data_directory import EtcdData, FakeDataDirectory

@@ -29,14 +29,14 @@ from e2d.archive.segments import (
     fingerprint,
 )
 from e2d.model.changes import Change
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.log_reading import LogBroken, LogReader, name_of
+from e2d.snapshots.reading.change_log import LogBroken, LogReader, name_of
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.bbolt.test_page_check import checked
 from tests.archive.bbolt.test_writer import appended, rows_of
 from tests.archive.samples import DATABASE, REVISION
 from tests.options import examples
-from tests.snapshots.changes.logged import result
+from tests.snapshots.writing.changes.logged import result
 
 FOLDER = ClusterFolder(lineage="ab" * 8, generation=1, cluster_id=1)
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

@@ -13,9 +13,12 @@ __all__ = ["MUTANTS", "HistoryMutant"]
 
 _HISTORY, _HISTORIES = "archive.history", "archive.histories"
 _RETENTION = "archive.retention"
-_RECORDING, _UPKEEP = "snapshots.changes.recording", "snapshots.changes.upkeep"
-_LAST_WRITES = "snapshots.changes.last_writes"
-_UNLOGGED = "snapshots.unlogged"
+_RECORDING, _UPKEEP = (
+    "snapshots.writing.changes.recording",
+    "snapshots.writing.changes.upkeep",
+)
+_LAST_WRITES = "snapshots.writing.changes.last_writes"
+_UNLOGGED = "snapshots.writing.unlogged"
 
 _COPIED = (
     "archive.clock_steps",
@@ -23,7 +26,7 @@ _COPIED = (
     _HISTORIES,
     "archive.remains",
     _RETENTION,
-    *modules_in("snapshots", "encryption_keys", "changes.spool"),
+    *modules_in("snapshots", "reading.encryption_keys", "writing.changes.spool"),
     *modules_in("undo", "temporary_files"),
 )
 
@@ -62,7 +65,7 @@ MUTANTS = (
         "a pruned snapshot counts as vanished",
         ("false loss", "save, days", 2),
         (
-            "snapshots.inventory.comparison",
+            "snapshots.writing.vanished.comparison",
             "if old.name.version not in bases}",
             "if False}",
         ),
@@ -127,7 +130,7 @@ MUTANTS = (
     _mutant(
         "a step of the clock is stored only with a client's write",
         ("right time hidden", "leap", 2),
-        ("snapshots.changes.clock_watch", "await self._write(mark)", "pass"),
+        ("snapshots.writing.changes.clock_watch", "await self._write(mark)", "pass"),
     ),
     _mutant(
         "users that etcd does not tell count as unchanged",
@@ -189,7 +192,7 @@ MUTANTS = (
     _mutant(
         "any lineage in etcd is believed",
         ("no answer", "overwrite, save", 5),
-        ("snapshots.taking", "lambda: self._is_own(folder)", "lambda: True"),
+        ("snapshots.writing.taking", "lambda: self._is_own(folder)", "lambda: True"),
     ),
     # -- the wrong key
     _mutant(

@@ -11,10 +11,10 @@ __all__ = ["LOG_MUTANTS"]
 
 _CHAIN = "archive.change_log"
 _HISTORY = "archive.history"
-_READING = "snapshots.log_reading"
-_SERVICE = "snapshots.changes.service"
-_UPKEEP = "snapshots.changes.upkeep"
-_SURVEY = "snapshots.survey"
+_READING = "snapshots.reading.change_log"
+_SERVICE = "snapshots.writing.changes.service"
+_UPKEEP = "snapshots.writing.changes.upkeep"
+_SURVEY = "snapshots.reading.before_start"
 
 
 def _mutant(name: str, caught: tuple[str, int, str], *edits: Edit) -> RecoveryMutant:
@@ -89,8 +89,10 @@ LOG_MUTANTS = (
         ("log_handovers", 2, "hole"),
         (
             _SERVICE,
-            "return max(ends, key=lambda position: position.revision, default=snapshot)",
-            "return evolve(snapshot, revision=(await self._recorder.mark()).revision) if ends else snapshot",
+            "return max(ends, key=lambda position: position.revision,"
+            " default=snapshot)",
+            "return evolve(snapshot, revision=(await self._recorder.mark()).revision)"
+            " if ends else snapshot",
         ),
     ),
     _mutant(

@@ -31,20 +31,20 @@ _WITHDRAWING = "cluster.recovery.withdrawing"
 _OBSERVE = "convergence.observe"
 _STEPS = "convergence.recovery_steps"
 _FIRST_WRITE = "operations.first_write"
-_CHECK = "snapshots.store_check"
-_CLAIMS = "snapshots.claims"
-_SURVEY = "snapshots.survey"
-_READING = "snapshots.log_reading"
-_RECORDING = "snapshots.changes.recording"
-_LOG = "snapshots.changes.service"
-_UPKEEP = "snapshots.changes.upkeep"
+_CHECK = "snapshots.reading.polling"
+_CLAIMS = "snapshots.reading.claims"
+_SURVEY = "snapshots.reading.before_start"
+_READING = "snapshots.reading.change_log"
+_RECORDING = "snapshots.writing.changes.recording"
+_LOG = "snapshots.writing.changes.service"
+_UPKEEP = "snapshots.writing.changes.upkeep"
 
 _COPIED = (
     *COPIED,
     _FIRST_WRITE,
     _STEPS,
     "convergence.recovery_orders",
-    "snapshots.duties",
+    "snapshots.writing.duties",
     _CHECK,
     _CLAIMS,
     _SURVEY,
@@ -54,13 +54,13 @@ _COPIED = (
     "archive.histories",
     "archive.remains",
     "archive.retention",
-    "snapshots.contents",
-    "snapshots.fetching",
+    "snapshots.reading.contents",
+    "snapshots.reading.fetching",
     _READING,
     _RECORDING,
     _LOG,
     _UPKEEP,
-    "snapshots.changes.tidying",
+    "snapshots.writing.changes.tidying",
 )
 
 
@@ -95,7 +95,7 @@ def changed_parts(name: str, edits: tuple[Edit, ...]) -> DaemonParts:
         service=modules["convergence.service"].ConvergenceService,
         recovery=modules[_STEPS].RecoveryRunner,
         orders=modules["convergence.recovery_orders"].RecoveryOrders,
-        duties=modules["snapshots.duties"].SnapshotDuties,
+        duties=modules["snapshots.writing.duties"].SnapshotDuties,
         store_check=modules[_CHECK].StoreCheck,
         claims=modules[_CLAIMS].StoreClaims,
         change_log=modules[_LOG].ChangeLogService,

@@ -8,7 +8,7 @@ from tests.simulation.history_mutants import HistoryMutant
 from tests.simulation.trying import failures, some_seeds
 
 HISTORY, HISTORIES = "archive.history", "archive.histories"
-REMAINS, SURVEY = "archive.remains", "snapshots.survey"
+REMAINS, SURVEY = "archive.remains", "snapshots.reading.before_start"
 
 EDITS = {
     "restored from a part": [(SURVEY, "if heartbeats[folder] is None:", "if False:")],
@@ -18,7 +18,7 @@ EDITS = {
     "false alarm": [(HISTORIES, "(name.folder, name.revision) > (own", "() < (own")],
     "no witness": [(HISTORIES, "self.require_no_traces()", "pass")],
     "no warning": [
-        ("snapshots.fetching", "warning = _NO_HEARTBEAT", "warning = None"),
+        ("snapshots.reading.fetching", "warning = _NO_HEARTBEAT", "warning = None"),
         (HISTORIES, "if later and generation is None:", "if False:"),
     ],
     "less than is known": [

@@ -13,8 +13,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.archive.manifest import encode_heartbeat, heartbeat_path
 from e2d.archive.names import RESTORE_CLAIM
 from e2d.model import InstanceState
-from e2d.snapshots import heartbeats
-from e2d.snapshots.survey import unverified
+from e2d.snapshots.reading.before_start import unverified
+from e2d.snapshots.writing import heartbeats
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.stores import StoreFault
 from simulation.recovery.scenarios import HOURLY, HOURLY_SURVIVOR
@@ -276,5 +276,8 @@ class MutantTests(SynchronousTestCase):
     def test_stall_counts(self):
         """A store that hangs shows that the heartbeat stands still."""
         self.assert_caught(
-            "store_stalls_early", "watch.leave_out(", "float(", "snapshots.store_check"
+            "store_stalls_early",
+            "watch.leave_out(",
+            "float(",
+            "snapshots.reading.polling",
         )

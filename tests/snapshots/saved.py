@@ -21,12 +21,12 @@ from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import EtcdUnavailable, IByteSource
 from e2d.model import EtcdStart, EtcdStatus, InitialState, MemberID, NodeName
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.heartbeats import HeartbeatService, HeartbeatWriter
-from e2d.snapshots.inventory.check import InventoryCheck
-from e2d.snapshots.pruning import Pruner
-from e2d.snapshots.service import SnapshotService
-from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.writing.heartbeats import HeartbeatService, HeartbeatWriter
+from e2d.snapshots.writing.pruning import Pruner
+from e2d.snapshots.writing.scheduler import SnapshotService
+from e2d.snapshots.writing.taking import SnapshotSettings, SnapshotTaker
+from e2d.snapshots.writing.vanished.check import InventoryCheck
 from simulation.etcd.client import FakeEtcdClient
 from simulation.etcd.world import EtcdWorld
 from simulation.network.reactor import MemoryDaemonReactor

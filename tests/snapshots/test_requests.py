@@ -8,18 +8,18 @@ from attrs import evolve
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.cluster.recovery.two_clusters import RESTING_SECONDS
 from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
-from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.before_start import StoreSurvey
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.stores.remembering import (
     MAX_OBJECT_BYTES,
     MAX_OBJECTS,
     RememberingStore,
 )
-from e2d.snapshots.survey import StoreSurvey
 from simulation.snapshot_store import MemorySnapshotStore
-from tests.snapshots.changes.logged import result
-from tests.snapshots.changes.test_point_in_time import PointCase
 from tests.snapshots.saved import at_once
+from tests.snapshots.writing.changes.logged import result
+from tests.snapshots.writing.changes.test_point_in_time import PointCase
 
 
 class RequestCase(PointCase):

@@ -13,12 +13,12 @@ from e2d.archive.manifest import (
     heartbeat_path,
 )
 from e2d.cli.backups.options import point_lines
-from e2d.snapshots import generations
-from e2d.snapshots.fetching import SnapshotFetcher
-from tests.snapshots.changes.logged import result
-from tests.snapshots.changes.test_point_in_time import PointCase
-from tests.snapshots.changes.test_service import AWAY
+from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.writing import generations
 from tests.snapshots.saved import at_once
+from tests.snapshots.writing.changes.logged import result
+from tests.snapshots.writing.changes.test_point_in_time import PointCase
+from tests.snapshots.writing.changes.test_service import AWAY
 
 
 class AuthenticationTests(PointCase):

@@ -11,13 +11,14 @@ from twisted.logger import LogLevel
 
 from e2d.archive.retention import RetentionPolicy
 from e2d.interfaces import StoreError
-from e2d.snapshots import heartbeats, service
-from e2d.snapshots.drill import service as drills
-from e2d.snapshots.drill.room import Room
-from e2d.snapshots.fetching import SnapshotFetcher
+from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.drill import service as drills
+from e2d.snapshots.restoring.drill.room import Room
+from e2d.snapshots.writing import heartbeats
+from e2d.snapshots.writing import scheduler as service
 from tests.harness.trends import Sample, growth, table
 from tests.options import LONG
-from tests.snapshots.drill.test_service import PLENTY, DrillCase
+from tests.snapshots.restoring.drill.test_service import PLENTY, DrillCase
 from tests.snapshots.saved import Saving
 
 DAYS = 400 if LONG else 4

@@ -7,7 +7,7 @@ import signal
 from contextlib import contextmanager
 from pathlib import Path
 
-from e2d.snapshots.drill.room import free_room
+from e2d.snapshots.restoring.drill.room import free_room
 from tests.archive.bbolt.test_writer import rows_of
 from tests.harness.clusters import FORMING
 from tests.harness.disks import small_disk

@@ -8,8 +8,8 @@ from random import Random
 from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.change_log import LogName
 from e2d.archive.replay import Replay
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.log_reading import LogReader, append_checksum
+from e2d.snapshots.reading.change_log import LogReader, append_checksum
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.harness.bare import BareEtcd
 from tests.harness.histories import b64, rows, write_history
@@ -18,7 +18,7 @@ from tests.harness.load import Gateway
 from tests.harness.logged import LogCase
 from tests.harness.restores import command
 from tests.options import long
-from tests.snapshots.changes.logged import result
+from tests.snapshots.writing.changes.logged import result
 
 ROUNDS = 6
 ACTIONS = 300

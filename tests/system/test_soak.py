@@ -20,7 +20,7 @@ from threading import Event
 from typing import Any
 
 from e2d.archive.change_log import LogName
-from e2d.snapshots.changes.tidying import UPKEEP_SECONDS
+from e2d.snapshots.writing.changes.tidying import UPKEEP_SECONDS
 from e2d.tap.clock import wall_clock
 from tests.harness.children import resident_bytes
 from tests.harness.cluster_node import Node, Places

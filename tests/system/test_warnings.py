@@ -16,7 +16,7 @@ from tests.options import long, scaled
 
 WITHOUT_UPKEEP = """
 import runpy
-from e2d.snapshots.changes import tidying
+from e2d.snapshots.writing.changes import tidying
 tidying.UPKEEP_SECONDS *= 1000
 runpy.run_module("e2d", run_name="__main__")
 """

@@ -24,10 +24,10 @@ from e2d.cli.terminal import Failed, WrongUsage, echo, print_note, run_with_reac
 from e2d.config import needs
 from e2d.interfaces import EtcdError, SnapshotFailed, StoreError
 from e2d.interfaces.snapshot_store import Period
-from e2d.snapshots.contents import answer
-from e2d.snapshots.encryption_keys import SnapshotKeys, load_keys
-from e2d.snapshots.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.protection import Weakness
+from e2d.snapshots.reading.contents import answer
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
+from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.reading.protection import Weakness
 from e2d.snapshots.stores.as_of import store_as_of_time
 from e2d.status.text import printable
 
@@ -178,7 +178,7 @@ async def warn_of_missing(
 
 
 async def _warn_of_deleted(store: ISnapshotStore, point: Point | None) -> None:
-    from e2d.snapshots.stores.lost import deleted_after
+    from e2d.snapshots.reading.lost import deleted_after
 
     if point is not None and not point.is_replaced:
         doubt, elsewhere = await deleted_after(store, point.base, point.reached_at)
@@ -261,8 +261,8 @@ async def note_ways_back(
     """
     Print where else backups may be found, if the backup store is empty or lacks some.
     """
-    from e2d.snapshots.stores.lost import lacks_backups, look_elsewhere
-    from e2d.snapshots.survey import StoreSurvey
+    from e2d.snapshots.reading.before_start import StoreSurvey
+    from e2d.snapshots.reading.lost import lacks_backups, look_elsewhere
     from e2d.tap.backups.stores import make_copy_store, unmounted
 
     if reason := await pool.run(lambda: unmounted(store.url)):

@@ -16,7 +16,7 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.scratch.tools import ADDED_REVISIONS
 from e2d.interfaces import EtcdUnavailable, ISnapshotStore
 from e2d.model.etcd import parse_line
-from e2d.snapshots.fetching import Backup
+from e2d.snapshots.reading.fetching import Backup
 from e2d.snapshots.stores.listing import catalogue_in, heartbeat_in
 from e2d.status.sentences import RESTART_CLIENTS
 from e2d.status.text import printable

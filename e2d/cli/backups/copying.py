@@ -19,8 +19,8 @@ from e2d.cli.options import config_option
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_result, run_with_reactor
 from e2d.config import needs
 from e2d.config.sections.snapshot import Copy, other_scheme, url_problem
-from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.plugins import has_plugin, store_problem
+from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.stores.listing import catalogue_in
 from e2d.status.text import format_count
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
     from e2d.interfaces import IDaemonReactor
     from e2d.interfaces.snapshot_store import Period
-    from e2d.snapshots.copy.run import CopyRun
+    from e2d.snapshots.writing.copy.run import CopyRun
 
 _PARALLEL_TRANSFERS = 16
 
@@ -113,9 +113,9 @@ async def _run(
     *,
     back: bool,
 ) -> tuple[CopyRun, Point | None]:
-    from e2d.snapshots.copy.run import CopyRun
-    from e2d.snapshots.copy.transfers import Transfers
     from e2d.snapshots.stores.as_of import store_as_of_time
+    from e2d.snapshots.writing.copy.run import CopyRun
+    from e2d.snapshots.writing.copy.transfers import Transfers
     from e2d.tap.backups.stores import make_store_at, require_apart
 
     with access.store_threads(reactor) as pool:
@@ -157,7 +157,7 @@ def _check_age(run: CopyRun, interval: float) -> None:
 
     This makes a scheduled copy fail, since nothing else would report it.
     """
-    from e2d.snapshots.copy.service import allowed_lag
+    from e2d.snapshots.writing.copy.service import allowed_lag
     from e2d.tap.clock import wall_clock
 
     at = max((own.beat.written_at for own in run.folders if own.beat), default=None)

@@ -20,7 +20,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import SnapshotSource
-from e2d.snapshots.fetching import Backup, SnapshotFetcher, find_manifest
+from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher, find_manifest
 from e2d.status.text import format_time
 from e2d.tap.backups.stores import make_store
 from e2d.tap.threads import SnapshotThreads

@@ -17,12 +17,12 @@ from e2d.archive.names import SnapshotName
 from e2d.cli.terminal import print_lines
 from e2d.cli.text import Line, Tone
 from e2d.model import format_id
-from e2d.snapshots.contents import LogRuns, RevisionOf
+from e2d.snapshots.reading.contents import LogRuns, RevisionOf
 from e2d.status.json_form import Document
 from e2d.status.text import format_count, format_size, format_time, printable
 
 if TYPE_CHECKING:
-    from e2d.snapshots.fetching import Backup
+    from e2d.snapshots.reading.fetching import Backup
 
 
 def snapshot_document(name: SnapshotName, stored_bytes: int) -> Document:

@@ -46,9 +46,9 @@ from e2d.cli.terminal import (
 )
 from e2d.config import needs
 from e2d.interfaces import ISnapshotStore
-from e2d.snapshots.contents import compared_catalogues
-from e2d.snapshots.encryption_keys import load_keys
-from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.reading.contents import compared_catalogues
+from e2d.snapshots.reading.encryption_keys import load_keys
+from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.stores.objects import revision_of
 from e2d.status.text import printable
 from e2d.support.files import require_room_beside

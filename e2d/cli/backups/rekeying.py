@@ -26,7 +26,7 @@ from e2d.cli.terminal import (
 )
 from e2d.config import needs
 from e2d.interfaces import ISnapshotStore
-from e2d.snapshots.protection import Weakness
+from e2d.snapshots.reading.protection import Weakness
 from e2d.status.text import format_count, printable
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
     ) -> tuple[list[str], list[str]]:
         from twisted.internet.task import deferLater
 
-        from e2d.snapshots.rekeying import Rekeyer
+        from e2d.snapshots.writing.rekeying import Rekeyer
         from e2d.tap.clock import wall_clock
 
         async def wait(seconds: float) -> None:

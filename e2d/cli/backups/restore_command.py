@@ -31,7 +31,7 @@ from e2d.cli.terminal import (
 )
 from e2d.config import needs
 from e2d.interfaces import ObjectMissing
-from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
 from e2d.status.text import printable
 
 if TYPE_CHECKING:

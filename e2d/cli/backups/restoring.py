@@ -31,8 +31,8 @@ from e2d.interfaces import (
     JobFailed,
 )
 from e2d.model import GIVEN_FILE, ClusterID, Empty, Lost, Missing, SnapshotSource
-from e2d.snapshots.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.restore.work_directory import WorkDirectory
+from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.status.document import Status
 from e2d.status.json_form import Document
 from e2d.status.node_status import describe_data

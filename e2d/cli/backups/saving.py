@@ -27,7 +27,7 @@ from e2d.config import needs
 from e2d.interfaces import EtcdError, ISnapshotStore
 
 if TYPE_CHECKING:
-    from e2d.snapshots.taking import TakenSnapshot
+    from e2d.snapshots.writing.taking import TakenSnapshot
     from e2d.tap.threads import SnapshotThreads
 
 
@@ -45,7 +45,7 @@ def save(config: str | None, *, accept_loss: bool, as_json: bool) -> None:
 
     async def take(pool: SnapshotThreads, store: ISnapshotStore) -> TakenSnapshot:
         from e2d.cli.backups.agent import recognize
-        from e2d.snapshots.taking import as_failure
+        from e2d.snapshots.writing.taking import as_failure
         from e2d.tap.backups.building import make_taker
         from e2d.tap.etcd import make_client
 

@@ -50,9 +50,9 @@ from e2d.etcd.process.versions import LINES, RELEASES_URL
 from e2d.interfaces import SCRATCH_MEMBER, FirstMember, JobFailed
 from e2d.model import GIVEN_FILE, NodeName, RestoredData, RestoreRequest, SnapshotSource
 from e2d.model.etcd import MinorVersion, line_text, parse_line
-from e2d.snapshots.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.log_reading import append_checksum
-from e2d.snapshots.restore.work_directory import WorkDirectory
+from e2d.snapshots.reading.change_log import append_checksum
+from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.status.json_form import Document
 from e2d.status.sentences import RESTART_CLIENTS
 from e2d.status.text import format_size, printable

@@ -28,31 +28,31 @@ from e2d.interfaces import (
     ILoop,
     ISnapshotStore,
 )
-from e2d.snapshots.changes.database import DatabaseChanges
-from e2d.snapshots.changes.last_writes import UPLOAD_SECONDS, LastWrites
-from e2d.snapshots.changes.recording import BacklogLimit, Recorder
-from e2d.snapshots.changes.spool import Spool, Uploader
-from e2d.snapshots.changes.upkeep import LogUpkeep
-from e2d.snapshots.claims import StoreClaims
-from e2d.snapshots.drill.room import free_room
-from e2d.snapshots.drill.service import DrillService
-from e2d.snapshots.drill.workspace import remove_leftovers
-from e2d.snapshots.duties import SnapshotDuties
-from e2d.snapshots.encryption_keys import SnapshotKeys, load_keys
-from e2d.snapshots.heartbeats import (
+from e2d.snapshots.reading.change_log import LogWait
+from e2d.snapshots.reading.claims import StoreClaims
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
+from e2d.snapshots.reading.polling import StoreCheck
+from e2d.snapshots.reading.status_page import TimelineReader
+from e2d.snapshots.restoring.drill.room import free_room
+from e2d.snapshots.restoring.drill.service import DrillService
+from e2d.snapshots.restoring.drill.workspace import remove_leftovers
+from e2d.snapshots.restoring.work_directory import WorkDirectory
+from e2d.snapshots.stores.remembering import RememberingStore
+from e2d.snapshots.writing.changes.database import DatabaseChanges
+from e2d.snapshots.writing.changes.last_writes import UPLOAD_SECONDS, LastWrites
+from e2d.snapshots.writing.changes.recording import BacklogLimit, Recorder
+from e2d.snapshots.writing.changes.spool import Spool, Uploader
+from e2d.snapshots.writing.changes.upkeep import LogUpkeep
+from e2d.snapshots.writing.duties import SnapshotDuties
+from e2d.snapshots.writing.heartbeats import (
     HeartbeatService,
     HeartbeatWriter,
     heartbeat_interval,
 )
-from e2d.snapshots.inventory.check import InventoryCheck
-from e2d.snapshots.log_reading import LogWait
-from e2d.snapshots.restore.work_directory import WorkDirectory
-from e2d.snapshots.service import SnapshotService
-from e2d.snapshots.store_check import StoreCheck
-from e2d.snapshots.stores.remembering import RememberingStore
-from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
-from e2d.snapshots.timeline import TimelineReader
-from e2d.snapshots.waiting import BackupChecks
+from e2d.snapshots.writing.scheduler import SnapshotService
+from e2d.snapshots.writing.taking import SnapshotSettings, SnapshotTaker
+from e2d.snapshots.writing.vanished.check import InventoryCheck
+from e2d.snapshots.writing.waiting import BackupChecks
 from e2d.support.jobs import JobRunner
 from e2d.support.services import ResourceService
 from e2d.tap.backups.parts import BackupParts, Rechecks, store_warnings
@@ -69,8 +69,8 @@ from e2d.tap.threads import SnapshotThreads, StoreThreads
 
 if TYPE_CHECKING:
     from e2d.agent.duties import AgentDuties
-    from e2d.snapshots.changes.service import ChangeLogService
-    from e2d.snapshots.drill.trial import Drill
+    from e2d.snapshots.restoring.drill.trial import Drill
+    from e2d.snapshots.writing.changes.service import ChangeLogService
 
 
 def backup_parts(
@@ -285,7 +285,7 @@ def make_change_log(
     upkeep: LogUpkeep,
 ) -> ChangeLogService:
     """Create the service that backs up etcd's changes between snapshots."""
-    from e2d.snapshots.changes.service import ChangeLogService
+    from e2d.snapshots.writing.changes.service import ChangeLogService
 
     spool = Spool(_spool_directory(configuration))
     return ChangeLogService(
@@ -417,7 +417,7 @@ def make_drill(
     :param as_root: see ``make_tools``.
     """
     # Imported late, to keep it off the daemon's start.
-    from e2d.snapshots.drill.trial import Drill
+    from e2d.snapshots.restoring.drill.trial import Drill
     from e2d.tap.backups.tools import make_tools
 
     disk = directory if os.path.ismount(directory) else os.path.dirname(directory)

@@ -8,11 +8,11 @@ from e2d.archive.names import ClusterFolder
 from e2d.cluster.backups.snapshots import own_snapshot
 from e2d.config.configuration import Configuration
 from e2d.interfaces import ILoop
-from e2d.snapshots.copy.run import CopyRun
-from e2d.snapshots.copy.service import CopyService
-from e2d.snapshots.copy.transfers import Transfers
-from e2d.snapshots.duties import SnapshotDuties
 from e2d.snapshots.stores.wrappers import RateLimitedUpload
+from e2d.snapshots.writing.copy.run import CopyRun
+from e2d.snapshots.writing.copy.service import CopyService
+from e2d.snapshots.writing.copy.transfers import Transfers
+from e2d.snapshots.writing.duties import SnapshotDuties
 from e2d.tap.backups.retention import make_copy_retention
 from e2d.tap.backups.stores import (
     load_library,

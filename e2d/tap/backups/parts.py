@@ -27,25 +27,25 @@ from e2d.config.sections.snapshot import Snapshots
 from e2d.interfaces import Command, ILoop
 from e2d.model import ChangeLogState, StoreState
 from e2d.model.warning_codes import WarningCode
-from e2d.snapshots.changes.upkeep import LogUpkeep
-from e2d.snapshots.claims import StoreClaims
-from e2d.snapshots.drill.service import DrillService
-from e2d.snapshots.duties import SnapshotDuties
-from e2d.snapshots.heartbeats import HeartbeatService
-from e2d.snapshots.log_reading import LogWait
-from e2d.snapshots.service import SnapshotService
-from e2d.snapshots.store_check import StoreCheck
-from e2d.snapshots.stores.lost import copy_back, undelete
-from e2d.snapshots.taking import SnapshotTaker
-from e2d.snapshots.timeline import TimelineReader
-from e2d.snapshots.waiting import BackupChecks
+from e2d.snapshots.reading.change_log import LogWait
+from e2d.snapshots.reading.claims import StoreClaims
+from e2d.snapshots.reading.lost import copy_back, undelete
+from e2d.snapshots.reading.polling import StoreCheck
+from e2d.snapshots.reading.status_page import TimelineReader
+from e2d.snapshots.restoring.drill.service import DrillService
+from e2d.snapshots.writing.changes.upkeep import LogUpkeep
+from e2d.snapshots.writing.duties import SnapshotDuties
+from e2d.snapshots.writing.heartbeats import HeartbeatService
+from e2d.snapshots.writing.scheduler import SnapshotService
+from e2d.snapshots.writing.taking import SnapshotTaker
+from e2d.snapshots.writing.waiting import BackupChecks
 from e2d.status.report import ChangeLogReport, PlanReport, Report, SnapshotReport
 from e2d.status.warnings import StatusWarning, choices, coded
 from e2d.tap.feature import Feature
 
 if TYPE_CHECKING:
-    from e2d.snapshots.changes.service import ChangeLogService
-    from e2d.snapshots.copy.service import CopyService
+    from e2d.snapshots.writing.changes.service import ChangeLogService
+    from e2d.snapshots.writing.copy.service import CopyService
 
 _LATE_SECONDS = 30.0
 """

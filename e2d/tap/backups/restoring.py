@@ -19,7 +19,7 @@ from e2d.config.configuration import Configuration
 from e2d.etcd.process.command_line import EtcdSettings
 from e2d.interfaces import FirstMember, IDaemonReactor, IRestorer, ReportProgress
 from e2d.model import RestoredData, RestoreRequest
-from e2d.snapshots.restore.work_directory import WorkDirectory
+from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.tap.backups.tools import make_tools
 from e2d.tap.threads import SnapshotThreads
 
@@ -72,8 +72,8 @@ class LazyRestorer:
 
     @contextmanager
     def _restorer(self) -> Iterator[IRestorer]:
-        from e2d.snapshots.encryption_keys import load_keys
-        from e2d.snapshots.restore.restorer import Restorer
+        from e2d.snapshots.reading.encryption_keys import load_keys
+        from e2d.snapshots.restoring.restorer import Restorer
         from e2d.support.thread_calls import ThreadCalls
         from e2d.tap.backups.stores import make_store
 

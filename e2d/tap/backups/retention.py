@@ -16,10 +16,10 @@ from e2d.archive.retention import RetentionPolicy
 from e2d.config.configuration import Configuration
 from e2d.config.quantities import DAY
 from e2d.interfaces import ISnapshotStore, RemovalDenied, StoreError
-from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.pruning import Pruner
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.listing import backups_after
+from e2d.snapshots.writing.changes.upkeep import LogUpkeep, log_bases
+from e2d.snapshots.writing.pruning import Pruner
 from e2d.support.files import RunInPool
 from e2d.tap.clock import wall_clock
 

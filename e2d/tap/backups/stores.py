@@ -18,7 +18,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.sections.snapshot import CopyS3Options, other_scheme
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.plugins import open_plugin
-from e2d.snapshots.stores.azure_settings import URL, account_of
+from e2d.snapshots.stores.azure.settings import URL, account_of
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.stores.mounts import missing_mount
 from e2d.snapshots.stores.wrappers import LazyStore
@@ -59,7 +59,7 @@ def make_store(
         if other_scheme(url) is not None:
             return open_plugin(url, run_in_pool)
         # Imported late, since that takes 25 MB and a quarter of a second.
-        from e2d.snapshots.stores.s3 import open_s3_store
+        from e2d.snapshots.stores.s3.store import open_s3_store
 
         store = open_s3_store(url, configuration.snapshot, run_in_pool)
         return store if by_ranges else store.without_ranges()
@@ -142,7 +142,7 @@ def _canonical_location(configuration: Configuration, url: str) -> str:
         return os.path.join(os.path.realpath(_paths_of(url)[0]), "")
     if is_s3(url):
         with suppress(ImportError):  # the store's first use reports it
-            from e2d.snapshots.stores.s3_client import S3Location
+            from e2d.snapshots.stores.s3.client import S3Location
 
             options = at_url(configuration, url).snapshot.s3
             place = S3Location.from_url(url, options)
@@ -172,7 +172,7 @@ def load_library(url: str) -> None:
     """
     if is_s3(url):
         with suppress(ImportError):  # the store's first use reports it
-            import_module("e2d.snapshots.stores.s3")
+            import_module("e2d.snapshots.stores.s3.store")
 
 
 def _paths_of(url: str) -> tuple[str, str | None]:

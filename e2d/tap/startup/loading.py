@@ -102,4 +102,4 @@ def load_only(path: str | None, flags: Mapping[str, str]) -> None:
         import_module("e2d.tap.backups.building")
         import_module("e2d.etcd.client.http2")
         if is_s3(store):
-            import_module("e2d.snapshots.stores.s3")
+            import_module("e2d.snapshots.stores.s3.store")

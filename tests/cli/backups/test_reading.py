@@ -13,11 +13,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.archive.manifest import decode_manifest, encode_manifest
 from e2d.cli.backups import reading
 from e2d.interfaces import StoreError
-from e2d.snapshots import contents
-from e2d.snapshots.stores.s3_versions import BucketVersions
+from e2d.snapshots.reading import contents
+from e2d.snapshots.stores.s3.versions import BucketVersions
 from simulation.snapshot_store import MemorySnapshotStore
-from tests.snapshots.changes.logged import Logging, result
 from tests.snapshots.saved import at_once
+from tests.snapshots.writing.changes.logged import Logging, result
 
 
 class Bucket(MemorySnapshotStore):

@@ -27,7 +27,7 @@ from e2d.model import (
     StoreState,
 )
 from e2d.model.summary import LossCost
-from e2d.snapshots.drill.service import _time_percent
+from e2d.snapshots.restoring.drill.service import _time_percent
 from tests.cluster import restores
 from tests.cluster.backups.test_snapshots import saved_before, with_stores
 from tests.cluster.builders import (

@@ -21,7 +21,7 @@ from e2d.etcd.certs.rotator import CARotator
 from e2d.model.trust import RotationOrder, Stage
 from e2d.pki.issuing import certificate_pem, make_authority
 from e2d.pki.keys import KEY_TYPES, key_pem
-from e2d.snapshots.encryption_keys import load_keys
+from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.support.loop_state import LoopState
 from tests.cluster.builders import SERVING
 from tests.etcd.on_disk import at_once

@@ -19,7 +19,7 @@ from e2d.cli.version import etcd_version
 from e2d.discovery.aws.credentials import _search
 from e2d.etcd.process.binary import BinaryFinder
 from e2d.etcd.scratch.programs import ProgramRunner
-from e2d.snapshots.stores.s3_session import open_session
+from e2d.snapshots.stores.s3.session import open_session
 from e2d.support.programs import Outcome, run_program
 from tests.config.loading import loaded
 from tests.harness.cases import TestCase

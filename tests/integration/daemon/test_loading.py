@@ -53,13 +53,13 @@ NOT_CONFIGURED = {
     "e2d.etcd.certs",
     "e2d.hooks.command",
     "e2d.hooks.url",
-    "e2d.snapshots.changes.service",
+    "e2d.snapshots.writing.changes.service",
     "treq",
 }
 """TLS, S3, systemd, discovery, hooks and the change log."""
 
 RING_AND_BACKUPS = {
-    "e2d.snapshots.service",
+    "e2d.snapshots.writing.scheduler",
     "e2d.status.timeline",
     "e2d.swim",
     "zstandard",
@@ -74,7 +74,7 @@ NOT_IN_AN_AGENT = {
     "e2d.etcd.data.stage_check",
     "e2d.etcd.process.supervisor",
     "e2d.gossip",
-    "e2d.snapshots.restore.restorer",
+    "e2d.snapshots.restoring.restorer",
     "e2d.swim",
     "e2d.tap.composition",
     "treq",
@@ -145,7 +145,7 @@ class AgentLoadingTests(AgentTestCase):
         self.assertEqual(agent.get("/metrics")[0], 200)
         agent.stop()
         loaded = set(agent.root.joinpath("all").read_text().split())
-        self.assertIn("e2d.snapshots.drill.trial", loaded)
+        self.assertIn("e2d.snapshots.restoring.drill.trial", loaded)
         self.assertEqual(loaded & NOT_IN_AN_AGENT, set())
 
     def test_names(self) -> None:

@@ -16,7 +16,7 @@ from botocore.config import Config
 from twisted.internet import reactor  # noqa: TID251 - real threads
 from twisted.internet.defer import CancelledError, Deferred
 
-from e2d.snapshots.stores.s3_client import MultipartUpload
+from e2d.snapshots.stores.s3.client import MultipartUpload
 from e2d.tap.threads import StoreThreads
 from tests.harness.cases import TestCase
 from tests.harness.daemon import DaemonTestCase

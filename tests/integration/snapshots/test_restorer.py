@@ -1,4 +1,4 @@
-"""`e2d.snapshots.restore.restorer` restores snapshots with etcd's real programs."""
+"""`e2d.snapshots.restoring.restorer` restores snapshots with etcd's real programs."""
 
 from __future__ import annotations
 

@@ -14,8 +14,8 @@ from twisted.trial.unittest import SkipTest
 from e2d.config import HostFacts, load
 from e2d.interfaces import ORIGINAL, ISnapshotStore, StoredObject, StoreError
 from e2d.snapshots.stores import listing
-from e2d.snapshots.stores.s3 import open_s3_store
-from e2d.snapshots.stores.s3_client import S3Timeouts
+from e2d.snapshots.stores.s3.client import S3Timeouts
+from e2d.snapshots.stores.s3.store import open_s3_store
 from e2d.tap.threads import SnapshotThreads
 from simulation.contracts.driving import driven
 from tests.archive.test_retention import FOLDER

@@ -17,8 +17,8 @@ from twisted.logger import formatEvent, globalLogPublisher
 from twisted.trial.unittest import SkipTest
 
 from e2d.interfaces import StoreError
-from e2d.snapshots.stores.s3_client import S3Location, S3Timeouts, connect
-from e2d.snapshots.stores.s3_session import create_loader, open_session
+from e2d.snapshots.stores.s3.client import S3Location, S3Timeouts, connect
+from e2d.snapshots.stores.s3.session import create_loader, open_session
 from simulation.contracts.driving import driven
 from tests.config.loading import loaded
 from tests.docs.pages import blocks
@@ -103,7 +103,8 @@ class Instance:
             **NO_KEYS,
             "BOTO_CONFIG": os.devnull,
             "AWS_EC2_METADATA_DISABLED": "false",
-            "AWS_EC2_METADATA_SERVICE_ENDPOINT": f"http://127.0.0.1:{server.server_port}",
+            "AWS_EC2_METADATA_SERVICE_ENDPOINT":"
+            f" f"http://127.0.0.1:{server.server_port}",
         }
 
 

@@ -10,7 +10,7 @@ from e2d.archive.catalogue import catalogue_of
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.stores.objects import completing
-from e2d.snapshots.stores.s3_client import S3Timeouts
+from e2d.snapshots.stores.s3.client import S3Timeouts
 from simulation.contracts.driving import driven
 from tests.harness.s3_proxy import (
     FaultyProxy,

@@ -10,11 +10,11 @@ from urllib.parse import parse_qsl, unquote
 
 from e2d.archive.retention import RetentionPolicy
 from e2d.interfaces import ORIGINAL, StoredObject, StoreError
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.pruning import Pruner
-from e2d.snapshots.stores.s3 import open_s3_store
-from e2d.snapshots.stores.s3_client import S3Timeouts
-from e2d.snapshots.survey import StoreSurvey
+from e2d.snapshots.reading.before_start import StoreSurvey
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.stores.s3.client import S3Timeouts
+from e2d.snapshots.stores.s3.store import open_s3_store
+from e2d.snapshots.writing.pruning import Pruner
 from tests.config.loading import loaded
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.s3_server import CREDENTIALS

@@ -15,14 +15,16 @@ from e2d.archive.change_log import LogName
 from e2d.archive.manifest import heartbeat_path
 from e2d.interfaces.snapshot_store import Period
 from e2d.model import StoreAnswer
-from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.store_check import StoreCheck
-from e2d.snapshots.stores import as_of, lost, s3_versions, versions
+from e2d.snapshots.reading import lost
+from e2d.snapshots.reading.before_start import StoreSurvey
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.lost import look_elsewhere
+from e2d.snapshots.reading.polling import StoreCheck
+from e2d.snapshots.stores import as_of, versions
 from e2d.snapshots.stores.as_of import store_as_of_time
 from e2d.snapshots.stores.listing import outline_of
-from e2d.snapshots.stores.lost import look_elsewhere
 from e2d.snapshots.stores.objects import read_document
-from e2d.snapshots.survey import StoreSurvey
+from e2d.snapshots.stores.s3 import versions
 from simulation.contracts.driving import driven
 from tests.archive.test_retention import FOLDER
 from tests.harness.radosgw import radosgw_missing, shared_radosgw
@@ -198,8 +200,8 @@ class VersionTests(ProxiedTestCase):
     @driven
     async def test_search_among_markers(self) -> None:
         """It finds all but the log before each newest snapshot."""
-        self.patch(s3_versions, "SKIMMED", 6)
-        self.patch(s3_versions, "_MANY_DELETIONS", 1)
+        self.patch(versions, "SKIMMED", 6)
+        self.patch(versions, "_MANY_DELETIONS", 1)
         self.server.keep_versions(self.bucket)
         later = evolve(FOLDER, generation=2)
         log = [
@@ -223,9 +225,9 @@ class VersionTests(ProxiedTestCase):
     @driven
     async def test_where_markers_are(self) -> None:
         """A small folder's markers cost no more requests. A later folder's count."""
-        self.patch(s3_versions, "SKIMMED", 6)
-        self.patch(s3_versions, "_MANY_DELETIONS", 1)
-        self.patch(s3_versions, "_PLAIN_SEARCHES", 1)
+        self.patch(versions, "SKIMMED", 6)
+        self.patch(versions, "_MANY_DELETIONS", 1)
+        self.patch(versions, "_PLAIN_SEARCHES", 1)
         self.server.keep_versions(self.bucket)
         for _ in range(6):
             self.put(HEAD)

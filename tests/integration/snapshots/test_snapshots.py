@@ -13,7 +13,7 @@ from select import select
 
 from twisted.trial.unittest import SkipTest
 
-from e2d.snapshots.protection import Weakness
+from e2d.snapshots.reading.protection import Weakness
 from tests.harness.daemon import E2D, Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import newest, on_each_line

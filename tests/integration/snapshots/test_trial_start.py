@@ -12,7 +12,7 @@ from attrs import evolve
 from e2d.archive.bbolt.layout import parse_meta
 from e2d.interfaces import JobFailed
 from e2d.model import GIVEN_FILE, NodeName, RestoredData, RestoreRequest, SnapshotSource
-from e2d.snapshots.restore.work_directory import WorkDirectory
+from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.tap.backups.restoring import LazyRestorer
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import line_at_hand, newest, on_newest_line

@@ -1,4 +1,4 @@
-"""Tests of `e2d.snapshots.stores.azure_settings`."""
+"""Tests of `e2d.snapshots.stores.azure.settings`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.snapshots.stores.azure_settings import URL, settings_for
+from e2d.snapshots.stores.azure.settings import URL, settings_for
 
 FIRST = "az://first.blob.core.windows.net/backups/"
 

@@ -18,9 +18,9 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from e2d.interfaces import ORIGINAL, StoredObject, StoreError
 from e2d.model import StoreState
-from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.before_start import StoreSurvey
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.directory import DirectoryStore
-from e2d.snapshots.survey import StoreSurvey
 from tests.snapshots.saved import Saving
 from tests.snapshots.stores.contract import StoreContract
 

@@ -1,4 +1,4 @@
-"""Tests of `e2d.snapshots.stores.s3_client`, which send nothing."""
+"""Tests of `e2d.snapshots.stores.s3.client`, which send nothing."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from urllib3 import HTTPResponse
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.problems import ConfigurationError
-from e2d.snapshots.stores.s3_client import S3Location, S3Timeouts, connect
-from e2d.snapshots.stores.s3_session import create_loader
+from e2d.snapshots.stores.s3.client import S3Location, S3Timeouts, connect
+from e2d.snapshots.stores.s3.session import create_loader
 from tests.config.loading import loaded
 
 SPACE = "https://nyc3.digitaloceanspaces.com/backups/etcd/"

@@ -11,11 +11,11 @@ from twisted.logger import LogLevel
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import StoreError
-from e2d.snapshots.stores.s3_client import MultipartUpload
+from e2d.snapshots.stores.s3.client import MultipartUpload
 from e2d.snapshots.stores.stalls import StallWatch, WatchedUpload
 from tests.options import thorough
 from tests.snapshots.saved import INTERVAL
-from tests.snapshots.test_service import DAY, SavingCase
+from tests.snapshots.writing.test_scheduler import DAY, SavingCase
 
 HANGS = "memory:// hangs.* 5 s"
 

@@ -1,0 +1,1 @@
+"""Reads what a store holds: manifests, heartbeats, claims and the change log."""

@@ -1,0 +1,425 @@
+"""
+Reads what a node must know from the backup store before it creates or restores a
+cluster: the backups, the records of earlier bootstraps and restores, and the
+heartbeats. A heartbeat is an object that a cluster with quorum keeps rewriting.
+
+Note [A listing may lie]
+------------------------
+A listing may be old or incomplete, and look complete. So heartbeats are read by their
+names, for each cluster that anything in the store tells of, and each names its newest
+backup. If that one is not listed, no backup counts as the newest.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
+from math import inf
+
+from attrs import evolve, frozen
+
+from e2d.archive.catalogue import Catalogue
+from e2d.archive.change_log import LogObject
+from e2d.archive.contents import Contents, LogPart, Table
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.histories import MAX_WATCHED, Histories
+from e2d.archive.history import History
+from e2d.archive.manifest import ClusterHeartbeat, decode_heartbeat, heartbeat_path
+from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
+from e2d.archive.refusals import Incomplete, LogBroken, NotListed
+from e2d.archive.remains import Remains
+from e2d.cluster.etcd_keys import MAX_SIZE
+from e2d.interfaces import ORIGINAL, ISnapshotStore, ObjectMissing
+from e2d.model import (
+    NewestBackup,
+    RestoreClaim,
+    SnapshotSource,
+    StoreAnswer,
+    StoredCluster,
+    StoreState,
+)
+from e2d.snapshots.reading.claims import decode_founding_claim, decode_restore_claim
+from e2d.snapshots.reading.contents import answer
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.stores.listing import Outline, outline_of
+from e2d.snapshots.stores.objects import read_document
+
+Heartbeats = Mapping[ClusterFolder, bytes | None]
+"""
+The raw content of each cluster's status file (heartbeat) in the backup store; None for
+a cluster that has none.
+"""
+
+_MAX_SNAPSHOTS_TO_LIST = 200
+"""
+The maximum number of snapshots in a cluster's folder for which e2d lists the whole
+folder, in order to suggest another backup to restore.
+"""
+
+_LOG_LAG = timedelta(seconds=5)
+"""The time by which a change log may lag and still count as up to date."""
+
+
+@frozen
+class StoreSurvey:
+    """
+    Reads a snapshot store's backups, heartbeats and claims once.
+
+    A heartbeat is a file that a cluster keeps rewriting while it has quorum. A claim is
+    a file by which one bootstrap or restore excludes competing ones.
+
+    :param on_claim: called as soon as the claim of a restore is read. Those claims are
+        read first, starting with the latest.
+    """
+
+    _store: ISnapshotStore
+    _keys: SnapshotKeys
+    _on_claim: Callable[[RestoreClaim], None] = lambda _claim: None
+
+    async def run(self) -> tuple[StoreAnswer, Heartbeats]:
+        """
+        Read the snapshot store, and return a summary of its contents and each cluster's
+        heartbeat: the object that a running cluster keeps rewriting.
+
+        The summary does not say for how long heartbeats have been unchanged.
+
+        :raises StoreError: the store did not answer completely.
+        """
+        outline = await outline_of(self._store)
+        sizes = outline.sizes
+        claims = await self._claims(sizes)
+        has_original = await self._store.original() is not None
+        foundings = sorted(filter(FOUNDING_CLAIM.fullmatch, sizes))
+        if len(foundings) == len(sizes) and not has_original:
+            return await self._empty(foundings), {}
+        catalogue = await outline.catalogue()
+        heartbeats = await self._heartbeats(sizes, claims)
+        catalogue = evolve(catalogue, with_heartbeat=frozenset(heartbeats))
+        description = self._describe(catalogue, outline, has_original=has_original)
+        summary = StoreAnswer(
+            StoreState.HOLDS,
+            description,
+            claims=claims,
+            only_seals=self._keys.only_seals,
+        )
+        fetcher = SnapshotFetcher(self._store, self._keys)
+        contents = fetcher.contents(
+            catalogue, catalogue.log if outline.is_whole else None
+        )
+        logs = Table(partial(_log_part, outline, catalogue, contents))
+        contents = evolve(contents, logs=logs)
+        for folder, content in heartbeats.items():
+            contents.heartbeats[folder] = unverified(folder, content)
+            names = [
+                stored.name
+                for stored in catalogue.snapshots
+                if stored.name.folder == folder
+            ]
+            if outline.is_whole or len(names) > _MAX_SNAPSHOTS_TO_LIST:
+                contents.snapshots[folder] = names
+        with suppress(ArchiveError):
+            try:
+                await answer(Histories(contents).newest)
+            except LogBroken:  # the log of a live cluster has moved since the listing
+                contents = evolve(contents, logs=fetcher.contents(catalogue).logs)
+        summary = await answer(
+            partial(self._with_newest, summary, contents, heartbeats)
+        )
+        if has_original and not heartbeats and all(claim.proposal for claim in claims):
+            original = NewestBackup(source=SnapshotSource(ORIGINAL))
+            summary = evolve(summary, newest=original, doubt=None)
+        summary = await answer(partial(_with_clusters, summary, contents, heartbeats))
+        return summary, heartbeats
+
+    def _with_newest(
+        self, summary: StoreAnswer, contents: Contents, heartbeats: Heartbeats
+    ) -> StoreAnswer:
+        """
+        Return the summary of a snapshot store, completed with the newest backup that
+        can be restored, or with the reason why there is none.
+
+        :param heartbeats: the status files that clusters keep rewriting in the store
+            while they have quorum.
+        """
+        try:
+            newest = self._newest(contents, heartbeats, summary.claims)
+        except KeyMissing as error:
+            return evolve(summary, doubt=error.reason, advice=error.offer())
+        except ArchiveError as error:
+            return evolve(
+                summary,
+                doubt=error.failure.reason,
+                choices=Remains(contents).offered(error).failure.offers,
+                unlisted=error.name if isinstance(error, Incomplete) else None,
+                has_lost=isinstance(error, LogBroken | NotListed),
+            )
+        if newest is None:
+            lineage = next((f"{folder.lineage}/" for folder in heartbeats), None)
+            return evolve(
+                summary, doubt="there is no complete snapshot", unlisted=lineage
+            )
+        return evolve(summary, newest=newest)
+
+    async def _empty(self, foundings: Sequence[str]) -> StoreAnswer:
+        claims = [
+            decode_founding_claim(name, await read_document(self._store, name))
+            for name in foundings[-MAX_WATCHED:]
+        ]
+        return StoreAnswer(StoreState.EMPTY, foundings=tuple(claims))
+
+    def _describe(
+        self, catalogue: Catalogue, outline: Outline, *, has_original: bool
+    ) -> str:
+        number = len(catalogue.snapshots)
+        noun = "snapshot"
+        if not number and has_original:
+            return f"{self._store.url} is a snapshot written by Go e2d"
+        if not number:
+            number = len(outline.sizes)
+            noun = "object"
+        count = f"{number} {noun}{'' if number == 1 else 's'}"
+        at_least = "" if outline.is_whole else "at least "
+        if catalogue.unknown and not catalogue.snapshots:
+            count += f" (e2d did not write {catalogue.unknown[0][:100]!a})"
+        return f"{self._store.url} holds {at_least}{count}"
+
+    async def _claims(self, names: Iterable[str]) -> tuple[RestoreClaim, ...]:
+        claim_names = filter(RESTORE_CLAIM.fullmatch, names)
+        by_generation = sorted(claim_names, key=posixpath.basename)
+        claims: list[RestoreClaim] = []
+        for name in reversed(by_generation[-MAX_WATCHED:]):
+            content = await read_document(self._store, name)
+            claims.insert(0, decode_restore_claim(name, content, self._keys))
+            self._on_claim(claims[0])
+        return tuple(claims)
+
+    async def _heartbeats(
+        self, names: Iterable[str], claims: Iterable[RestoreClaim]
+    ) -> Heartbeats:
+        """
+        Read the heartbeats of the latest clusters in the snapshot store. A heartbeat is
+        a file that a cluster keeps rewriting while it has quorum.
+
+        Each is read by name, even if the store's listing omits it: see
+        Note [A listing may lie].
+
+        :param names: the listed file names, which show the clusters' folders.
+        :param claims: the records that restores left in the store, which may name
+            further clusters.
+        """
+        directories = {name.rpartition("/")[0] for name in names}
+        listed = set(filter(None, map(ClusterFolder.parse, directories)))
+        claimed = {
+            ClusterFolder(
+                lineage=proposal.lineage,
+                generation=proposal.generation,
+                cluster_id=proposal.cluster_id,
+            )
+            for claim in claims
+            if (proposal := claim.proposal) is not None and not claim.withdrawn
+        }
+        heartbeats: dict[ClusterFolder, bytes | None] = {}
+        by_generation = sorted(
+            listed | claimed, key=lambda folder: (folder.generation, folder)
+        )
+        for folder in by_generation[-MAX_WATCHED:]:
+            try:
+                heartbeats[folder] = await read_document(
+                    self._store, heartbeat_path(folder)
+                )
+            except ObjectMissing:
+                if folder in listed:
+                    heartbeats[folder] = None
+        return heartbeats
+
+    def _newest(
+        self, contents: Contents, heartbeats: Heartbeats, claims: Iterable[RestoreClaim]
+    ) -> NewestBackup | None:
+        """
+        The store's newest backup in e2d's own format; None if nothing shows that there
+        ever was one.
+
+        :param heartbeats: the files that clusters keep rewriting in the store while
+            they have quorum.
+        :param claims: the records that restores have left in the store.
+        :raises ArchiveError: it is not certain which backup is the newest.
+        """
+        histories = Histories(contents)
+        folders = contents.catalogue.folders
+        name = histories.newest_snapshot() if folders else None
+        generation = 0 if name is None else name.folder.generation
+        latest = histories.require_one_writer(generation)
+        if any(
+            claim.proposal is None and claim.generation > generation for claim in claims
+        ):
+            raise ArchiveError(
+                "the snapshot store has a record of a later restore, which e2d cannot"
+                " understand"
+            )
+        try:
+            for folder in latest:
+                self._check_signature(folder, heartbeats[folder])
+                histories.of(folder).newest_snapshot()
+        except KeyMissing as error:
+            if name is not None:  # the error of its manifest names all missing keys
+                histories.of(name.folder).manifest(name)
+            raise ArchiveError(error.reason) from None
+        if name is None:
+            histories.require_no_traces()
+            return None
+        point = histories.newest()
+        history = histories.of(name.folder)
+        manifest = history.manifest(point.base)
+        heartbeat = history.heartbeat
+        source = SnapshotSource(manifest.name)
+        if point.revision > manifest.revision:
+            source = SnapshotSource.up_to(manifest.name, point.revision)
+        begun = [folder for folder in latest if not contents.catalogue.is_stray(folder)]
+        _require_heartbeats(begun, heartbeats, source)
+        return NewestBackup(
+            warning=point.warning,
+            source=source,
+            lineage=name.folder.lineage,
+            cluster_id=name.folder.cluster_id,
+            cluster_name=manifest.cluster_name,
+            revision=point.revision,
+            taken_at=point.reached_at,
+            is_shared=heartbeat is not None and heartbeat.is_shared,
+        )
+
+    def _check_signature(self, folder: ClusterFolder, content: bytes | None) -> None:
+        """
+        Check the signature of a heartbeat, the status file that a serving cluster keeps
+        rewriting in the snapshot store.
+
+        :param content: the file's bytes; None if there is no such file, which is not an
+            error.
+        :raises ArchiveError: the heartbeat is not valid.
+        """
+        try:
+            if content is not None:
+                decode_heartbeat(content, folder, self._keys.required)
+        except ArchiveError as error:
+            raise error.about(heartbeat_path(folder)) from None
+
+
+async def _log_part(
+    outline: Outline, catalogue: Catalogue, contents: Contents, part: LogPart
+) -> Sequence[LogObject]:
+    """
+    Return the objects in a range of the change log, reusing a listing if possible.
+    """
+    if part.after < outline.log_after.get(part.folder, inf):
+        return await contents.logs.read(part)
+    own = (stored for stored in catalogue.log if stored.name.folder == part.folder)
+    return [stored for stored in own if stored.name.last > part.after]
+
+
+def _require_heartbeats(
+    folders: Iterable[ClusterFolder], heartbeats: Heartbeats, newest: SnapshotSource
+) -> None:
+    """
+    Raise `Incomplete` if a cluster's backup folder lacks its heartbeat, the file that a
+    running cluster keeps rewriting there. The store may then be only half copied.
+
+    See Note [Part of a store] in `e2d.archive.histories`.
+    """
+    for folder in folders:
+        if heartbeats[folder] is None:
+            raise Incomplete(
+                f"the snapshot store lacks the heartbeat {heartbeat_path(folder)}, as"
+                " an unfinished copy does, so later backups may be missing (a whole"
+                " store looks the same if its snapshots were only saved by hand with"
+                " e2d 1.1 or older, or copied by hand: then do not wait)",
+                max(newest.name, f"{folder}/"),
+            )
+
+
+def _with_clusters(
+    summary: StoreAnswer, contents: Contents, folders: Iterable[ClusterFolder]
+) -> StoreAnswer:
+    histories = Histories(contents)
+    return evolve(
+        summary,
+        rivals=tuple(rival.generation for rival in histories.rivals()),
+        clusters=tuple(_cluster(histories.of(folder)) for folder in folders),
+    )
+
+
+def _cluster(history: History) -> StoredCluster:
+    folder = history.folder
+    heartbeat = history.heartbeat
+    newest = history.last_listed
+    last = history.last_object
+    # Even a log that cannot be restored shows that a survivor is behind.
+    saved = history.last_revision
+    logged_at = last.ended_at if last else None
+    times = (_last_write_at(heartbeat, newest), logged_at)
+    saved_times = (newest.taken_at if newest else None, logged_at)
+    backup_at = max(filter(None, saved_times), default=None)
+    return StoredCluster(
+        lineage=folder.lineage,
+        generation=folder.generation,
+        cluster_id=folder.cluster_id,
+        voters=() if heartbeat is None else tuple(heartbeat.members),
+        instances=() if heartbeat is None else heartbeat.instances,
+        scopes=() if heartbeat is None else heartbeat.scopes,
+        size=min(heartbeat.size, MAX_SIZE) if heartbeat and heartbeat.size else None,
+        revision=max(heartbeat.revision if heartbeat else 0, saved),
+        backup_revision=saved,
+        backup_at=backup_at,
+        raft_term=0 if heartbeat is None else heartbeat.raft_term,
+        raft_index=0 if heartbeat is None else heartbeat.raft_index,
+        cluster_name=None if heartbeat is None else heartbeat.cluster_name,
+        interval=None if heartbeat is None else heartbeat.interval,
+        has_snapshot=newest is not None,
+        is_logged=_is_logged(history, backup_at),
+        last_write_at=max(filter(None, times), default=None),
+    )
+
+
+def _is_logged(history: History, saved_at: datetime | None) -> bool:
+    heartbeat = history.heartbeat
+    if heartbeat is None or saved_at is None:
+        return False
+    # The first heartbeat of a new writer does not tell of the log yet.
+    has_log = heartbeat.logged is not None or history.last_object is not None
+    is_whole = history.last_revision >= heartbeat.revision
+    return has_log and (is_whole or heartbeat.written_at - saved_at <= _LOG_LAG)
+
+
+def _last_write_at(
+    heartbeat: ClusterHeartbeat | None, newest: SnapshotName | None
+) -> datetime | None:
+    """
+    Estimate when a cluster was last written to; None if both arguments are None.
+
+    This is the time of the newest snapshot, unless the heartbeat shows later writes:
+    then it is the heartbeat's time. One later revision does not count, since e2d
+    records each snapshot in etcd.
+
+    :param heartbeat: the time and revision that the cluster regularly writes to the
+        snapshot store.
+    """
+    if newest is not None and (
+        heartbeat is None or heartbeat.revision <= newest.revision + 1
+    ):
+        return newest.taken_at
+    return None if heartbeat is None else heartbeat.written_at
+
+
+def unverified(folder: ClusterFolder, content: bytes | None) -> ClusterHeartbeat | None:
+    """
+    Decode a cluster's status file (heartbeat) from the backup store without checking
+    its signature; None if it is missing or damaged.
+
+    An operator who has lost the keys must still learn who the voters were.
+    """
+    try:
+        return None if content is None else decode_heartbeat(content, folder, ())
+    except ArchiveError:
+        return None

@@ -1,0 +1,479 @@
+"""
+Lists and reads the change log, the stored puts and deletes between snapshots, and
+applies it to a snapshot.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
+from functools import partial
+from io import BytesIO
+from math import inf
+from typing import BinaryIO
+
+from attrs import define, field
+
+from twisted.internet import defer
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from e2d.advice import Advice, Command
+from e2d.archive.bbolt.reader import BboltError
+from e2d.archive.change_log import (
+    LogName,
+    LogObject,
+    chain_from,
+    log_prefix,
+    replaceable,
+)
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.manifest import check_signature
+from e2d.archive.names import ClusterFolder
+from e2d.archive.refusals import LogBroken
+from e2d.archive.replay import OtherHistory, Replay
+from e2d.archive.segments import Header, Records, Segment, read_segments
+from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.protection import Warn, Weakness, examine
+from e2d.snapshots.stores.listing import PAGE, objects_below
+from e2d.snapshots.stores.objects import pieces_of, read_in_pool, read_up_to
+from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL, WIDE, CallsAhead
+from e2d.support.files import RunInPool
+
+MAX_LISTED = 200_000
+"""
+The maximum number of change log files to list from the snapshot store at once.
+
+Continuous backup writes that many in two days, unless they are merged into larger
+files. Their list takes about 60 MB.
+"""
+
+
+_ATTEMPTS = 3
+"""
+How many times to try reading the backed-up changes after one revision, when they are
+applied to a snapshot.
+
+A read can fail because a listed file of changes has since been merged into a larger
+file and deleted.
+"""
+
+_UNCHECKED = (
+    "e2d could not check that the later changes belong to this snapshot, because etcd"
+    " was compacted at revision {} and the check needs that revision from the log"
+)
+
+Wanted = Callable[[Header], bool]
+
+_WAIT_POLL_SECONDS = 0.25
+
+_WAIT_GRACE_SECONDS = 3.0
+"""
+Seconds to wait for a revision to reach the snapshot store, in addition to the interval
+at which the change log is written.
+
+If the store is unreachable, the changes are in the local upload queue by then.
+"""
+
+_WAIT_REST_SECONDS = 30.0
+"""
+Seconds for which e2d does not wait for a revision to be backed up, after one such wait
+has timed out.
+
+A database that is filling up cannot afford many such delays.
+"""
+
+
+async def list_log(
+    store: ISnapshotStore,
+    folder: ClusterFolder,
+    after: int = 0,
+    enough: Callable[[Sequence[LogObject]], bool] = lambda _found: False,
+) -> list[LogObject]:
+    """
+    List the objects of a cluster's change log that have revisions above ``after``.
+
+    :param enough: whether to stop after a page, given all that was found.
+    :raises StoreError: the store did not answer, or there are too many.
+    """
+    found: list[LogObject] = []
+    prefix = log_prefix(folder)
+    position = f"{prefix}{after + 1:020d}"
+    while len(found) <= MAX_LISTED:
+        page = await objects_below(store, prefix, position, PAGE)
+        inside = [stored for stored in page.objects if stored.name.startswith(prefix)]
+        for stored in inside:
+            name = LogName.parse(stored.name)
+            if name is not None:
+                found.append(LogObject(name, stored.size_bytes))
+        is_last_page = not page.more or len(inside) < len(page.objects)
+        if is_last_page or (found and enough(found)):
+            return found
+        position = inside[-1].name
+    raise StoreError(
+        Advice(
+            f"{store.url}: the change log has more than {MAX_LISTED} objects after one"
+            " snapshot: give e2d permission to delete objects there, or name a snapshot"
+            " from ",
+            Command("e2d snapshot list"),
+        )
+    )
+
+
+def any_object(found: Sequence[LogObject]) -> bool:
+    """
+    Whether a listing has found any file of the change log. Passed to `list_log`, this
+    stops the listing as soon as it has.
+    """
+    return bool(found)
+
+
+def reaching(revision: int) -> Callable[[Sequence[LogObject]], bool]:
+    """
+    Return a predicate that makes `list_log` stop once it has listed the change log file
+    that contains ``revision``.
+    """
+    return lambda found: any(
+        part.name.first <= revision <= part.name.last for part in found[-PAGE:]
+    )
+
+
+def name_of(first: Header, last: Header) -> LogName:
+    """
+    The name for a backup file of etcd's changes, given the headers of its first and
+    last batch of revisions.
+    """
+    return LogName(
+        folder=last.folder,
+        last=last.end.revision,
+        first=first.start.revision + 1,
+        ended_at=last.end.mark.ended_at.replace(microsecond=0),
+    )
+
+
+@define(eq=False, repr=False)
+class LogReader:
+    """
+    Reads a change log, the continuous backup of etcd's writes, from the snapshot store.
+    Checks the signatures and the order of its parts.
+
+    :param allow_unsigned: whether to accept parts that none of our keys has signed.
+    :param warn: called with each security weakness of the parts that were decrypted.
+    :param run_in_pool: processes the objects that `ahead` has downloaded. Without it,
+        nothing is downloaded in advance.
+    """
+
+    _store: ISnapshotStore
+    _keys: SnapshotKeys
+    _allow_unsigned: bool = False
+    _warn: Warn = lambda _subject, _weakness: None
+    _run_in_pool: RunInPool | None = None
+    _ahead: CallsAhead[LogName, bytes | None] | None = field(default=None, init=False)
+    _weaknesses: set[Weakness] = field(factory=set, init=False)
+    _last_key: tuple[str, bytes] = field(default=("", b""), init=False, repr=False)
+
+    @contextmanager
+    def ahead(self, objects: Iterable[LogObject], width: int = WIDE) -> Iterator[None]:
+        """
+        Prefetch change log files from the snapshot store, for a ``with`` block that
+        will `read` them in order.
+
+        :param width: the maximum number of concurrent downloads.
+        """
+        sizes = {
+            stored.name: stored.stored_bytes
+            for stored in objects
+            if 2 * stored.stored_bytes <= width * BYTES_PER_CALL  # others are streamed
+        }
+
+        async def download(name: LogName) -> bytes | None:
+            """
+            Download a file of the change log; None if it is longer than the store's
+            listing said, as can happen after a change of encryption keys.
+            """
+            read = partial(read_up_to, limit=sizes[name] + 1)
+            content = await self._store.read(str(name), read)
+            return content if len(content) <= sizes[name] else None
+
+        with closing(CallsAhead(download, sizes.items(), width)) as self._ahead:
+            yield
+
+    async def _consume(
+        self, name: LogName, consume: Callable[[BlockingReader], None]
+    ) -> None:
+        if self._run_in_pool and self._ahead and self._ahead.is_next(name):
+            content = await self._ahead.result(name)
+            if content is not None:
+                opened = partial(BytesIO, content)
+                return await read_in_pool(self._run_in_pool, opened, consume)
+        return await self._store.read(str(name), consume)
+
+    async def read(
+        self, name: LogName, take: Callable[[Segment], object], wanted: Wanted = bool
+    ) -> None:
+        """
+        Read a file of the backup change log, and call ``take`` with each segment, or
+        batch of etcd changes, in it.
+
+        :param take: runs in a thread.
+        :param wanted: selects the segments to read. It does not matter if the others
+            are signed with an unknown key.
+        :raises ArchiveError: the file is damaged; ``take`` has received the segments
+            before the damage.
+        :raises StoreError: the file could not be read.
+        """
+
+        def consume(reader: BlockingReader) -> None:
+            for segment in self.segments(name, pieces_of(reader), wanted):
+                try:
+                    take(segment)
+                except BboltError:
+                    # A bad row may be damage that shows only at the end of the payload.
+                    for _piece in segment.payload.pieces:
+                        pass
+                    raise
+
+        try:
+            await self._consume(name, consume)
+        finally:
+            for weakness in Weakness:
+                if weakness in self._weaknesses:
+                    self._weaknesses.remove(weakness)
+                    self._warn("a part of the change log", weakness)
+
+    def segments(
+        self, name: LogName, pieces: Iterator[bytes], wanted: Wanted = bool
+    ) -> Iterator[Segment]:
+        """
+        Parse a file of the backed-up change log into its batches of changes (segments),
+        and check that they match the file's name.
+
+        :param pieces: the file's bytes.
+        :param wanted: given a segment's header, returns whether to yield the segment.
+        """
+        first = last = None
+        try:
+            for segment in read_segments(pieces, partial(self._trust, wanted)):
+                _require_next(name, last, segment.header)
+                first = first or segment.header
+                last = segment.header
+                if wanted(segment.header):
+                    yield segment
+        except ArchiveError as error:
+            raise error.about(_title(name)) from None
+        if first is None or last is None or name_of(first, last) != name:
+            raise ArchiveError(
+                f"{_title(name)}: its last segment does not match its name"
+            )
+
+    def data_key(self, segment: Segment) -> bytes | None:
+        """
+        Return the key that decrypts one batch of changes (segment) of the change log;
+        None if the segment is not encrypted.
+
+        Many segments share one key.
+
+        :raises ArchiveError: none of the configured keys decrypts the segment, or its
+            header was changed.
+        """
+        key = self._unwrap(segment.header)
+        if key is not None or self._keys.encrypts or self._keys.misread_keys:
+            _, weaknesses = examine(segment.document, segment.header.keys, self._keys)
+            self._weaknesses.update(weaknesses)
+        return key
+
+    def _unwrap(self, header: Header) -> bytes | None:
+        if not header.keys:
+            return None
+        wrapped = json.dumps(header.keys)
+        last_wrapped, key = self._last_key
+        if wrapped != last_wrapped:
+            key = self._keys.opening_keys.unwrap(header.keys)
+            self._last_key = wrapped, key
+        return key
+
+    def open(self, segment: Segment) -> Iterator[Records]:
+        """
+        Decrypt and decode a change log segment. Blocks, and raises as `data_key` does.
+        """
+        return segment.open(self.data_key(segment))
+
+    async def examine_at(self, folder: ClusterFolder, revision: int) -> None:
+        """
+        Warn if the backed-up batch of changes that contains a revision is not properly
+        encrypted or signed.
+
+        Raises the same errors as `read`.
+        """
+        listed = await list_log(self._store, folder, revision - 1, reaching(revision))
+        for part in chain_from(listed, revision - 1)[:1]:
+            await self.read(
+                part.name,
+                self.data_key,
+                lambda header: header.start.revision < revision <= header.end.revision,
+            )
+
+    async def replay(self, replay: Replay, folder: ClusterFolder) -> None:
+        """
+        Replay a cluster's change log onto a snapshot, up to the target revision of
+        ``replay``.
+
+        :raises ArchiveError: a key is missing, or the log is `LogBroken`.
+        :raises StoreError: the store did not answer.
+        """
+        attempts = Counter[int]()  # at each revision: a backlog has many merges
+        while attempts[replay.revision] < _ATTEMPTS:
+            attempts[replay.revision] += 1
+            with suppress(ObjectMissing):
+                await self._follow(replay, folder)
+            if replay.revision == replay.target:
+                return
+        missing = f"revision {replay.revision + 1} is not in the store"
+        raise LogBroken(folder, replay.revision, missing)
+
+    async def _follow(self, replay: Replay, folder: ClusterFolder) -> None:
+        """List the change log once, and replay it up to the target or the first gap."""
+        listed = await list_log(
+            self._store, folder, replay.revision, reaching(replay.target)
+        )
+        for part in replaceable(listed, replay.revision, replay.target):
+            try:  # beforehand, since half a segment cannot be taken back
+                await self.read(
+                    part.name,
+                    lambda segment: deque(segment.payload.pieces, maxlen=0),
+                    replay.needs,
+                )
+            except ArchiveError:
+                listed.remove(part)
+        chain = chain_from(listed, replay.revision)
+        with self.ahead(part for part in chain if part.name.first <= replay.target):
+            for part in chain:
+                try:
+                    await self._apply(replay, part.name)
+                except KeyMissing:
+                    raise
+                except ArchiveError as error:
+                    if replay.revision < replay.target:
+                        raise LogBroken(folder, replay.revision, str(error)) from None
+                if replay.revision == replay.target:
+                    return
+
+    async def _apply(self, replay: Replay, name: LogName) -> None:
+        def apply(segment: Segment) -> None:
+            replay.apply(segment, self.data_key(segment))
+
+        try:
+            await self.read(name, apply, replay.needs)
+        except OtherHistory:
+            if not replay.may_lack_put:
+                raise
+            try:
+                await self._find_lost_put(replay, name.folder)
+            except ArchiveError as error:
+                raise error.about(_UNCHECKED.format(replay.revision)) from None
+            await self.read(name, apply, replay.needs)
+
+    async def _find_lost_put(self, replay: Replay, folder: ClusterFolder) -> None:
+        """
+        Read from the change log a put that compaction has removed from the snapshot
+        being restored.
+
+        The replay needs it to check that the log continues this snapshot. See Note [A
+        put that its own revision deletes] in `e2d.archive.replay`.
+        """
+        revision = replay.revision
+        listed = await list_log(self._store, folder, revision - 1, reaching(revision))
+        chain = chain_from(listed, revision - 1)
+        if not chain:
+            raise ArchiveError(
+                Advice(
+                    "it is not in the store; use a later snapshot if ",
+                    Command("e2d snapshot list"),
+                    " shows one",
+                )
+            )
+        await self.read(
+            chain[0].name,
+            lambda segment: replay.find_lost_put(self.open(segment)),
+            lambda header: header.start.revision < revision <= header.end.revision,
+        )
+
+    def _trust(
+        self, wanted: Wanted, header: Header, signed: Mapping[str, object]
+    ) -> None:
+        keys = self._keys
+        if not keys.trusted_keys:
+            return
+        try:
+            check_signature(signed, keys.trusted_keys)
+        except KeyMissing:
+            if keys.signing_keys and not self._allow_unsigned and wanted(header):
+                raise
+        except ArchiveError:
+            raise ArchiveError("a header was changed after it was signed") from None
+
+
+def _require_next(name: LogName, before: Header | None, header: Header) -> None:
+    start = header.start.revision
+    end = header.end.revision
+    if before is None:
+        follows = start + 1 == name.first
+    else:
+        follows = start <= before.end.revision < end
+    if header.folder != name.folder or not follows or end > name.last:
+        raise ArchiveError("a segment in it is missing, repeated or out of place")
+
+
+def _title(name: LogName) -> str:
+    return str(name).removeprefix(f"{name.folder}/")
+
+
+def append_checksum(file: BinaryIO) -> None:
+    """Append the SHA-256 that turns a database file into an etcd snapshot. Blocks."""
+    file.seek(0)
+    file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
+
+
+@define(eq=False, repr=False, kw_only=True)
+class LogWait:
+    """
+    Polls the backup store until an etcd revision has been backed up, by any node.
+
+    :param folder: returns the cluster's folder in the store; None if no node backs up
+        changes continuously.
+    :param interval: seconds between two uploads of changes.
+    """
+
+    _clock: IReactorTime
+    _store: ISnapshotStore
+    _folder: Callable[[], ClusterFolder | None]
+    _interval: float
+    _rests_until: float = field(default=-inf, init=False)
+
+    async def until_stored(self, revision: int) -> bool:
+        """
+        Wait some seconds for etcd's changes up to a revision to be backed up in the
+        snapshot store; return whether they were.
+        """
+        folder = self._folder()
+        if folder is None or self._clock.seconds() < self._rests_until:
+            return False
+        polling = Deferred.fromCoroutine(self._poll(folder, revision))
+        try:
+            await polling.addTimeout(self._interval + _WAIT_GRACE_SECONDS, self._clock)
+        except defer.TimeoutError:
+            self._rests_until = self._clock.seconds() + _WAIT_REST_SECONDS
+            return False
+        return True
+
+    async def _poll(self, folder: ClusterFolder, revision: int) -> None:
+        while True:
+            with suppress(StoreError):
+                if await list_log(self._store, folder, revision - 1, any_object):
+                    return
+            await deferLater(self._clock, _WAIT_POLL_SECONDS)

@@ -1,0 +1,264 @@
+"""
+Reads the snapshot store's listings and metadata files on demand for
+`e2d.archive.histories`, which works out what can be restored.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import closing, suppress
+from datetime import datetime
+from functools import partial
+from typing import TypeVar
+
+from attrs import define, evolve, field
+
+from e2d.archive.catalogue import Catalogue, StoredSnapshot
+from e2d.archive.change_log import MAX_PART_BYTES, LogName, LogObject
+from e2d.archive.contents import Contents, LogPart, Marks, Table, Unread
+from e2d.archive.database import AuthState
+from e2d.archive.errors import ArchiveError, LaterFormat
+from e2d.archive.history import first_base
+from e2d.archive.manifest import Manifest, decode_manifest
+from e2d.archive.names import SnapshotName
+from e2d.archive.segments import Segment
+from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
+from e2d.model import Revision
+from e2d.snapshots.reading.change_log import LogReader, list_log, reaching
+from e2d.snapshots.reading.claims import read_restore
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.stores.listing import (
+    PAGE,
+    all_catalogues,
+    heartbeat_in,
+    listed_as,
+    snapshots_in,
+)
+from e2d.snapshots.stores.objects import read_document
+from e2d.snapshots.stores.read_ahead import NARROW, CallsAhead
+
+_T = TypeVar("_T")
+
+_MAX_MANIFESTS_READ = 2000
+"""
+The most manifests that are read for one list of backups.
+
+Reading them takes some seconds if a request takes 50 ms.
+"""
+
+RevisionOf = Callable[[SnapshotName], Awaitable[Revision]]
+"""Reads the revision of a snapshot, which may be higher than its name says."""
+
+
+async def answer(question: Callable[[], _T]) -> _T:
+    """
+    Return the result of ``question``, a synchronous query about the backups. Whenever
+    it needs data that has not been read yet, read that from the store and call it
+    again.
+
+    See Note [Reading on demand] in `e2d.archive.contents`.
+
+    :raises ArchiveError: ``question`` raised it, or a stored file is not valid.
+    :raises StoreError: the store did not answer.
+    """
+    while True:
+        try:
+            return question()
+        except Unread as unread:
+            table = unread.table
+            key = unread.key
+        table[key] = await table.read(key)
+
+
+async def _skip_auth(_name: SnapshotName) -> None:
+    """Skip reading a snapshot's users and roles, for callers that do not need them."""
+
+
+def contents_of(
+    store: ISnapshotStore,
+    catalogue: Catalogue,
+    *,
+    log: Sequence[LogObject] | None = None,
+    reader: LogReader | None = None,
+    manifest: Callable[[SnapshotName], Awaitable[Manifest]] | None = None,
+    auth: Callable[[SnapshotName], Awaitable[AuthState | None]] = _skip_auth,
+) -> Contents:
+    """
+    Return a view of a store's backups that reads each file on demand.
+
+    By default no signatures are checked.
+
+    :param catalogue: the result of a search of the store.
+    :param log: the files of all change logs, if they are listed already.
+    :param reader: reads the timestamps in change log files.
+    :param manifest: reads a snapshot's manifest.
+    :param auth: reads the state of a snapshot's users and roles.
+    """
+
+    async def read_manifest(name: SnapshotName) -> Manifest | ArchiveError:
+        try:
+            if manifest is not None:
+                return await manifest(name)
+            return decode_manifest(await read_document(store, name.manifest), ())
+        except ObjectMissing as error:
+            return ArchiveError(str(error))
+        except ArchiveError as error:
+            return error
+
+    async def is_listed(name: SnapshotName) -> bool:
+        return await listed_as(store, name.folder, str(name)) is not None
+
+    return Contents(
+        catalogue=catalogue,
+        heartbeats=Table(partial(heartbeat_in, store)),
+        restores=Table(partial(read_restore, store)),
+        snapshots=Table(partial(snapshots_in, store)),
+        is_listed=Table(is_listed),
+        manifests=Table(read_manifest),
+        auth=Table(auth),
+        logs=Table(partial(_log_part, store, log)),
+        marks=Table(partial(_marks, reader or LogReader(store, SnapshotKeys()))),
+        ends=Table(partial(_last_readable_revision, LogReader(store, SnapshotKeys()))),
+    )
+
+
+async def _log_part(
+    store: ISnapshotStore, log: Sequence[LogObject] | None, part: LogPart
+) -> Sequence[LogObject]:
+    folder = part.folder
+    after = part.after
+    until = part.until
+    if log is not None:
+        own = (stored for stored in log if stored.name.folder == folder)
+        return [stored for stored in own if stored.name.last > after]
+    if isinstance(until, datetime):
+        return await list_log(store, folder, after, partial(_is_past, until))
+    if until is None:
+        return await list_log(store, folder, after)
+    return await list_log(store, folder, after, reaching(until))
+
+
+def _is_past(moment: datetime, found: Sequence[LogObject]) -> bool:
+    """
+    Whether a listing of the backed-up change log has reached files that end after
+    ``moment``.
+
+    All files in the last half page of the listing must do so, because a few may have
+    wrong times.
+    """
+    return all(part.name.ended_at > moment for part in found[-PAGE // 2 :])
+
+
+async def _marks(reader: LogReader, name: LogName) -> Marks:
+    marks = Marks()
+
+    def take(segment: Segment) -> None:
+        deque(segment.payload.pieces, maxlen=0)
+        marks.extend((segment.header.start.mark, segment.header.end.mark))
+        marks.last_revision = segment.header.end.revision
+
+    try:
+        await reader.read(name, take)
+    except ArchiveError as error:
+        if error.failure.cause.lacks_key:
+            raise
+        marks.damage = error
+    return marks
+
+
+async def _last_readable_revision(reader: LogReader, part: LogObject) -> int:
+    """
+    Return the last revision that can be read from a stored file of the change log.
+
+    A large file is assumed to be intact and is not downloaded, since nodes that wait
+    for an operator repeat this check every few seconds.
+    """
+    if part.stored_bytes <= MAX_PART_BYTES:
+        with suppress(ObjectMissing):  # merged since the listing
+            marks = await _marks(reader, part.name)
+            return marks.last_revision or part.name.first - 1
+    return part.name.last
+
+
+async def compared_catalogues(store: ISnapshotStore) -> AsyncIterator[Catalogue]:
+    """
+    List a store page by page, and check up to `_MAX_MANIFESTS_READ` snapshots against
+    their manifests.
+
+    A checked snapshot gets the manifest's revision, and is marked as damaged if the
+    manifest is invalid or the sizes differ. The check of a page ends at the first
+    failure of the store.
+    """
+
+    async def compare(stored: StoredSnapshot) -> StoredSnapshot:
+        try:
+            manifest = decode_manifest(
+                await read_document(store, stored.name.manifest), ()
+            )
+        except (ObjectMissing, LaterFormat):
+            return stored
+        except ArchiveError:
+            return evolve(stored, is_damaged=True)
+        sizes = manifest.stored_bytes, (manifest.replacement or manifest).stored_bytes
+        differs = stored.stored_bytes not in sizes
+        return evolve(stored, revision=manifest.revision, is_damaged=differs)
+
+    remaining = _MAX_MANIFESTS_READ
+    async for page in all_catalogues(store):
+        snapshots = list(page.snapshots)
+        plan = [(stored, 0) for stored in snapshots[:remaining]]
+        remaining -= len(plan)
+        with suppress(StoreError), closing(CallsAhead(compare, plan)) as calls:
+            for index in range(len(plan)):
+                snapshots[index] = await calls.result(snapshots[index])
+        yield evolve(page, snapshots=tuple(snapshots))
+
+
+@define
+class LogRuns:
+    """
+    Collects the unbroken ranges of revisions whose changes are backed up, from a sorted
+    listing of the snapshot store.
+    """
+
+    runs: list[LogName] = field(factory=list)
+    snapshots: deque[SnapshotName] = field(factory=lambda: deque(maxlen=10_000))
+
+    def add(self, catalogue: Catalogue) -> None:
+        """
+        Collect the snapshots and the change log's revision ranges from the next page of
+        a store's listing.
+        """
+        self.snapshots += [snapshot.name for snapshot in catalogue.snapshots]
+        for stored in catalogue.log:
+            run = stored.name
+            while self.runs and _touches(self.runs[-1], run):
+                before = self.runs.pop()
+                run = evolve(run, first=min(run.first, before.first))
+            self.runs.append(run)
+
+    async def restorable(
+        self, revision_of: RevisionOf
+    ) -> AsyncIterator[tuple[SnapshotName, LogName]]:
+        """
+        Yield each unbroken range of a change log, with the first snapshot that the
+        range can be replayed onto.
+
+        Revisions before that snapshot cannot be restored.
+        """
+        revisions = Table(revision_of)
+
+        async def base_of(run: LogName) -> SnapshotName | None:
+            own = [name for name in self.snapshots if name.folder == run.folder]
+            return await answer(partial(first_base, run, own, revisions))
+
+        plan = [(run, 0) for run in self.runs]
+        with closing(CallsAhead(base_of, plan, NARROW)) as bases:
+            for run in self.runs:
+                if base := await bases.result(run):
+                    yield evolve(base, revision=revisions[base]), run
+
+
+def _touches(before: LogName, run: LogName) -> bool:
+    return before.folder == run.folder and run.first <= before.last + 1

@@ -1,0 +1,629 @@
+"""Reads backups from a store, and turns them into what ``etcdctl`` would have saved."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from datetime import datetime
+from functools import cache, partial
+from typing import BinaryIO, TypeVar
+
+from attrs import evolve, field, frozen
+
+from e2d.advice import Advice, Command, filled
+from e2d.archive.bbolt.reader import BboltError
+from e2d.archive.bbolt.writer import open_for_writing
+from e2d.archive.catalogue import Catalogue
+from e2d.archive.change_log import LogObject
+from e2d.archive.contents import Contents
+from e2d.archive.database import AuthState
+from e2d.archive.errors import ArchiveError, KeyMissing, bad_snapshot
+from e2d.archive.histories import Histories
+from e2d.archive.history import Point
+from e2d.archive.manifest import (
+    Manifest,
+    decode_heartbeat,
+    decode_manifest,
+    heartbeat_path,
+)
+from e2d.archive.names import (
+    MANIFEST_SUFFIX,
+    SNAPSHOT_SUFFIX,
+    ClusterFolder,
+    SnapshotName,
+    is_snapshot_file,
+)
+from e2d.archive.packing import OpenedSnapshot, check_stored
+from e2d.archive.refusals import LogBroken, NotRestorable
+from e2d.archive.remains import Remains
+from e2d.archive.replay import Replay
+from e2d.interfaces import (
+    ORIGINAL,
+    BlockingReader,
+    ISnapshotStore,
+    ObjectMissing,
+    StoreError,
+)
+from e2d.model import Revision, SnapshotSource
+from e2d.model.store import SHARED_LOG
+from e2d.snapshots.reading.change_log import LogReader, append_checksum
+from e2d.snapshots.reading.contents import answer, contents_of
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.protection import Warn, Weakness, examine, log_weakness
+from e2d.snapshots.stores.listing import all_catalogues, catalogue_in, outline_of
+from e2d.snapshots.stores.objects import keys_in, pieces_of, read_document, revision_of
+from e2d.support.files import RunInPool, explain_error
+from e2d.support.temporary import new_file
+
+_T = TypeVar("_T")
+
+_NOT_FOUND = Advice(
+    "there is no snapshot {version} and no file of that name: see ",
+    Command("e2d snapshot list"),
+)
+
+_UNREADABLE_HEARTBEAT = (
+    "WARNING: the cluster's heartbeat in the store is unreadable. So e2d cannot check"
+    " whether later backups are missing, authentication was switched on, or a clone"
+    " also wrote to this change log."
+)
+
+_NO_HEARTBEAT = (
+    "WARNING: the store lacks the cluster's heartbeat (head.json), as an unfinished"
+    " copy does. Later backups may be missing."
+)
+
+_AFTER_ORIGINAL = "WARNING: the store also has parts of backups later than Go e2d's."
+
+_MAX_CANDIDATES = 8
+"""
+The maximum number of manifests to read in search of the one that describes a snapshot
+file.
+"""
+
+
+async def find_manifest(
+    store: ISnapshotStore, revision: int, snapshot_bytes: int
+) -> Manifest | None:
+    """
+    Find the manifest (the stored metadata) of the snapshot with this revision and size,
+    in order to describe a snapshot file; None if none is found.
+
+    The manifest's signature is not checked. Backups named after earlier revisions are
+    tried too, since the revision in a name may be lower than that of the snapshot.
+
+    :raises ArchiveError: a manifest is not valid.
+    :raises StoreError: the store did not answer.
+    """
+
+    def nearest(catalogue: Catalogue, others: list[SnapshotName]) -> list[SnapshotName]:
+        names = [*others, *(snapshot.name for snapshot in catalogue.snapshots)]
+        earlier = [name for name in names if name.revision <= revision]
+        return sorted(earlier, key=lambda name: -name.revision)[:_MAX_CANDIDATES]
+
+    async def matching(names: list[SnapshotName]) -> Manifest | None:
+        for name in names:
+            manifest = decode_manifest(await read_document(store, name.manifest), ())
+            if (manifest.revision, manifest.snapshot_bytes) == (
+                revision,
+                snapshot_bytes,
+            ):
+                return manifest
+        return None
+
+    outline = await outline_of(store)
+    found = await matching(nearest(await outline.catalogue(), []))
+    if found is not None or not outline.cut:
+        return found
+    # It may be among the older backups, which that search skips.
+    names: list[SnapshotName] = []
+    async for page in all_catalogues(store):
+        names = nearest(page, names)
+    return await matching(names)
+
+
+@frozen(kw_only=True)
+class Backup:
+    """
+    A backup that was chosen to be fetched, verified or restored.
+
+    :param title: the backup's name in messages.
+    :param object_name: the object that holds the snapshot.
+    :param manifest: None if Go e2d or ``etcdctl`` wrote the snapshot.
+    :param signed: whether one of our keys signed the manifest. If not, damage is
+        noticed, but not manipulation.
+    :param copied: whether the snapshot is a file outside of its store.
+    :param up_to: the revision up to which the change log is replayed; None for no log.
+    :param warning: a warning to show the operator before the backup is used.
+    """
+
+    title: str
+    object_name: str
+    manifest: Manifest | None
+    signed: bool = False
+    copied: bool = False
+    up_to: int | None = None
+    warning: str | None = None
+
+    @property
+    def etcd_version(self) -> str:
+        """The version of the member that sent the snapshot; empty if not known."""
+        return "" if self.manifest is None else self.manifest.etcd_version
+
+    @property
+    def source(self) -> SnapshotSource:
+        """The name that identifies this backup to a daemon with the same store."""
+        name = self.object_name if self.manifest is None else self.manifest.name
+        if self.up_to is None:
+            return SnapshotSource(name)
+        return SnapshotSource.up_to(name, self.up_to)
+
+    @property
+    def folder(self) -> ClusterFolder | None:
+        """The store folder of the cluster that was backed up; None if not known."""
+        name = None if self.manifest is None else SnapshotName.parse(self.manifest.name)
+        return None if name is None else name.folder
+
+
+async def _run_here(function: Callable[[], _T]) -> _T:
+    return function()
+
+
+@frozen
+class SnapshotFetcher:
+    """
+    Chooses, checks and fetches backups of a store.
+
+    :param keys: open the backups, and check the signatures of their manifests.
+    :param allow_unsigned: whether manifests need no signature by one of our keys. One
+        that is known to have been changed is refused all the same.
+    :param run_in_pool: runs work on local files, apart from the store's own threads.
+    :param warn: called with each weakness of a chosen backup, and of its change log.
+    """
+
+    store: ISnapshotStore
+    keys: SnapshotKeys
+    _allow_unsigned: bool = False
+    _run_in_pool: RunInPool = field(default=_run_here, kw_only=True)
+    _warn: Warn = field(factory=lambda: cache(log_weakness), kw_only=True)
+
+    def contents(
+        self, catalogue: Catalogue, log: Sequence[LogObject] | None = None
+    ) -> Contents:
+        """
+        Return a view of the store's backups that reads objects on demand, with our
+        decryption and signing keys.
+        """
+        return contents_of(
+            self.store,
+            catalogue,
+            log=log,
+            reader=self.log,
+            manifest=self.manifest,
+            auth=self._auth_in,
+        )
+
+    async def _auth_in(self, name: SnapshotName) -> AuthState | None:
+        backup = await self._named(str(name))
+        with suppress(ArchiveError):  # it is reported if that one is restored
+            return (await self._unpack(await self._settled(backup))).auth
+        return None
+
+    async def _settled(self, backup: Backup) -> Backup:
+        """
+        Return the backup with a manifest that matches the stored snapshot file.
+
+        If encrypting a snapshot for new keys was interrupted, its manifest describes
+        both the old and the new file.
+        """
+        if backup.manifest is None or backup.manifest.replacement is None:
+            return backup
+        stored_keys = await keys_in(self.store, backup.object_name)
+        return evolve(backup, manifest=backup.manifest.settled(stored_keys))
+
+    async def choose_point(
+        self,
+        wanted: int | datetime | None,
+        generation: int | None = None,
+        listed: Catalogue | None = None,
+    ) -> tuple[Backup, Point | None]:
+        """
+        Choose the backup that restores a revision, a time, or else the newest state.
+
+        :param listed: the whole store, if it has just been listed.
+        :return: the backup and the point that it restores; no point for Go e2d's
+            snapshot.
+        :raises ArchiveError: that state cannot be restored, with its users.
+        :raises StoreError: the store did not answer.
+        """
+        catalogue = listed or await catalogue_in(self.store)
+        if not (wanted or generation or catalogue.snapshots):
+            if catalogue.seen and await self.store.original() is None:
+                await answer(Histories(self.contents(catalogue)).newest)  # it raises
+            warning = _AFTER_ORIGINAL if catalogue.seen else None
+            return evolve(await self.choose(None), warning=warning), None
+        contents = self.contents(catalogue)
+        histories = Histories(contents)
+        try:
+            point = await answer(partial(histories.to_restore, wanted, generation))
+            histories.of(point.base.folder).require_whole(point.base)
+        except ArchiveError as error:
+            if wanted and isinstance(error, NotRestorable):  # it names the nearest
+                raise
+            if isinstance(wanted, datetime):
+                point = await answer(partial(histories.at, wanted, generation))
+                wanted = point.revision
+                generation = point.base.folder.generation
+            remains = Remains(contents, generation, wanted)
+            raise await answer(partial(remains.offered, error)) from None
+        return await self.up_to(point), point
+
+    async def offered(
+        self, error: ArchiveError, source: SnapshotSource
+    ) -> ArchiveError:
+        """
+        Extend a damaged backup's error with the nearest state that can be restored.
+        """
+        name = SnapshotName.parse(source.snapshot)
+        if name is not None:
+            with suppress(StoreError):
+                contents = self.contents(await catalogue_in(self.store))
+                until = source.revision or await revision_of(self.store, name)
+                remains = Remains(contents, name.folder.generation, until, name.version)
+                if isinstance(error, LogBroken):
+                    remains = Remains(contents, name.folder.generation, error.reached)
+                return await answer(partial(remains.offered, error))
+        return error
+
+    async def up_to(self, point: Point) -> Backup:
+        """Return the backup that restores a point in history, with any warnings."""
+        source = SnapshotSource.up_to(str(point.base), point.revision)
+        backup = await self.named(source.name)
+        try:
+            content = await read_document(self.store, heartbeat_path(point.base.folder))
+            heartbeat = decode_heartbeat(content, point.base.folder, ())
+            warning = SHARED_LOG if heartbeat.is_shared else None
+        except ObjectMissing:
+            warning = _NO_HEARTBEAT
+        except (ArchiveError, StoreError):
+            warning = _UNREADABLE_HEARTBEAT
+        warnings = " ".join(filter(None, (warning, point.warning)))
+        return evolve(backup, warning=warnings or None)
+
+    @property
+    def log(self) -> LogReader:
+        """
+        A reader for the store's change logs, with the same keys as for its snapshots.
+        """
+        return LogReader(
+            self.store, self.keys, self._allow_unsigned, self._warn, self._run_in_pool
+        )
+
+    async def choose(self, version: str | None) -> Backup:
+        """
+        Find the backup that an operator has named.
+
+        :param version: see `Catalogue.matching`; or ``original`` for Go e2d's snapshot.
+            None for the newest backup or, if there is none, Go e2d's.
+        :raises ArchiveError: there is none, or it is not clear which one is meant.
+        :raises StoreError: the store did not answer.
+        """
+        if version and version != ORIGINAL:
+            return await self.named(str(await self._find(version)))
+        catalogue = await catalogue_in(self.store)
+        may_be_original = version == ORIGINAL or (
+            version is None and not catalogue.snapshots
+        )
+        if may_be_original and await self.store.original() is not None:
+            return await self.named(ORIGINAL)
+        if version:
+            raise ArchiveError(filled(_NOT_FOUND, {"version": ascii(version)}))
+        histories = Histories(self.contents(catalogue))
+        return await self.named(str(await answer(histories.newest_snapshot)))
+
+    async def _find(self, version: str) -> SnapshotName:
+        """
+        Search the whole store for the one snapshot that matches an ID (version) given
+        by the operator.
+        """
+        found: list[SnapshotName] = []
+        async for catalogue in all_catalogues(self.store):
+            found += catalogue.matching(version)
+        if not found:
+            raise ArchiveError(filled(_NOT_FOUND, {"version": ascii(version)}))
+        if len(found) > 1:
+            raise ArchiveError(
+                f"{version!a} matches {len(found)} snapshots: give the full name"
+            )
+        return found[0]
+
+    async def named(self, full_name: str) -> Backup:
+        """
+        Find a backup by its name, without listing the snapshot store.
+
+        :param full_name: the snapshot's path in the store without its suffix,
+            optionally followed by ``@`` and a revision; see `SnapshotSource`.
+        :raises ArchiveError: there is no such backup, or its manifest is not valid.
+        :raises StoreError: its manifest could not be read.
+        """
+        return await self._examined(await self._named(full_name))
+
+    async def _named(self, full_name: str) -> Backup:
+        if full_name == ORIGINAL and await self.store.original() is not None:
+            return Backup(title=ORIGINAL, object_name=ORIGINAL, manifest=None)
+        source = SnapshotSource(full_name)
+        name = SnapshotName.parse(source.snapshot)
+        if name is None:
+            raise ArchiveError(
+                Advice(
+                    f"{self.store.url} has no snapshot {full_name[:200]!a}: see ",
+                    Command("e2d snapshot list"),
+                )
+            )
+        manifest = await self.manifest(name)
+        up_to = source.revision
+        if up_to is not None and up_to < manifest.revision:
+            raise ArchiveError(f"{name.version} is newer than revision {up_to}")
+        return Backup(
+            title=name.version,
+            object_name=name.snapshot,
+            manifest=manifest,
+            up_to=None if up_to == manifest.revision else up_to,
+        )
+
+    async def choose_file(self, name: str) -> Backup:
+        """
+        Choose as the backup a snapshot file that was copied out of its store, with its
+        manifest if that is in the same directory.
+
+        :param name: the name of the file. The store is its directory.
+        :raises ArchiveError: its manifest is not valid.
+        :raises StoreError: its manifest could not be read.
+        """
+        backup = Backup(title=name, object_name=name, manifest=None, copied=True)
+        if is_snapshot_file(name):
+            base = name.removesuffix(SNAPSHOT_SUFFIX)
+            with suppress(ObjectMissing):
+                manifest = await self._manifest(f"{base}{MANIFEST_SUFFIX}", base)
+                backup = evolve(backup, manifest=manifest)
+        return await self._examined(backup)
+
+    async def _examined(self, backup: Backup) -> Backup:
+        """
+        Check how a chosen backup is signed and encrypted, and warn of weaknesses.
+
+        These checks are too slow to make for every manifest.
+        """
+        manifest = backup.manifest
+        subject = f"snapshot {backup.title}"
+        if manifest is None:
+            if self.keys.encrypts:
+                self._warn(subject, Weakness.UNSIGNED)
+            return backup
+        try:
+            signed, weaknesses = await self._run_in_pool(
+                partial(examine, manifest.document, manifest.keys, self.keys)
+            )
+            backup = await self._settled(backup)
+            for weakness in weaknesses:
+                with suppress(KeyMissing):  # reading it will report that instead
+                    await self._run_in_pool(partial(self._require_key, backup.manifest))
+                    self._warn(subject, weakness)
+        except ArchiveError as error:
+            raise error.about(backup.title) from None
+        return evolve(backup, signed=signed)
+
+    async def manifest(self, name: SnapshotName) -> Manifest:
+        """
+        Read the manifest of a backup.
+
+        :raises ArchiveError: the manifest is not valid.
+        :raises StoreError: it could not be read.
+        """
+        return await self._manifest(name.manifest, str(name))
+
+    async def _manifest(self, object_name: str, name: str) -> Manifest:
+        """
+        Read a snapshot's manifest, and check its signature against our signing keys.
+
+        :param object_name: the manifest.
+        :param name: the name that the manifest must state, or the end of that name.
+        """
+        content = await read_document(self.store, object_name)
+        version = name.rpartition("-")[2]
+        try:
+            manifest = self._decode(content)
+        except ArchiveError as error:
+            raise error.about(version) from None
+        if not f"/{manifest.name}".endswith(f"/{name}"):
+            raise ArchiveError(
+                f"{version}: the manifest belongs to another snapshot; use another"
+                " snapshot"
+            )
+        return manifest
+
+    def _decode(self, content: bytes) -> Manifest:
+        if self.keys.trusted_keys:
+            try:
+                return decode_manifest(content, self.keys.trusted_keys)
+            except KeyMissing as error:
+                if self.keys.signing_keys and not self._allow_unsigned:
+                    raise self._all_missing(error, content) from None
+        return decode_manifest(content, ())
+
+    def _all_missing(self, to_check: KeyMissing, content: bytes) -> KeyMissing:
+        """
+        Extend the error about a backup's missing signing key if its decryption key is
+        missing too.
+
+        The operator can then supply both in one attempt.
+
+        :param to_check: the error about the signing key.
+        :param content: the backup's manifest.
+        """
+        try:
+            self._require_key(decode_manifest(content, ()))
+        except KeyMissing as to_open:
+            reason = f"{to_open.reason}; {to_check.reason}"
+            return KeyMissing(reason, to_open=True, to_check=True)
+        return to_check
+
+    def _require_key(self, manifest: Manifest | None) -> None:
+        if manifest is not None and manifest.keys:
+            self.keys.opening_keys.unwrap(manifest.keys)
+
+    def check_opens(self, backup: Backup) -> None:
+        """
+        Check by its manifest that one of the configured keys can decrypt a backup.
+
+        The check is skipped if this process cannot read one of the keys, since the
+        daemon may be able to.
+
+        :raises ArchiveError: no key can decrypt the backup.
+        """
+        try:
+            self._require_key(None if self.keys.missing else backup.manifest)
+        except ArchiveError as error:
+            raise error.about(backup.title) from None
+
+    async def verify(self, backup: Backup, progress: Callable[[int], None]) -> Revision:
+        """
+        Read a whole backup, and check everything that can be checked.
+
+        :param progress: called in a thread with the number of bytes read so far.
+        :return: the revision of the newest write in the backup.
+        :raises ArchiveError: the backup is damaged, or can't be opened.
+        :raises StoreError: it could not be read.
+        """
+        revision = (await self._unpack(backup, progress=progress)).revision
+        if backup.up_to is None or backup.folder is None:
+            return revision
+        await self.log.replay(Replay(None, revision, backup.up_to), backup.folder)
+        return Revision(backup.up_to)
+
+    async def fetch(
+        self, backup: Backup, output: str, progress: Callable[[int], None]
+    ) -> Revision:
+        """
+        Write the snapshot of a backup to a file, and check it as `verify` does.
+
+        The file only appears once it is complete. It has the time of the snapshot.
+
+        :param progress: also counts the bytes that the change log adds.
+        :raises StoreError: the backup could not be read, or the file not be written.
+        """
+        if os.path.lexists(output):
+            raise StoreError(
+                f"{output}: the file already exists: choose another output file"
+            )
+        directory, base = os.path.split(output)
+        if not base:
+            raise StoreError(
+                f"{output!a} is not a file name: give the path of the file to write"
+            )
+        if not os.path.isdir(directory or os.curdir):
+            raise StoreError(
+                f"{directory}: there is no such directory: create it first"
+            )
+        try:
+            with new_file(output) as file:
+                revision = await self.write(backup, file, progress)
+                if backup.up_to is not None:
+                    await self._run_in_pool(partial(append_checksum, file))
+                file.flush()
+                if backup.manifest is not None and backup.up_to is None:
+                    with suppress(OSError):  # not every file system allows it
+                        taken = backup.manifest.taken_at.timestamp()
+                        os.utime(file.fileno(), (taken, taken))
+        except OSError as error:
+            # Do not mention the temporary file in the message.
+            without_path = OSError(error.errno, error.strerror)
+            raise StoreError(explain_error(without_path, output, "write")) from None
+        return revision
+
+    async def fetch_unsynced(
+        self, backup: Backup, output: str, progress: Callable[[int], None]
+    ) -> Revision:
+        """
+        Write a backup's database to a scratch file, without syncing it to disk.
+
+        The caller deletes the file, also after a failure. If the change log was
+        replayed, the file lacks etcd's checksum, which would cost another pass.
+
+        :raises StoreError: the backup could not be read, or the file not be written.
+        """
+        try:
+            with create_private_file(output) as file:
+                return await self.write(backup, file, progress)
+        except OSError as error:
+            raise StoreError(explain_error(error, output, "write")) from None
+
+    async def write(
+        self, backup: Backup, file: BinaryIO, progress: Callable[[int], None]
+    ) -> Revision:
+        """
+        Write a backup's snapshot to an open file, and replay its change log onto it.
+
+        :return: the revision that the database has reached.
+        :raises OSError: the file could not be written.
+        """
+        revision = (await self._unpack(backup, file.write, progress)).revision
+        if backup.up_to is None or backup.folder is None:
+            return revision
+        try:
+            writer = await self._run_in_pool(partial(open_for_writing, file, progress))
+            replay = await self._run_in_pool(
+                partial(Replay, writer, revision, backup.up_to)
+            )
+            await self.log.replay(replay, backup.folder)
+            await self._run_in_pool(lambda: file.truncate(replay.finish()))
+        except BboltError as error:
+            raise ArchiveError(
+                f"{backup.title}: the snapshot is damaged: {error}; use another one"
+            ) from None
+        return Revision(backup.up_to)
+
+    async def _unpack(
+        self,
+        backup: Backup,
+        write: Callable[[bytes], object] = lambda _piece: None,
+        progress: Callable[[int], object] = lambda _done: None,
+    ) -> OpenedSnapshot:
+        manifest = backup.manifest
+
+        def consume(reader: BlockingReader) -> OpenedSnapshot:
+            pieces = pieces_of(reader)
+            if manifest is not None:
+                size = manifest.stored_bytes
+                sha256 = manifest.stored_sha256
+                pieces = check_stored(pieces, size, sha256)
+            keys = () if manifest is None else manifest.keys
+            opened = OpenedSnapshot(pieces, self.keys.opening_keys, keys)
+            done = 0
+            for piece in opened:
+                done += len(piece)
+                if manifest is not None and done > manifest.snapshot_bytes:
+                    raise _manifest_mismatch("more bytes")
+                write(piece)
+                progress(done)
+            if manifest is not None and done < manifest.snapshot_bytes:
+                raise _manifest_mismatch("fewer bytes")
+            if manifest is not None and opened.revision != manifest.revision:
+                raise _manifest_mismatch(f"revision {opened.revision}")
+            return opened
+
+        try:
+            return await self.store.read(backup.object_name, consume)
+        except ArchiveError as error:
+            raise error.about(backup.title) from None
+
+
+def create_private_file(path: str) -> BinaryIO:
+    """Create a file with mode 0600. Closing it stops any thread that writes to it."""
+    flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+    return open(os.open(path, flags, 0o600), "r+b")
+
+
+def _manifest_mismatch(content: str) -> ArchiveError:
+    return bad_snapshot(f"does not match its manifest: it holds {content}")

@@ -1,0 +1,369 @@
+"""
+Polls the snapshot store in the background, and tracks when each cluster last rewrote
+its heartbeat, the file that shows that it still has quorum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from datetime import datetime
+
+from attrs import define, evolve, field
+
+from twisted.internet.defer import succeed
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import ClusterHeartbeat
+from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.refusals import Alternative
+from e2d.interfaces import ISnapshotStore, StoreError
+from e2d.interfaces.deprecation import warn_deprecated
+from e2d.model import RestoreClaim, StoreAnswer, StoreState
+from e2d.model.store import Elsewhere
+from e2d.snapshots.reading.before_start import Heartbeats, StoreSurvey, unverified
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.lost import deleted_after, lacks_backups, look_elsewhere
+from e2d.support.services import start_logged
+
+CHECK_SECONDS = 10.0
+"""Seconds between two checks of a snapshot store that is empty or unreadable."""
+
+NOT_EMPTY_CHECK_SECONDS = 60.0
+"""
+Seconds between two checks of a snapshot store that is not empty. A node that waits to
+join a cluster usually finds the store in that state.
+"""
+
+EMPTY_VALID_SECONDS = 30.0
+"""
+Seconds for which a check that found the store empty stays valid: another node may write
+to the store.
+"""
+
+_VERSION_ATTEMPTS = 3
+"""
+How many times the listing of old object versions may fail before it is skipped.
+
+A server whose listing of old versions is broken must not prevent every restore.
+"""
+
+_STALLED_SECONDS = 5.0
+"""
+The maximum number of seconds that one slow check of the snapshot store adds to the time
+for which a cluster counts as silent.
+
+A cluster is silent while its status file (heartbeat) in the store does not change.
+"""
+
+_Times = Mapping[ClusterFolder, datetime]
+
+
+def _without_keys() -> Callable[[], Awaitable[SnapshotKeys]]:
+    warn_deprecated("StoreCheck without keys", "pass keys", stacklevel=4)
+    return lambda: succeed(SnapshotKeys())
+
+
+@define(eq=False, repr=False)
+class _HeartbeatWatch:
+    """
+    Tracks, on this node's clock, when each cluster's heartbeat changes. That is a file
+    in the snapshot store which a cluster keeps rewriting while it has quorum.
+
+    :ivar since: since when the store answers; None if it has just failed.
+    :ivar changed_at: when each heartbeat was first seen with its present content.
+    :ivar written_after: when each was last seen with its previous content. See
+        `StoredCluster`, also for ``alive_after``.
+    """
+
+    since: float | None = None
+    changed_at: dict[ClusterFolder, float] = field(factory=dict)
+    moved: set[ClusterFolder] = field(factory=set)
+    written_after: dict[ClusterFolder, float | None] = field(factory=dict)
+    alive_after: dict[ClusterFolder, float | None] = field(factory=dict)
+    _advanced_after: dict[ClusterFolder, float | None] = field(factory=dict)
+    _writes: dict[ClusterFolder, tuple[datetime | None, float]] = field(factory=dict)
+    _last: Mapping[ClusterFolder, object] = field(factory=dict)
+    _last_asked_at: float | None = None
+
+    def leave_out(self, seconds: float) -> None:
+        """
+        Do not count the seconds in which the snapshot store hung as time in which a
+        cluster failed to rewrite its sign of life (heartbeat) there.
+
+        The store may have hung for those clusters, too.
+        """
+        if self.since is not None and seconds > 0:
+            self.since += seconds
+            self.changed_at = {
+                folder: changed_at + seconds
+                for folder, changed_at in self.changed_at.items()
+            }
+
+    def update(self, stored: Heartbeats, asked_at: float, now: float) -> None:
+        """
+        Record the heartbeats just read from the snapshot store, and note which have
+        changed. A heartbeat is a file that a cluster keeps rewriting while it has
+        quorum.
+        """
+        # Whether one was signed again by ``rekey`` does not count.
+        heartbeats = {
+            folder: unverified(folder, stored[folder]) or stored[folder]
+            for folder in stored
+        }
+        known = heartbeats.keys() & self._last.keys()
+        same = {folder for folder in known if heartbeats[folder] == self._last[folder]}
+        self.moved = (self.moved & known) | (known - same)
+        if self.since is None:
+            # The old cluster may not have reached the store either.
+            self.since = now
+            self._last_asked_at = None
+            same = set()
+            self.alive_after.clear()
+        self.changed_at = {
+            folder: self.changed_at[folder] if folder in same else now
+            for folder in heartbeats
+        }
+        self.written_after = {
+            folder: self.written_after.get(folder)
+            if folder in same
+            else self._last_asked_at
+            for folder in known
+        }
+        self._note_life(_times(self._last), _times(heartbeats))
+        self._last = heartbeats
+        self._last_asked_at = asked_at
+
+    def note_write(
+        self, folder: ClusterFolder, written_at: datetime | None, now: float
+    ) -> float:
+        """
+        Remember the time of a cluster's last write, as the snapshot store reports it.
+
+        :param written_at: that time, by the cluster's own clock.
+        :return: when this node first saw that value, on the same clock as ``now``.
+        """
+        known, seen_at = self._writes.get(folder, (None, now))
+        if known != written_at:
+            seen_at = now
+        self._writes[folder] = (written_at, seen_at)
+        return seen_at
+
+    def _note_life(self, before: _Times, times: _Times) -> None:
+        """
+        Record which clusters are alive, judging by their heartbeats: timestamped
+        objects that running clusters keep rewriting in the snapshot store.
+
+        A cluster counts as alive when its timestamp advances. But if the timestamp is
+        no later than the newest in ``before``, the object may only have been copied
+        into the store. Then it must advance a second time.
+
+        :param before: each cluster's timestamp as it was known before this check.
+        :param times: each cluster's timestamp now.
+        """
+        for folder, written_at in times.items():
+            if written_at > before.get(folder, written_at):
+                is_new = written_at > max(before.values())
+                earlier = self._advanced_after.get(folder)
+                self.alive_after[folder] = self._last_asked_at if is_new else earlier
+                self._advanced_after[folder] = self._last_asked_at
+
+
+def _times(heartbeats: Mapping[ClusterFolder, object]) -> _Times:
+    return {
+        folder: heartbeat.written_at
+        for folder, heartbeat in heartbeats.items()
+        if isinstance(heartbeat, ClusterHeartbeat)
+    }
+
+
+@define(eq=False, repr=False, kw_only=True)
+class StoreCheck:
+    """
+    Checks in the background what the snapshot store holds, so that the node's control
+    loop never waits for the store.
+
+    :param on_change: called when a check's result differs from the previous one.
+    :param keys: loads the keys that check signatures.
+    :param copy: the second store, ``snapshot.copy.file``, to which backups are copied.
+    :param unmounted: returns a reason to suspect that the store's disk is not mounted,
+        or None; see `StoreAnswer.unmounted`.
+    """
+
+    _clock: IReactorTime
+    _store: ISnapshotStore
+    _on_change: Callable[[], None]
+    _keys: Callable[[], Awaitable[SnapshotKeys]] = field(factory=_without_keys)
+    _copy: ISnapshotStore | None = None
+    _unmounted: Callable[[], Awaitable[str | None]] | None = None
+    _log: Logger = field(factory=Logger)
+    _watch: _HeartbeatWatch = field(factory=_HeartbeatWatch, init=False)
+    _answer: StoreAnswer | None = field(default=None, init=False)
+    _answered_at: float = field(default=0.0, init=False)
+    _asked_at: float | None = field(default=None, init=False)
+    _asking: bool = field(default=False, init=False)
+    _elsewhere: Elsewhere = field(factory=Elsewhere, init=False)
+    _elsewhere_until: float = field(default=0.0, init=False)
+    _version_failures: int = field(default=0, init=False)
+
+    def current_answer(
+        self, max_age: float = NOT_EMPTY_CHECK_SECONDS
+    ) -> StoreAnswer | None:
+        """
+        Return the result of the last store check, if it is still valid.
+
+        Begins another check if one is due.
+
+        :param max_age: seconds after which a check is due at the latest.
+        """
+        now = self._clock.seconds()
+        state = None if self._answer is None else self._answer.state
+        if state is StoreState.EMPTY and now - self._answered_at >= EMPTY_VALID_SECONDS:
+            self._answer = None
+        pause = NOT_EMPTY_CHECK_SECONDS if state is StoreState.HOLDS else CHECK_SECONDS
+        due = self._asked_at is None or now - self._asked_at >= min(pause, max_age)
+        if due and not self._asking:
+            self._asked_at = now
+            self._asking = True
+            message = "Could not check the snapshot store because of a bug"
+            start_logged(self._update_answer(), self._log, message)  # type: ignore[unused-awaitable]
+        return self._answer
+
+    async def _update_answer(self) -> None:
+        try:
+            answer = await self._with_elsewhere(await self._check_store())
+        finally:
+            self._asking = False
+        before = self._answer
+        self._answer = answer
+        self._answered_at = self._clock.seconds()
+        if answer != before:
+            self._on_change()
+
+    async def _with_elsewhere(self, answer: StoreAnswer) -> StoreAnswer:
+        if not lacks_backups(answer):
+            return await self._unless_superseded(answer)
+        is_empty = answer.state is StoreState.EMPTY
+        # Only for an empty store does a decision depend on it.
+        if is_empty or self._clock.seconds() >= self._elsewhere_until:
+            elsewhere = await look_elsewhere(
+                self._store, self._copy, self._clock, answer
+            )
+            if elsewhere.unchecked not in (None, self._elsewhere.unchecked):
+                self._log.warn("e2d {unchecked}", unchecked=elsewhere.unchecked)
+            self._elsewhere = elsewhere
+            self._elsewhere_until = self._clock.seconds() + NOT_EMPTY_CHECK_SECONDS
+        return evolve(answer, elsewhere=self._elsewhere)
+
+    async def _unless_superseded(self, answer: StoreAnswer) -> StoreAnswer:
+        """
+        Return ``answer``, a summary of the snapshot store, without its newest backup if
+        that is outdated: the cluster had a successor, as after a restore, whose backups
+        were deleted.
+
+        This is checked only when the newest backup is in another folder than last time.
+        """
+        newest = answer.newest
+        name = SnapshotName.parse(newest.source.snapshot) if newest else None
+        last = self._answer
+        checked = last.newest.source.name if last and last.newest else ""
+        if not newest or not name or checked.startswith(f"{name.folder}/"):
+            return answer
+        doubt, elsewhere = await deleted_after(self._store, name, newest.taken_at)
+        self._version_failures = self._version_failures + 1 if elsewhere.failure else 0
+        if elsewhere.failure is not None:
+            if self._version_failures < _VERSION_ATTEMPTS:
+                return _unclear(elsewhere.failure, answer)
+            self._log.warn(
+                "Cannot check for deleted backups: {why}", why=elsewhere.failure
+            )
+            return answer
+        if doubt is None:
+            if elsewhere.unchecked not in (None, self._elsewhere.unchecked):
+                self._log.info("e2d {unchecked}", unchecked=elsewhere.unchecked)
+            self._elsewhere = elsewhere
+            self._elsewhere_until = 0.0
+            return answer
+        left = Alternative("what is left", generation=name.folder.generation).offer
+        return evolve(
+            answer, newest=None, doubt=doubt, choices=(left,), elsewhere=elsewhere
+        )
+
+    def _publish_claim(self, claim: RestoreClaim) -> None:
+        """
+        Tell the control loop at once about a restore's record that was read from the
+        snapshot store, since reading the rest of the store may hang.
+
+        This only applies while the store's state is still unclear.
+        """
+        before = self._answer or StoreAnswer(StoreState.UNCLEAR, is_partial=True)
+        if before.state is StoreState.UNCLEAR and claim not in before.claims:
+            self._answer = _with_claims(before, [claim])
+            self._on_change()
+
+    async def _check_store(self) -> StoreAnswer:
+        asked_at = self._clock.seconds()
+        watch = self._watch
+        claims: list[RestoreClaim] = []
+
+        def take_claim(claim: RestoreClaim) -> None:
+            claims.append(claim)
+            self._publish_claim(claim)
+
+        try:
+            # First, since the mount may arrive just after a listing that found nothing.
+            unmounted = await self._unmounted() if self._unmounted else None
+            survey = StoreSurvey(self._store, await self._keys(), take_claim)
+            answer, heartbeats = await survey.run()
+        except (StoreError, ArchiveError) as error:
+            watch.since = None
+            # A claim stops an old member, whatever became of the rest of the look.
+            return _with_claims(_unclear(str(error), self._answer), claims)
+        now = self._clock.seconds()
+        watch.leave_out(now - asked_at - _STALLED_SECONDS)
+        watch.update(heartbeats, asked_at, now)
+        assert watch.since is not None
+        clusters = (
+            evolve(
+                cluster,
+                moved=folder in watch.moved,
+                still_for=max(0.0, asked_at - watch.changed_at[folder]),
+                written_after=watch.written_after.get(folder),
+                alive_after=watch.alive_after.get(folder),
+                write_seen_at=watch.note_write(folder, cluster.last_write_at, now),
+            )
+            for folder, cluster in zip(heartbeats, answer.clusters, strict=True)
+        )
+        return evolve(
+            answer,
+            clusters=tuple(clusters),
+            unmounted=unmounted,
+            asked_at=asked_at,
+            watched_for=max(0.0, asked_at - watch.since),
+        )
+
+
+def _with_claims(answer: StoreAnswer, claims: Iterable[RestoreClaim]) -> StoreAnswer:
+    """
+    Add claims to the result of a check of the snapshot store.
+
+    A claim is a file with which a restore reserves the right to create a cluster's
+    successor. It replaces any claim to the same successor in ``answer``.
+    """
+    known = {
+        (claim.generation, claim.lineage): claim for claim in (*answer.claims, *claims)
+    }
+    return evolve(answer, claims=tuple(known[key] for key in sorted(known)))
+
+
+def _unclear(reason: str, last: StoreAnswer | None) -> StoreAnswer:
+    if last is None:
+        return StoreAnswer(StoreState.UNCLEAR, reason)
+    return StoreAnswer(
+        StoreState.UNCLEAR,
+        reason,
+        clusters=last.clusters,
+        claims=last.claims,
+        asked_at=last.asked_at,
+    )

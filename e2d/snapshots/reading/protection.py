@@ -1,0 +1,96 @@
+"""
+Finds out whether a backup lacks the encryption or signature that the configuration
+suggests.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from enum import Enum
+
+from twisted.logger import Logger
+
+from e2d.advice import Advice, Command
+from e2d.archive.errors import KeyMissing
+from e2d.archive.manifest import check_signature
+from e2d.archive.passphrase_signatures import is_signed_by_passphrase
+from e2d.archive.sealing import WrappedKey
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+
+
+class Weakness(Enum):
+    """A flaw in a backup's encryption or signature, which only causes a warning."""
+
+    UNPROTECTED = (
+        "is neither encrypted nor signed by a key of this node, although"
+        " snapshot.encryption is on: use it only if you trust everybody who can write"
+        " to the snapshot store"
+    )
+    UNENCRYPTED = "is not encrypted, although snapshot.encryption is on"
+    UNSIGNED = (
+        "has no signature that this node can check, so tampering may not be noticed"
+    )
+    MISREAD = Advice(
+        "depends on a passphrase file that e2d 1.1 or older misread: keep that file,"
+        " and run ",
+        Command("e2d snapshot rekey"),
+    )
+    MISREAD_SIGNER = Advice(
+        "is signed with a signing key file that is not plain UTF-8: follow the advice"
+        " of ",
+        Command("e2d config check"),
+        " to replace it",
+    )
+
+
+Warn = Callable[[str, Weakness], object]
+"""A callback that warns of a weakly protected backup, given its name and the flaw."""
+
+
+def log_weakness(subject: str, weakness: Weakness) -> None:
+    """Log a warning that a part of a backup is not properly encrypted or signed."""
+    Logger().warn("{subject} {weakness}", subject=subject, weakness=weakness.value)
+
+
+def examine(
+    document: Mapping[str, object], wrapped: Sequence[WrappedKey], keys: SnapshotKeys
+) -> tuple[bool, list[Weakness]]:
+    """
+    Check how a backup is signed and encrypted. Blocks.
+
+    :param document: a snapshot's manifest, or the header of a stored batch of etcd's
+        changes.
+    :param wrapped: the encrypted copies of the backup's data key; empty if the backup
+        is not encrypted.
+    :return: whether one of our keys or passphrases signed the document, and the ways in
+        which the backup is less protected than configured.
+    :raises ArchiveError: the document was changed after it was signed.
+    """
+    signed = _is_signed(document, keys.trusted_keys) or is_signed_by_passphrase(
+        document, wrapped, [phrase for phrase in keys.passphrases if not phrase.misread]
+    )
+    weaknesses = []
+    if keys.encrypts and not wrapped:
+        weaknesses.append(Weakness.UNENCRYPTED if signed else Weakness.UNPROTECTED)
+    elif keys.encrypts and not signed:
+        weaknesses.append(Weakness.UNSIGNED)
+    if _is_misread(wrapped, keys):
+        weaknesses.append(Weakness.MISREAD)
+    if keys.misread_keys and _is_signed(document, keys.misread_keys):
+        weaknesses.append(Weakness.MISREAD_SIGNER)
+    return signed, weaknesses
+
+
+def _is_signed(document: Mapping[str, object], keys: Sequence[bytes]) -> bool:
+    try:
+        check_signature(document, keys)
+    except KeyMissing:
+        return False
+    return True
+
+
+def _is_misread(wrapped: Sequence[WrappedKey], keys: SnapshotKeys) -> bool:
+    if not any(phrase.misread for phrase in keys.passphrases):
+        return False
+    fitting = (phrase for phrase in keys.passphrases if phrase.opens(wrapped))
+    return next((phrase.misread for phrase in fitting), False)

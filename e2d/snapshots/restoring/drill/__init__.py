@@ -1,0 +1,1 @@
+"""Runs drills, which test backups by restoring them into a scratch etcd."""

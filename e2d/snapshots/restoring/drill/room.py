@@ -1,0 +1,149 @@
+"""
+Estimates the disk space and memory that a test restore of a backup needs, and measures
+how much is available.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+from attrs import frozen
+
+from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.snapshots.restoring.work_directory import LOG_BYTES
+from e2d.support.files import ETCD_RESERVE_BYTES
+
+_MIB = 1024 * 1024
+
+_ETCD_BYTES = 128 * _MIB
+"""The bytes of memory that a scratch etcd needs without any keys."""
+
+_BYTES_PER_KEY = 400
+"""The bytes of memory that etcd needs for each key in its index: see docs/drill.rst."""
+
+
+@frozen
+class _CgroupFiles:
+    """
+    The places in which one version of cgroups reports its memory limit and usage.
+
+    :param line: the pattern of the group's line in ``/proc/self/cgroup``.
+    :param mount: the mount point, below ``/sys/fs/cgroup``.
+    :param used_line: the line of ``memory.stat`` for memory without the page cache.
+    """
+
+    line: str
+    mount: str
+    limit_file: str
+    used_line: str
+
+
+_CGROUP_V2 = _CgroupFiles("0:", "", "memory.max", "anon")
+_CGROUP_V1 = _CgroupFiles(r"\d+:memory", "memory", "memory.limit_in_bytes", "total_rss")
+
+
+class DrillSkipped(Exception):
+    """A restore drill can't run here and now. That says nothing about the backup."""
+
+
+class NoEtcdToDrill(DrillSkipped):
+    """A restore drill is skipped because an agent's machine has no suitable etcd."""
+
+
+@frozen(kw_only=True)
+class Room:
+    """
+    An amount of disk space and memory, either free or needed.
+
+    :param memory_bytes: None if the system does not say.
+    """
+
+    disk_bytes: int
+    memory_bytes: int | None
+
+    def require(self, needed: Room) -> None:
+        """
+        Raise `DrillSkipped` if less disk or memory is free than a test restore of a
+        backup needs.
+        """
+        for resource, free, need in [
+            ("disk", self.disk_bytes, needed.disk_bytes),
+            ("memory", self.memory_bytes, needed.memory_bytes),
+        ]:
+            if free is not None and need is not None and free < need:
+                raise DrillSkipped(
+                    Advice(
+                        f"a restore drill needs {need // _MIB} MiB of free {resource},"
+                        f" but only {max(0, free) // _MIB} MiB are free: add"
+                        f" {resource}, or run ",
+                        Command("e2d snapshot verify --drill", where=ELSEWHERE),
+                        " on another machine",
+                    )
+                )
+
+
+_RESERVED_MEMORY_BYTES = 64 * _MIB
+
+RESERVE = Room(disk_bytes=ETCD_RESERVE_BYTES, memory_bytes=_RESERVED_MEMORY_BYTES)
+"""
+The disk space and memory that a test restore of a backup always leaves to the node's
+own etcd.
+"""
+
+
+def room_to_restore(database_bytes: int) -> Room:
+    """
+    The disk space and memory needed for a test restore of a database of this size.
+
+    The disk must hold the snapshot, its restored copy, and a defragmentation of the
+    node's etcd.
+    """
+    return Room(
+        disk_bytes=3 * database_bytes + LOG_BYTES + RESERVE.disk_bytes,
+        memory_bytes=room_to_boot(0).memory_bytes,
+    )
+
+
+def room_to_boot(keys: int) -> Room:
+    """The disk space and memory needed to start etcd with this many key revisions."""
+    return Room(
+        disk_bytes=LOG_BYTES + RESERVE.disk_bytes,
+        memory_bytes=_ETCD_BYTES + keys * _BYTES_PER_KEY + _RESERVED_MEMORY_BYTES,
+    )
+
+
+def free_room(directory: str, root: Path = Path("/")) -> Room:
+    """
+    Measure a file system, and the memory of the host and of e2d's cgroups. Blocks.
+
+    :param root: where ``proc`` and ``sys`` are.
+    :raises OSError: the directory can't be used.
+    """
+    return Room(
+        disk_bytes=shutil.disk_usage(directory).free,
+        memory_bytes=min(_free_memory(root), default=None),
+    )
+
+
+def _free_memory(root: Path) -> Iterator[int]:
+    if available := _find(root / "proc/meminfo", r"MemAvailable: +(\d+) kB"):
+        yield int(available) * 1024
+    for files in (_CGROUP_V2, _CGROUP_V1):
+        own = Path(_find(root / "proc/self/cgroup", f"{files.line}:/(.*)") or "")
+        for group in (own, *own.parents):
+            directory = root / "sys/fs/cgroup" / files.mount / group
+            limit = _find(directory / files.limit_file, r"(\d+)")
+            used = _find(directory / "memory.stat", rf"{files.used_line} (\d+)")
+            if limit and used:
+                yield int(limit) - int(used)
+
+
+def _find(path: Path, line: str) -> str | None:
+    try:
+        match = re.search(f"^{line}$", path.read_text(errors="replace"), re.MULTILINE)
+    except OSError:
+        return None
+    return None if match is None else match[1]

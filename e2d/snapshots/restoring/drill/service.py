@@ -1,0 +1,419 @@
+"""
+Starts drills (test restores of backups) when they are due, and records their results in
+etcd.
+
+A drill has the etcd member hash its keys. It then restores the newest snapshot, and
+replays the backed-up change log up to the revision of that hash. Without a change log,
+or if the hashes cannot be compared, the drill takes a snapshot of its own. So the
+member need not hash its keys for every regular snapshot.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import datetime
+from functools import partial
+from math import ceil
+from typing import TYPE_CHECKING
+
+from attrs import define, evolve, field
+
+from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import TimeoutError as DeferredTimeout
+from twisted.logger import Logger
+
+from e2d.advice import Advice, converted, cut
+from e2d.archive.names import SnapshotName
+from e2d.cluster.backups.change_log import (
+    RESTORE_START_SECONDS,
+    expected_restore_seconds,
+)
+from e2d.cluster.backups.drills import DrillSchedule, DrillView, drill_warnings
+from e2d.cluster.etcd_keys import DRILL, DrillRecord, LastSnapshot, encode_drill
+from e2d.cluster.quota import disk_seconds
+from e2d.interfaces import (
+    EtcdError,
+    IEtcdClient,
+    JobFailed,
+    ReportProgress,
+    SnapshotFailed,
+    StoreError,
+)
+from e2d.model import JobKind, JobProgress
+from e2d.snapshots.restoring.drill.room import DrillSkipped, NoEtcdToDrill
+from e2d.snapshots.writing.scheduler import SnapshotService
+from e2d.status.report import DrillReport
+from e2d.support.jobs import STOP_SECONDS, JobRunner
+from e2d.support.repeats import problem_kind
+from e2d.support.services import PeriodicService
+
+if TYPE_CHECKING:
+    from e2d.snapshots.restoring.drill.trial import Drill, DrillResult
+
+
+POLL_SECONDS = 1.0
+"""
+Seconds between checks of whether a restore drill is due.
+
+A check contacts neither etcd nor the store.
+"""
+
+RECORD_RETRY_SECONDS = 30.0
+"""Seconds to wait before trying again to write the result of a test restore to etcd."""
+
+_MAX_SNAPSHOTS = 3
+"""
+The maximum number of snapshots that one test of the backups takes and restores, in
+trying to get one whose keys can be compared with the live member's hash.
+"""
+
+_FETCH_ATTEMPTS = 3
+"""
+How many times a restore drill tries to fetch a backup before it counts as failed.
+
+A brief outage of the store says nothing about the backup.
+"""
+
+_MAX_REASON_CHARACTERS = 600
+"""
+The maximum length of the recorded reason why a test restore of a backup failed or was
+skipped.
+
+Two reasons must fit into one value in etcd; see `e2d.cluster.etcd_keys`.
+"""
+
+
+@define(eq=False, repr=False, kw_only=True)
+class DrillService(PeriodicService):
+    """
+    Runs test restores of the backups, called drills, on the node that takes the
+    snapshots.
+
+    No drill runs while that node's member is the leader of other members.
+
+    :param schedule: None if drills are switched off.
+    :param make_drill: makes a drill with the current configuration.
+    :param clean_up: deletes what a killed drill has left.
+    :param view: what the loop has last seen; None without quorum.
+    :param is_responsible: whether this node takes the snapshots.
+    :param await_log: waits for the change log to have a revision, and returns whether
+        it has; None if the log is switched off.
+    """
+
+    _wall_clock: Callable[[], datetime]
+    _jobs: JobRunner
+    _client: IEtcdClient
+    _snapshots: SnapshotService
+    _schedule: DrillSchedule | None
+    _make_drill: Callable[[], Drill]
+    _clean_up: Callable[[], Awaitable[None]]
+    _view: Callable[[], DrillView | None]
+    _is_responsible: Callable[[], bool]
+    _await_log: Callable[[int], Awaitable[bool]] | None = None
+    _log: Logger = field(factory=Logger)
+    _drilling: DeferredLock = field(factory=DeferredLock, init=False)
+    _cleaned: bool = field(default=False, init=False)
+    _cluster: tuple[str | None, int] | None = field(default=None, init=False)
+    _waits_until: float = field(default=0.0, init=False)
+    _not_before: float = field(default=0.0, init=False)
+    _newest: LastSnapshot | None = field(default=None, init=False)
+    _in_etcd: DrillRecord | None = field(default=None, init=False)
+    _record: DrillRecord | None = field(default=None, init=False)
+    _unrecorded: bool = field(default=False, init=False)
+    _attempts: int = field(default=0, init=False)
+    _passed: int = field(default=0, init=False)
+    _failures: int = field(default=0, init=False)
+
+    def stopService(self) -> Deferred[None]:
+        """
+        Cancel any running test restore; the result fires when its files are deleted, or
+        after some seconds.
+        """
+        super().stopService()  # type: ignore[unused-awaitable]
+        self._jobs.cancel(JobKind.DRILL)
+        return Deferred.fromCoroutine(self._drill_ended())
+
+    async def _drill_ended(self) -> None:
+        with suppress(DeferredTimeout):
+            await self._drilling.run(lambda: None).addTimeout(STOP_SECONDS, self._clock)
+
+    def report(self) -> DrillReport | None:
+        """The status of test restores (drills); None if they are switched off."""
+        if self._schedule is None:
+            return None
+        return DrillReport(
+            record=self._record, passed=self._passed, failures=self._failures
+        )
+
+    async def _turn(self) -> float:
+        if not self._cleaned:
+            await self._clean_up()
+            self._cleaned = True
+            return POLL_SECONDS
+        schedule = self._schedule
+        view = self._view()
+        if schedule is None or view is None:
+            return POLL_SECONDS
+        self._follow(view, schedule)
+        if self._drilling.locked:
+            if view.leads_others:
+                self._jobs.cancel(JobKind.DRILL)
+        elif self._is_due(view, schedule):
+            self._jobs.start(JobKind.DRILL, None, partial(self._job, view, schedule))
+        elif self._unrecorded:
+            await self._write_record()
+            return RECORD_RETRY_SECONDS
+        return POLL_SECONDS
+
+    def _follow(self, view: DrillView, schedule: DrillSchedule) -> None:
+        keys = view.keys
+        if self._cluster != (keys.lineage, keys.generation):
+            self._jobs.cancel(JobKind.DRILL)
+            self._cluster = (keys.lineage, keys.generation)
+            self._not_before = self._clock.seconds() + schedule.delay
+            self._record = self._in_etcd = None
+            self._attempts = 0
+        # The loop sees a result some seconds late, and the empty record that the first
+        # drill begins with even later. Neither replaces what this node knows.
+        if keys.drill != self._in_etcd and keys.drill and keys.drill.ended_at:
+            self._record = self._in_etcd = keys.drill
+            self._unrecorded = False
+            if not drill_warnings(keys.drill):  # it may have passed on another node
+                self._attempts = 0
+
+    def _is_due(self, view: DrillView, schedule: DrillSchedule) -> bool:
+        last = view.keys.snapshot
+        now = self._clock.seconds()
+        if view.all_answer:  # else one may be stalled by the hash for its own drill
+            self._waits_until = now + disk_seconds(view.database_bytes)
+        return (
+            last is not None
+            and not view.leads_others
+            and now >= self._not_before
+            and (view.all_answer or now >= self._waits_until)
+            and schedule.is_due(self._record, last, self._wall_clock())
+            and self._is_responsible()
+            and self._snapshots.report().problem is None  # or it would get none
+        )
+
+    async def _job(
+        self, view: DrillView, schedule: DrillSchedule, report: ReportProgress
+    ) -> None:
+        async with self._drilling:
+            began = self._clock.seconds()
+            before = self._record or DrillRecord(generation=view.keys.generation)
+            self._newest = view.keys.snapshot
+            # This holds for a cancellation, and for a defect.
+            self._not_before = began + schedule.retry_seconds(self._attempts + 1)
+            attempts = self._attempts
+            stalled = self._snapshots.stalled_seconds
+            try:
+                await self._conclude(await self._drill(view, before, report))
+            except SnapshotFailed as error:
+                # As after any snapshot that failed, so an outage leaves no long wait.
+                self._attempts = attempts
+                hung = self._snapshots.stalled_seconds - stalled
+                work = self._clock.seconds() - began - hung
+                self._wait(max(schedule.retry_seconds(), work))
+                await self._skipped(before, _reason(view, error))
+            except DrillSkipped as error:
+                # What was skipped before any work is cheap to try again.
+                worked = self._attempts > attempts
+                self._wait(schedule.retry_seconds(self._attempts if worked else 1))
+                await self._skipped(before, _reason(view, error))
+            except JobFailed as error:
+                self._wait(schedule.retry_seconds(self._attempts))
+                is_unread = isinstance(error.__cause__, StoreError)
+                if is_unread and self._attempts < _FETCH_ATTEMPTS:
+                    await self._skipped(before, _reason(view, error))
+                    return
+                await self._failed(before, _reason(view, error))
+                raise
+            else:
+                self._attempts = 0
+                self._wait(self._clock.seconds() - began)  # rest as long as it took
+
+    def _wait(self, seconds: float) -> None:
+        self._not_before = self._clock.seconds() + seconds
+
+    async def _drill(
+        self, view: DrillView, before: DrillRecord, report: ReportProgress
+    ) -> DrillRecord:
+        drill = self._make_drill()
+        try:
+            await drill.check_possible(view.database_bytes, view.etcd_version)
+        except NoEtcdToDrill as error:
+            reason = _reason(view, error)
+            if self._is_recent_skip(before, reason):
+                raise
+            return await self._verify(drill, before, reason)
+        self._attempts += 1
+        # An idle cluster is compacted up to its last revision, and has no hash there.
+        with suppress(EtcdError):
+            await self._client.put(DRILL, encode_drill(before), None)
+        if view.may_hash:
+            result = await self._prove_the_log(drill, report)
+            result = result or await self._prove_a_snapshot(drill, report)
+        else:
+            self._log.info(
+                "The drill restores a new snapshot without comparing its keys: to hash"
+                " them would hold up all writes, since this member is the leader"
+            )
+            taken = await self._snapshots.save()
+            self._newest = taken.record
+            result = await drill.run_stored(taken.name, None, report)
+        backup = result.backup
+        passed_at = self._wall_clock()
+        with_log = f", with the change log up to revision {backup.up_to}"
+        self._log.info(
+            "Snapshot {version} has passed a restore drill{log}",
+            version=backup.title,
+            log=with_log if backup.up_to else "",
+        )
+        if problem := await drill.mark(backup, passed_at):
+            self._log.warn(
+                "The snapshot passed its restore drill, but the result could not be"
+                " saved in its manifest: {problem}",
+                problem=problem,
+            )
+        self._passed += 1
+        return DrillRecord(
+            generation=before.generation,
+            verified=backup.title,
+            verified_at=passed_at,
+            keys_compared=view.may_hash,
+            time_percent=_time_percent(view, result),
+        )
+
+    async def _verify(
+        self, drill: Drill, before: DrillRecord, reason: str
+    ) -> DrillRecord:
+        """
+        Check the newest backup's integrity without etcd, because a test restore is
+        impossible. Return the updated record of backup tests.
+
+        Success does not clear the failure of an earlier test restore.
+
+        :param before: the record so far.
+        :param reason: why a test restore is impossible.
+        """
+        self._attempts += 1
+        title = "verifying the backup without etcd"
+        await drill.verify_newest(title)
+        self._log.warn("The newest backup is intact, but {reason}", reason=reason)
+        problem = None if title in (before.problem or "") else before.problem
+        return evolve(before, problem=problem, skipped=reason)
+
+    async def _prove_the_log(
+        self, drill: Drill, report: ReportProgress
+    ) -> DrillResult | None:
+        """
+        Test-restore the last snapshot and the changes that were backed up after it, and
+        compare the resulting keys with the running cluster's.
+
+        :return: None if they cannot be compared now.
+        """
+        if self._await_log is None:
+            return None
+        report(JobProgress("hashing the keys"))
+        state = await self._snapshots.hashed_state(self._await_log)
+        last = state.last_snapshot
+        expected = state.key_hash
+        # With other users than the cluster, it might refuse this node's login.
+        fits = last is not None and state.fits(last)
+        name = SnapshotName.parse(last.name) if last and fits else None
+        # After a gap, the log goes on only behind a new snapshot.
+        if not (name and expected) or not await self._snapshots.is_still_last(state):
+            return None
+        self._newest = last
+        try:
+            result = await drill.run_stored(name, state, report)
+        except JobFailed:
+            if await self._snapshots.still_has_last(state):
+                raise
+            return None  # the retention has removed it meanwhile
+        return result if result.not_compared is None else None
+
+    async def _prove_a_snapshot(
+        self, drill: Drill, report: ReportProgress
+    ) -> DrillResult:
+        reason = None
+        for _ in range(_MAX_SNAPSHOTS):
+            report(JobProgress("taking a snapshot"))
+            taken = await self._snapshots.save_with_hash()
+            self._newest = taken.record
+            result = await drill.run_stored(taken.name, None, report)
+            if (reason := result.not_compared) is None:
+                return result
+        raise DrillSkipped(
+            f"{_MAX_SNAPSHOTS} snapshots were test-restored, but their keys could not"
+            f" be compared with the cluster's: {reason}; e2d retries"
+        )
+
+    def _is_recent_skip(self, before: DrillRecord, reason: str) -> bool:
+        assert self._schedule is not None
+        if before.ended_at is None or _kind(before.skipped or "") != _kind(reason):
+            return False
+        age = (self._wall_clock() - before.ended_at).total_seconds()
+        return abs(age) < self._schedule.interval
+
+    async def _skipped(self, before: DrillRecord, reason: str) -> None:
+        if self._is_recent_skip(before, reason):
+            return  # a write at each attempt would make an idle cluster change
+        self._log.warn("A restore drill was skipped: {reason}", reason=reason)
+        await self._conclude(evolve(before, skipped=reason))
+
+    async def _failed(self, before: DrillRecord, problem: str) -> None:
+        self._failures += 1
+        self._log.error("A restore drill failed: {problem}", problem=problem)
+        await self._conclude(evolve(before, problem=problem, skipped=None))
+        try:
+            await self._snapshots.save()  # a restore takes the newest backup
+        except SnapshotFailed as error:
+            self._log.error("No snapshot was taken: {problem}", problem=str(error))
+
+    async def _conclude(self, record: DrillRecord) -> None:
+        newest = self._newest
+        assert newest is not None
+        self._record = evolve(
+            record,
+            ended_at=self._wall_clock(),
+            after=newest.version,
+            number=newest.number,
+        )
+        await self._write_record()
+
+    async def _write_record(self) -> None:
+        self._unrecorded = self._record is not None
+        if self._record is not None:
+            with suppress(EtcdError):
+                await self._client.put(DRILL, encode_drill(self._record), None)
+                self._unrecorded = False
+
+
+def _time_percent(view: DrillView, result: DrillResult) -> int:
+    manifest = result.backup.manifest
+    assert manifest is not None
+    expected = expected_restore_seconds(
+        view.database_bytes, result.revision - manifest.revision, result.objects
+    )
+    return ceil(100 * (RESTORE_START_SECONDS + result.seconds) / expected)
+
+
+def _reason(view: DrillView, error: Exception) -> str:
+    """
+    Format the error of a failed test restore as one printable line that names the node.
+    """
+    line = Advice(f"on {view.member}: ", error)
+    escaped = converted(line, lambda text: text.encode("unicode_escape").decode())
+    return cut(escaped, _MAX_REASON_CHARACTERS)
+
+
+def _kind(reason: str) -> tuple[str, str]:
+    """
+    Split a restore drill's failure reason into the node and the message without
+    numbers, to recognize a repeated failure.
+    """
+    node, _, problem = reason.partition(": ")
+    return node, problem_kind(problem)

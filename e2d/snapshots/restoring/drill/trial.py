@@ -1,0 +1,356 @@
+"""Runs one drill: fetches a backup, checks it, restores it, and compares its keys."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Awaitable, Callable, Coroutine
+from datetime import datetime
+from functools import partial
+from typing import Any, TypeVar
+
+from attrs import evolve, field, frozen
+
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import decode_manifest, mark_drilled
+from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
+from e2d.cluster.wording import duration_text
+from e2d.interfaces import (
+    IEtcdClient,
+    IEtcdTools,
+    ISnapshotStore,
+    JobFailed,
+    ReportProgress,
+    StoreError,
+)
+from e2d.model import JobProgress, Revision, SnapshotSource
+from e2d.model.etcd import parse_line
+from e2d.operations.compacting import shrink
+from e2d.snapshots.reading.change_log import list_log
+from e2d.snapshots.reading.cluster_state import ClusterState
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.reading.key_hash import compare_keys, compare_replayed
+from e2d.snapshots.restoring.drill.room import (
+    RESERVE,
+    DrillSkipped,
+    NoEtcdToDrill,
+    Room,
+    room_to_boot,
+    room_to_restore,
+)
+from e2d.snapshots.restoring.drill.workspace import Workspace
+from e2d.snapshots.restoring.page_checking import check_pages
+from e2d.snapshots.stores.objects import keys_in, read_document
+from e2d.support.files import RunInPool, explain_error
+from e2d.support.services import Repeater
+
+_T = TypeVar("_T")
+
+_WATCH_SECONDS = 1.0
+"""Seconds between checks of free disk and memory during a test restore of a backup."""
+
+
+@frozen
+class DrillResult:
+    """
+    The result of a successful test restore: a temporary etcd has served the backup with
+    this node's settings.
+
+    :param not_compared: why the restored keys were not compared with the original ones;
+        None if they were, and are equal.
+    :param seconds: the time taken to fetch, restore and start etcd, without the checks.
+    :param objects: how many files of changes made after the snapshot were fetched in
+        that time.
+    """
+
+    backup: Backup
+    revision: Revision
+    not_compared: str | None
+    seconds: float = 0.0
+    objects: int = 0
+
+
+@frozen(kw_only=True)
+class Drill:
+    """
+    Tests backups by restoring them into a scratch etcd.
+
+    :param keys: loads the keys; called in a thread.
+    :param free_room: measures disk and memory; called in a thread.
+    :param directory: is made for a drill, and deleted after it.
+    :param timeout: seconds that a drill may take.
+    :param is_agent: if so, this machine need not have an etcd that fits the data.
+    """
+
+    _clock: IReactorTime
+    _store: ISnapshotStore
+    _tools: IEtcdTools
+    _run_in_pool: RunInPool
+    _keys: Callable[[], SnapshotKeys]
+    _free_room: Callable[[], Room]
+    _directory: str
+    _timeout: float
+    _is_agent: bool = False
+    _log: Logger = field(factory=Logger)
+
+    async def check_possible(self, database_bytes: int, version: str) -> None:
+        """
+        Raise `DrillSkipped` if this node lacks the encryption keys, space or tools for
+        a test restore of a backup.
+        """
+        try:
+            if (await self._run_in_pool(self._keys)).only_seals:
+                raise DrillSkipped(
+                    Advice(
+                        "this node has no key that decrypts snapshots: run ",
+                        Command("e2d snapshot verify --drill", where=ELSEWHERE),
+                        " on a machine with the private key, and set"
+                        " snapshot.drill.enabled to false",
+                    )
+                )
+            await self._check_tools(version)
+            await self._require(room_to_restore(database_bytes))
+        except (JobFailed, StoreError) as error:
+            raise DrillSkipped(str(error)) from None
+
+    async def _check_tools(self, version: str) -> None:
+        """
+        Check that the installed etcd and etcdutl can restore a backup.
+
+        :param version: the version of the etcd that wrote the data; empty if not known.
+        """
+        line = parse_line(version) or (0, 0)
+        try:
+            installed = await self._tools.check(version)
+            if not self._is_agent or installed.line >= line:
+                return
+            found = f"only etcd {installed}"
+        except JobFailed:  # an agent checks its backups without etcd, too
+            if not self._is_agent:
+                raise
+            found = "no working etcd for this data with its etcdutl"
+        raise NoEtcdToDrill(
+            f"no drill runs, since e2d finds {found}: unpack {version or 'one'} from"
+            " https://github.com/etcd-io/etcd/releases, and set etcd.binary to its etcd"
+            " (without that key, e2d's self-contained package has 3.5 and later)"
+        )
+
+    async def verify_newest(self, title: str) -> None:
+        """
+        Verify the newest backup without etcd, as ``e2d snapshot verify`` does.
+
+        Raises the same errors as `run`.
+        """
+
+        async def verify() -> None:
+            fetcher = await self._fetcher()
+            backup, _ = await fetcher.choose_point(None)
+            await fetcher.verify(backup, lambda _done: None)
+
+        await self._within_limits(title, verify())
+
+    async def run_stored(
+        self, name: SnapshotName, state: ClusterState | None, report: ReportProgress
+    ) -> DrillResult:
+        """
+        Find a backup in the store as a restore would, and `run` a test restore of it.
+
+        :param state: the live cluster's state, with a hash of its keys. If given, the
+            backed-up changes are replayed up to the revision of that hash, and the
+            result is compared with the hash.
+        """
+
+        async def find_and_try() -> DrillResult:
+            fetcher = await self._fetcher()
+            if state is None:
+                return await self._restore_and_compare(
+                    fetcher, await fetcher.choose(str(name)), report
+                )
+            expected = state.key_hash
+            version = state.status.version
+            assert expected is not None
+            compare = partial(compare_replayed, expected=expected, version=version)
+            source = SnapshotSource.up_to(str(name), expected.revision)
+            backup = await fetcher.named(source.name)
+            objects = len(await list_log(self._store, name.folder, name.revision))
+            result = await self._restore_and_compare(fetcher, backup, report, compare)
+            return evolve(result, objects=objects)
+
+        return await self._within_limits(name.version, find_and_try())
+
+    async def _fetcher(self) -> SnapshotFetcher:
+        keys = await self._run_in_pool(self._keys)
+        return SnapshotFetcher(self._store, keys, run_in_pool=self._run_in_pool)
+
+    async def run(
+        self, fetcher: SnapshotFetcher, backup: Backup, report: ReportProgress
+    ) -> DrillResult:
+        """
+        Test a backup by restoring it into a scratch etcd, and delete the scratch files.
+
+        :raises JobFailed: the backup could not be restored in time, its keys differ
+            from the original's, or etcd would not serve it on this node. The cause is a
+            `StoreError` if the backup could not be read.
+        :raises DrillSkipped: there is not enough disk space or memory.
+        """
+        await self._check_tools(backup.etcd_version)
+        return await self._within_limits(
+            backup.title, self._restore_and_compare(fetcher, backup, report)
+        )
+
+    async def mark(self, backup: Backup, at: datetime) -> str | None:
+        """
+        Record in the manifest of a stored backup that it has passed a restore drill.
+
+        :return: why that failed; None if it did not.
+        """
+        assert backup.manifest is not None
+        name = f"{backup.manifest.name}{MANIFEST_SUFFIX}"
+        try:
+            keys = await self._run_in_pool(self._keys)
+            # No write is conditional, so ours could undo the manifest of a rekey that
+            # replaces the snapshot. Once the header is new, all later manifests fit.
+            sealed = backup.manifest.keys
+            header = await keys_in(self._store, backup.object_name) if sealed else ()
+            if await self._run_in_pool(partial(keys.is_weakened, header)):
+                return Advice(
+                    "its passphrase was misread: run ",
+                    Command("e2d snapshot rekey"),
+                    " first",
+                )
+            # Read it again: it may have been removed or rekeyed during the drill.
+            content = await read_document(self._store, name)
+            stored = decode_manifest(content, ()).settled(header)
+            if stored.stored_sha256 != backup.manifest.stored_sha256:
+                return "the snapshot was replaced during the drill"
+            await self._store.write(name, mark_drilled(content, at, keys.trusted_keys))
+        except (ArchiveError, StoreError) as error:
+            return str(error)
+        return None
+
+    async def _within_limits(self, title: str, work: Coroutine[Any, Any, _T]) -> _T:
+        try:
+            return await self._watched(Deferred.fromCoroutine(work))
+        except OSError as error:
+            problem = explain_error(error, self._directory, "use it")
+            raise DrillSkipped(problem) from None
+        except (ArchiveError, StoreError, JobFailed) as error:
+            prefix = "" if str(error).startswith(f"{title}: ") else f"{title}: "
+            raise JobFailed(Advice(prefix, error)) from error
+
+    async def _watched(self, working: Deferred[_T]) -> _T:
+        """
+        Await the work of a test restore; cancel it on timeout, or if disk or memory
+        runs low.
+        """
+        reasons: list[Exception] = []
+
+        def give_up(reason: Exception) -> None:
+            reasons.append(reason)
+            if len(reasons) == 1:  # a second cancellation would hit the cleanup
+                working.cancel()
+
+        async def watch() -> float:
+            try:
+                await self._require(RESERVE)
+            except DrillSkipped as error:
+                give_up(error)
+            return _WATCH_SECONDS
+
+        late = JobFailed(
+            f"the restore drill did not finish within {duration_text(self._timeout)}:"
+            " check the snapshot store and the load of this node, or raise"
+            " snapshot.drill.timeout"
+        )
+        timer = self._clock.callLater(self._timeout, give_up, late)
+        watcher = Repeater(clock=self._clock, turn=watch)
+        watcher.start()
+        try:
+            return await working
+        except CancelledError:
+            if reasons:
+                raise reasons[0] from None
+            raise
+        finally:
+            if timer.active():
+                timer.cancel()
+            await watcher.stop()
+
+    async def _require(self, needed: Room) -> None:
+        try:
+            (await self._run_in_pool(self._free_room)).require(needed)
+        except OSError as error:
+            problem = explain_error(error, self._directory, "use it")
+            raise DrillSkipped(problem) from None
+
+    async def _restore_and_compare(
+        self,
+        fetcher: SnapshotFetcher,
+        backup: Backup,
+        report: ReportProgress,
+        compare: Callable[[IEtcdClient], Awaitable[str | None]] | None = None,
+    ) -> DrillResult:
+        total = None if backup.manifest is None else backup.manifest.snapshot_bytes
+
+        def count(stage: str, done: int) -> None:
+            report(JobProgress(f"{stage} {backup.title}", done, total))
+
+        def on_fetched(done: int) -> None:  # no manifest says what the change log adds
+            free = shutil.disk_usage(self._directory).free + done
+            Room(disk_bytes=free, memory_bytes=None).require(room_to_restore(done))
+            count("fetching", done)
+
+        workspace = Workspace(self._directory)
+        try:
+            work = await self._run_in_pool(workspace.open)
+            await self._require(room_to_restore(total or 0))
+            snapshot = os.path.join(work, "snapshot")
+            data = os.path.join(work, "data")
+            began = self._clock.seconds()
+            revision = await fetcher.fetch_unsynced(backup, snapshot, on_fetched)
+            seconds = self._clock.seconds() - began
+            keys = await check_pages(
+                self._clock, self._run_in_pool, snapshot, partial(count, "checking")
+            )
+            await self._require(room_to_boot(keys))
+            if (await self._run_in_pool(self._free_room)).memory_bytes is None:
+                self._log.warn("Cannot check the memory for a drill: no /proc/meminfo")
+            report(JobProgress(f"restoring {backup.title}"))
+            began = self._clock.seconds()
+            await self._tools.restore(
+                snapshot, data, verified=True, written_by=backup.etcd_version
+            )
+            await self._run_in_pool(lambda: os.unlink(snapshot))
+            report(JobProgress(f"starting etcd on {backup.title}"))
+            async with self._tools.boot(data) as client:
+                seconds += self._clock.seconds() - began
+                report(JobProgress(f"verifying the restored keys of {backup.title}"))
+                compare = compare or partial(compare_keys, manifest=backup.manifest)
+                not_compared = await compare(client)
+                too_large = await self._try_out(client, backup)
+            if too_large is not None:
+                raise JobFailed(too_large)
+            return DrillResult(backup, revision, not_compared, seconds)
+        finally:
+            await self._run_in_pool(workspace.close)
+
+    async def _try_out(self, client: IEtcdClient, backup: Backup) -> str | None:
+        """
+        Test a restored etcd, and compact it if the replayed change log has put it over
+        its quota.
+
+        See Note [Replayed history] in `e2d.snapshots.restoring.restorer`.
+
+        :return: why the data is too large; None if it fits.
+        """
+        too_large = await self._tools.try_out(client)
+        if too_large is None or backup.up_to is None:
+            return too_large
+        await shrink(client)
+        return await self._tools.try_out(client)

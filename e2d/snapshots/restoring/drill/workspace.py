@@ -1,0 +1,75 @@
+"""
+The temporary directory in which a backup is restored as a test.
+
+It is locked while in use, since the daemon and an operator may start a test at the same
+time. Any files in an unlocked directory were left by a process that was killed.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from contextlib import ExitStack, suppress
+from threading import Lock
+
+from attrs import define, field
+
+from e2d.snapshots.restoring.drill.room import DrillSkipped
+from e2d.support.files import make_directory
+from e2d.support.temporary import locked_directory
+
+
+@define(eq=False, repr=False)
+class Workspace:
+    """
+    The locked scratch directory of one restore drill.
+
+    The methods block. After a cancellation their threads may run in either order.
+    """
+
+    _path: str
+    _held: ExitStack = field(factory=ExitStack, init=False)
+    _mutex: Lock = field(factory=Lock, init=False)
+    _closed: bool = field(default=False, init=False)
+
+    def open(self) -> str:
+        """
+        Create and lock the restore drill's directory. Call `close` even if this fails.
+
+        :return: an empty directory within it.
+        :raises DrillSkipped: another drill uses it.
+        :raises OSError: it can't be made.
+        """
+        work = os.path.join(self._path, "work")
+        try:
+            with self._mutex:
+                if not self._closed:
+                    make_directory(self._path)
+                    self._held.enter_context(locked_directory(self._path))
+                    self._held.callback(shutil.rmtree, self._path, ignore_errors=True)
+                    with suppress(FileNotFoundError):
+                        shutil.rmtree(work)
+                    os.mkdir(work, 0o700)
+        except BlockingIOError:
+            raise DrillSkipped(
+                f"{self._path}: another drill is running in this directory: wait for"
+                " it to finish"
+            ) from None
+        return work
+
+    def close(self) -> None:
+        """
+        Delete the scratch directory of a test restore, if this object has locked it.
+        """
+        with self._mutex:
+            self._closed = True
+            self._held.close()
+
+
+def remove_leftovers(path: str) -> None:
+    """Delete the scratch files that a killed test restore has left. Blocks."""
+    if os.path.lexists(path):
+        workspace = Workspace(path)
+        with suppress(DrillSkipped, OSError):  # the next drill reports it
+            workspace.open()
+        workspace.close()

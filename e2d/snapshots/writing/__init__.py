@@ -1,0 +1,1 @@
+"""Writes snapshots, the change log and heartbeats; prunes, copies and rekeys them."""

@@ -1,0 +1,666 @@
+"""
+Backs up etcd's changes between snapshots as a change log, while this node is the one
+that takes snapshots.
+
+At each interval the new changes are written to the local disk as a *segment*, and
+uploaded from there. So a store that hangs does not hold up the recording.
+
+Note [After a gap]
+------------------
+If changes cannot be read from etcd any more, the log begins again at the present
+revision. Its first segment is then not linked by a hash to an earlier one. It stays on
+the local disk, with all later segments, until the store has a snapshot that covers the
+gap. So a gap after the newest snapshot is never e2d's own doing, and a restore may
+refuse it.
+
+Note [Other keys]
+-----------------
+The files with the encryption and signing keys are read for each segment, after its last
+revision is chosen. So a snapshot with new keys never needs a segment with the old ones.
+Segments with new keys stay on the local disk until there is such a snapshot. So at each
+moment, one set of keys can restore the newest state.
+
+That holds while one node writes the log. The node that wrote it before may go on for
+some seconds with its old keys, so `e2d.snapshots.writing.unlogged` also tries the keys on the
+log after that snapshot.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from math import ceil, inf
+from typing import Any
+
+from attrs import define, evolve, field, frozen
+
+from twisted.application.service import Service
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+
+from e2d.archive.names import ClusterFolder
+from e2d.archive.segments import Mark, Position
+from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.interfaces import IEtcdClient, ISnapshotStore, SnapshotFailed, StoreError
+from e2d.model import ChangeLogState
+from e2d.model.changes import MAX_BACKLOG
+from e2d.snapshots.reading.cluster_state import ClusterState
+from e2d.snapshots.writing.changes.clock_watch import ClockWatch
+from e2d.snapshots.writing.changes.recording import (
+    FAILURES,
+    SEGMENT_BYTES,
+    Diverged,
+    Gap,
+    Recorder,
+)
+from e2d.snapshots.writing.changes.spool import Spool, Spooled, Uploader, next_object
+from e2d.snapshots.writing.changes.tidying import UPKEEP_SECONDS, LogTidier
+from e2d.snapshots.writing.changes.upkeep import LogUpkeep
+from e2d.snapshots.writing.scheduler import SnapshotService
+from e2d.snapshots.writing.taking import NotReady, SnapshotTaker
+from e2d.status.report import ChangeLogReport
+from e2d.support.files import NoRoom, RunInPool, explain_error
+from e2d.support.services import Repeater
+
+MAX_SPOOL_BYTES = 256 * 1024 * 1024
+"""
+The maximum number of bytes of etcd's changes that wait on the local disk for upload
+while the snapshot store fails.
+
+A burst of writes that the store is merely too slow for may take more.
+"""
+
+MAX_SPOOLED = 7200
+"""
+The maximum number of batches of etcd's changes that may await upload to the snapshot
+store. At this number, the recording of changes pauses.
+
+At the default of one batch a second, this is two hours.
+"""
+
+EARLY_REVISIONS = 5000
+"""
+The number of new etcd revisions that makes the change log record early, before its
+interval ends.
+
+A larger backlog costs etcd more.
+"""
+
+_POLL_SECONDS = 0.05
+
+DISK_RETRY_SECONDS = 15.0
+"""
+Seconds to wait after a disk error before the continuous backup of changes is tried
+again.
+
+Attempts are costly: each makes etcd read all changes that are not yet backed up.
+"""
+
+RETRY_SECONDS = 2.0
+SNAPSHOT_RETRY_SECONDS = 30.0
+"""
+The minimum number of seconds between two requests for a snapshot by the service that
+writes the change log.
+"""
+
+LATE_SECONDS = 30.0
+"""
+Seconds that the change log may lag before a failure is reported.
+
+etcd may just be electing a leader.
+"""
+
+LIGHT_BYTES = 16 * 1024 * 1024
+"""
+The bytes up to which a change log's size is never a reason for a new snapshot.
+
+Such a log takes only seconds to replay.
+"""
+
+_ROLLBACK_HINT = (
+    ". If this node's disk was rolled back, the backups before the gap may have writes"
+    " that the cluster no longer has"
+)
+_NO_ANSWER = "the snapshot store does not answer"
+
+
+@frozen
+class _StoredMark:
+    """
+    The revision and time up to which a cluster's changes are backed up in the snapshot
+    store.
+    """
+
+    folder: ClusterFolder
+    mark: Mark
+
+
+@define(eq=False, repr=False, kw_only=True)
+class ChangeLogService(Service):
+    """
+    Backs up etcd's changes between snapshots: records them in batches, uploads the
+    batches, and merges them in the store.
+
+    :param folder: returns the cluster's folder in the store if this node is the one
+        that takes snapshots, else None.
+    :param interval: seconds between two batches.
+    """
+
+    _clock: IReactorTime
+    _wall_clock: Callable[[], datetime]
+    _client: IEtcdClient
+    _store: ISnapshotStore
+    _recorder: Recorder
+    _spool: Spool
+    _upkeep: LogUpkeep
+    _taker: SnapshotTaker
+    _snapshots: SnapshotService
+    _run_in_pool: RunInPool
+    _folder: Callable[[], ClusterFolder | None]
+    _interval: float
+    _log: Logger = field(factory=Logger)
+    _waiting: list[Spooled] | None = field(default=None, init=False)
+    _writing: ClusterFolder | None = field(default=None, init=False)
+    _writing_since: float = field(default=0.0, init=False)
+    _position: Position | None = field(default=None, init=False)
+    _stored: _StoredMark | None = field(default=None, init=False)
+    _stored_at: float = field(default=0.0, init=False)
+    _idle: Mark | None = field(default=None, init=False)
+    _gap: Position | None = field(default=None, init=False)
+    _due: float = field(default=-inf, init=False)
+    _lacks_room: bool = field(default=False, init=False)
+    _steps: ClockWatch = field(init=False)
+    _tidier: LogTidier = field(init=False)
+    _uploader: Uploader = field(init=False)
+    _snapshot_due: float = field(default=0.0, init=False)
+    _problems: dict[str, str] = field(factory=dict, init=False)
+    _reported: bool = field(default=False, init=False)
+    _work: dict[str, Deferred[float]] = field(factory=dict, init=False)
+    _repeaters: dict[str, Repeater] = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._steps = ClockWatch(self._clock, self._client, self._recorder, self._log)
+        self._uploader = Uploader(
+            self._clock, self._store, self._spool, self._run_in_pool
+        )
+        self._tidier = LogTidier(
+            self._upkeep, self._taker, self._snapshots, self._folder, self._log
+        )
+        turns = {
+            "record": self._tick,
+            "upload": self._upload,
+            "merge": self._tidier.turn,
+        }
+        self._repeaters = {name: self._repeat(name, turns[name]) for name in turns}
+
+    def startService(self) -> None:
+        """
+        Start the service, which backs up etcd's changes whenever this node is the one
+        that takes the cluster's snapshots.
+        """
+        super().startService()
+        for repeater in self._repeaters.values():
+            repeater.start()
+
+    def stopService(self) -> None:
+        """
+        Stop recording the change log at once.
+
+        `e2d.snapshots.writing.changes.last_writes` stores the remaining changes.
+        """
+        super().stopService()
+        for repeater in self._repeaters.values():
+            repeater.stop()  # type: ignore[unused-awaitable]
+        for work in self._work.values():
+            work.cancel()
+
+    async def upload_rest(self) -> bool:
+        """
+        After this service has stopped, upload the parts of the change log that are
+        still queued locally; return whether the queue got shorter.
+        """
+        before = len(self._waiting or ())
+        with suppress(*FAILURES):
+            while self._waiting and not self.running and not await self._upload():
+                continue
+        return len(self._waiting or ()) < before
+
+    @property
+    def has_gap(self) -> bool:
+        """
+        Whether the change log has missed changes, and waits for a new snapshot.
+
+        See Note [After a gap].
+        """
+        return self._gap is not None
+
+    @property
+    def is_writing(self) -> bool:
+        """
+        Whether this node is currently the one that backs up etcd's changes between
+        snapshots.
+        """
+        return self._writing is not None
+
+    @property
+    def upload_fails(self) -> bool:
+        """Whether the last upload of change log segments has failed."""
+        return "upload" in self._problems
+
+    def report(self) -> ChangeLogReport:
+        """Report the change log's revision, lag and problems for this node's status."""
+        if self._writing is None:
+            return ChangeLogReport()
+        stored = None if self._stored is None else self._stored.mark
+        lag = None if stored is None else self._lag(stored)
+        tried = self._clock.seconds() - self._writing_since
+        late = min(tried, inf if lag is None else lag) >= LATE_SECONDS + self._interval
+        failing = self._problems.get("upload") or self._problems.get("record")
+        if self._gap is not None or self._taker.unlogged.keys_differ:
+            after = "a change of keys" if self._gap is None else "a gap"
+            failing = failing or f"it waits for a snapshot after {after}"
+        if paused := self._why_paused():
+            failing = f"{failing or _NO_ANSWER}; recording is paused, because {paused}"
+        return ChangeLogReport(
+            revision=None if stored is None else stored.revision,
+            lag_seconds=lag,
+            problem=(failing or _NO_ANSWER) if late else None,
+            merge_problem=self._problems.get("merge"),
+            gaps=self._upkeep.recent_gaps(),
+        )
+
+    def state(self) -> ChangeLogState:
+        """
+        Return an upper bound for the change log's lag, to gossip to the other nodes.
+
+        The bound stays the same while the log keeps up.
+        """
+        lag = self.report().lag_seconds
+        bound = ceil(self._interval) + 1
+        if lag is None or self._position is None:
+            return ChangeLogState()
+        while bound < lag:
+            bound *= 2
+        return ChangeLogState(bound)
+
+    def replaces_snapshots(self, last: LastSnapshot) -> bool:
+        """
+        Whether the change log allows a longer interval between snapshots.
+
+        The log must keep up, and must not have outgrown the last snapshot.
+        """
+        since, size = self._upkeep.weight
+        is_heavy = since == last.revision and size > max(last.stored_bytes, LIGHT_BYTES)
+        return not is_heavy and self.report().problem is None
+
+    def stored_revision(self, folder: ClusterFolder) -> int | None:
+        """The last revision of a cluster that this node knows to be in the store."""
+        if self._stored is None or self._stored.folder != folder:
+            return None
+        return self._stored.mark.revision
+
+    def _note_stored(self, folder: ClusterFolder, mark: Mark) -> None:
+        self._stored = _StoredMark(folder, mark)
+        self._stored_at = self._clock.seconds()
+
+    def _lag(self, stored: Mark) -> float:
+        """
+        Seconds by which the backed-up changes in the snapshot store are behind etcd.
+
+        If the last poll of etcd found no changes, the time until the next poll is due
+        does not count.
+
+        :param stored: the newest revision in the store, with the time at which it was
+            read.
+        """
+        age = (self._wall_clock() - stored.began_at).total_seconds()
+        age = max(age, self._clock.seconds() - self._stored_at)  # if that was set back
+        return max(0.0, age - self._interval) if stored is self._idle else age
+
+    # -- the three turns --------------------------------------------------------------
+
+    def _repeat(
+        self, name: str, turn: Callable[[], Coroutine[Any, Any, float]]
+    ) -> Repeater:
+        async def guarded() -> float:
+            work = self._work[name] = Deferred.fromCoroutine(turn())
+            try:
+                wait = await work
+            except CancelledError:
+                return RETRY_SECONDS
+            except FAILURES as error:
+                self._problems[name] = self._explain(error)
+                waits = {"record": min(self._interval, 1.0), "upload": RETRY_SECONDS}
+                wait = waits.get(name, UPKEEP_SECONDS)
+                if isinstance(error, OSError):
+                    wait = max(wait, DISK_RETRY_SECONDS)
+            else:
+                self._problems.pop(name, None)
+            self._log_lag_change()
+            return wait
+
+        return Repeater(clock=self._clock, turn=guarded, retry_seconds=RETRY_SECONDS)
+
+    async def _tick(self) -> float:
+        began = self._clock.seconds()
+        folder = self._folder()
+        if folder != self._writing:
+            self._writing = folder
+            self._writing_since = began
+            self._position = self._stored = self._gap = None
+            self._recorder.forget_keys()
+        if self._waiting is None:
+            self._waiting = await self._run_in_pool(self._spool.load)
+            self._repeaters["upload"].wake()
+        await self._free_disk_for_etcd(self._waiting)
+        if folder is None:
+            return min(self._interval, 1.0)
+        if await self._is_due():
+            if not await self._record(folder):
+                return 0.0
+            self._due = began + self._interval
+        return min(self._due - self._clock.seconds(), 1.0)
+
+    async def _is_due(self) -> bool:
+        position = self._position
+        if position is None or self._clock.seconds() >= self._due - _POLL_SECONDS:
+            return True
+        mark = await self._recorder.mark()
+        return mark.revision - position.revision >= EARLY_REVISIONS
+
+    async def _free_disk_for_etcd(self, waiting: Sequence[Spooled]) -> None:
+        """
+        Delete the change log segments that await upload if etcd needs their disk space.
+
+        etcd may still have those changes.
+        """
+        has_files = bool(waiting) and not waiting[0].in_memory
+        if has_files and await self._run_in_pool(self._spool.must_give_way):
+            self._log.warn(
+                "Deleting the changes that wait for the snapshot store in {directory},"
+                " because etcd needs the room on that disk",
+                directory=self._spool.directory,
+            )
+            await self._discard()
+
+    def _why_paused(self) -> str | None:
+        waiting = self._waiting or ()
+        bytes_in_memory = sum(
+            segment.size_bytes for segment in waiting if segment.in_memory
+        )
+        if bytes_in_memory >= SEGMENT_BYTES or (waiting and self._lacks_room):
+            return f"the disk of {self._spool.directory} is nearly full"
+        is_large = sum(segment.size_bytes for segment in waiting) >= MAX_SPOOL_BYTES
+        if (is_large and self.upload_fails) or len(waiting) >= MAX_SPOOLED:
+            return f"the spool in {self._spool.directory} is full"
+        return None
+
+    async def _record(self, folder: ClusterFolder) -> bool:
+        """
+        Save etcd's new puts and deletes locally, for upload to the snapshot store.
+
+        :return: False if this should be called again at once.
+        """
+        if self._why_paused():
+            return True
+        doubt = _ROLLBACK_HINT if self._position is None else ""
+        start = self._position = self._position or await self._resume(folder)
+        mark = await self._steps.mark_after(start.mark)
+        if self._position is not start:  # the spool was dropped meanwhile
+            return False
+        if mark.revision == start.revision:
+            self._position = evolve(start, mark=mark)
+            if not self._waiting and self._gap is None:
+                self._note_stored(folder, mark)
+                self._idle = mark
+            return True
+        try:
+            return await self._record_from(folder, start, mark)
+        except Gap as gap:
+            if (reached := self._position) is not None:
+                reason = f"{gap}{doubt}"
+                self._position = await self._after_gap(folder, reached, mark, reason)
+            return False
+        except Diverged:
+            await self._taker.generations.move(folder)
+            self._position = self._stored = None
+            raise NotReady("the cluster was restored with etcd's own tools") from None
+
+    async def _record_from(
+        self, folder: ClusterFolder, start: Position, mark: Mark
+    ) -> bool:
+        """
+        Write etcd's changes from ``start`` up to the revision of ``mark`` into change
+        log files; return False if some remain.
+
+        A huge revision that does not fit on the local disk is tried again once the
+        files waiting there have been uploaded.
+        """
+        is_last_try = self._lacks_room
+        self._lacks_room = False
+        try:
+            return await self._recorder.record(folder, start, mark, self._keep)
+        except NoRoom as error:
+            if is_last_try and self._position is start:
+                raise Gap(self._explain(error)) from None
+            self._lacks_room = True
+            return False
+
+    async def _keep(self, spooled: Spooled) -> None:
+        assert self._waiting is not None
+        if self._position is None:
+            await self._discard([spooled])
+            raise NotReady("the segments before this one were dropped")
+        self._waiting.append(spooled)
+        self._position = spooled.header.end
+        self._repeaters["upload"].wake()
+        # A new watch would make etcd read all again, so this one waits for the store.
+        deadline = self._clock.seconds() + LATE_SECONDS
+        while self._why_paused():
+            if self.upload_fails or self._clock.seconds() >= deadline:
+                raise NotReady(_NO_ANSWER)
+            await deferLater(self._clock, _POLL_SECONDS)
+
+    async def _upload(self) -> float:
+        waiting = self._waiting
+        if not waiting:
+            gap = self._gap
+            folder = self._writing
+            is_done = (
+                gap is None
+                or folder is None
+                or await self._ensure_snapshot_at(folder, gap)
+            )
+            return UPKEEP_SECONDS if is_done else RETRY_SECONDS  # a segment wakes it
+        if not await self._may_upload(waiting[0]) or waiting is not self._waiting:
+            return RETRY_SECONDS
+        segments = next_object(waiting)
+        last = segments[-1].header
+        try:
+            await self._uploader.write(segments)
+        except FileNotFoundError:  # deleted by hand: read them from etcd again
+            await self._discard()
+            return 0.0
+        del waiting[: len(segments)]
+        self._tidier.note_upload()
+        if self._writing == last.folder:
+            self._note_stored(last.folder, last.end.mark)
+        await self._run_in_pool(lambda: self._spool.remove(segments))
+        return 0.0
+
+    async def _may_upload(self, segment: Spooled) -> bool:
+        """
+        Whether a queued file of etcd changes may be uploaded now.
+
+        Its folder in the backup store must still be this cluster's, and must have the
+        snapshot that the changes build on. This check may take a snapshot, or discard
+        queued files that are obsolete.
+        """
+        folder = segment.header.folder
+        start = segment.header.start
+        generations = self._taker.generations
+        # A late upload would look as if the cluster had outlived its successor.
+        if self._writing != folder and await generations.is_replaced(folder):
+            await self._discard()
+            return False
+        # A segment recorded while the store was unreachable may be of another history.
+        is_unchecked = self._writing == folder and folder != generations.checked
+        if is_unchecked and await self._state_of(folder) is None:
+            return False
+        if start.hash is None and not await self._ensure_snapshot_at(folder, start):
+            return False
+        if not segment.has_new_keys or await self._taker.unlogged.look(folder):
+            return True
+        # See Note [Other keys].
+        if self._writing is not None:
+            await self._save_unless_recent(self._snapshots.save_keys)
+        elif self._taker.unlogged.keys_differ:
+            await self._discard()  # the next writer records it with its own keys
+        return False
+
+    # -- where the log goes on ---------------------------------------------------------
+
+    async def _resume(self, folder: ClusterFolder) -> Position:
+        """
+        Find where to resume the continuous backup of etcd's writes: after the newest
+        change that is stored or awaits upload, or else at the last snapshot.
+        """
+        spooled = [
+            segment.header.end
+            for segment in self._waiting or ()
+            if segment.header.folder == folder
+        ]
+        try:
+            snapshot = _position_of(await self._last_snapshot(folder))
+            if self._stored is None:
+                self._note_stored(folder, snapshot.mark)
+            end = await self._upkeep.end_of(folder, snapshot.revision - MAX_BACKLOG)
+        except (StoreError, SnapshotFailed):
+            if spooled:
+                return spooled[-1]
+            raise
+        if end is not None and end.revision >= snapshot.revision:
+            self._note_stored(folder, end.mark)
+        ends = [position for position in (end, *spooled) if position is not None]
+        return max(ends, key=lambda position: position.revision, default=snapshot)
+
+    async def _after_gap(
+        self, folder: ClusterFolder, start: Position, mark: Mark, reason: str
+    ) -> Position:
+        """
+        Return the position at which the backed-up change log continues, when etcd's
+        changes after ``start`` can no longer be read.
+
+        See Note [After a gap].
+
+        :param mark: etcd's present revision. It is used unless the store has a snapshot
+            or logged changes beyond ``start``.
+        :param reason: why the changes cannot be read.
+        """
+        self._tidier.note_gap(start.revision, reason)
+        with suppress(SnapshotFailed, StoreError):
+            await self._taker.generations.confirm(folder)  # a bump looks like a gap
+            snapshot = _position_of(await self._last_snapshot(folder))
+            end = await self._upkeep.end_of(folder, start.revision)
+            if end is not None and end.revision >= snapshot.revision:
+                return end  # another node has written it
+            if snapshot.revision > start.revision:
+                return snapshot
+        self._gap = Position(revision=mark.revision, hash=None, mark=mark)
+        self._repeaters["upload"].wake()
+        return self._gap
+
+    async def _last_snapshot(self, folder: ClusterFolder) -> LastSnapshot:
+        state = await self._taker.observe()
+        if state.folder != folder:
+            raise NotReady("the cluster has begun a new generation")
+        if state.last_snapshot is not None:
+            return state.last_snapshot
+        if folder.generation > 1 and self._clock.seconds() >= self._snapshot_due:
+            # Clients write already, and the interval may have hours to go.
+            self._snapshot_due = self._clock.seconds() + SNAPSHOT_RETRY_SECONDS
+            await self._snapshots.save_first()
+            return await self._last_snapshot(folder)
+        raise NotReady("the change log begins with the cluster's first snapshot")
+
+    async def _save_unless_recent(self, save: Callable[[], Awaitable[object]]) -> bool:
+        began = self._clock.seconds()
+        if began < self._snapshot_due:
+            return False
+        try:
+            await save()
+        finally:
+            now = self._clock.seconds()
+            self._snapshot_due = now + max(SNAPSHOT_RETRY_SECONDS, now - began)
+        return True
+
+    async def _ensure_snapshot_at(self, folder: ClusterFolder, start: Position) -> bool:
+        """
+        Make sure that the store has a snapshot at or after the revision of ``start``,
+        and take one if necessary.
+
+        :return: False if it is too early for another snapshot, or if the cluster's
+            backups no longer go to ``folder``.
+        """
+        state = await self._state_of(folder)
+        if state is None:
+            return False
+        last = state.last_snapshot
+        needs_snapshot = last is None or last.revision < start.revision or state.unfound
+        if needs_snapshot and not await self._save_unless_recent(self._snapshots.save):
+            return False
+        if self._gap is not None and self._gap.revision <= start.revision:
+            self._gap = None
+        return True
+
+    async def _state_of(self, folder: ClusterFolder) -> ClusterState | None:
+        """
+        Read the cluster's state, provided that its backups still go to this folder.
+
+        Otherwise discard the recorded changes that await upload, and return None.
+        """
+        state = await self._taker.observe()
+        if state.folder != folder:
+            await self._discard()
+        return state if state.folder == folder else None
+
+    async def _discard(self, more: Sequence[Spooled] = ()) -> None:
+        """
+        Delete the local files of recorded etcd changes that await upload, and forget
+        how far changes have been recorded.
+
+        The upload queue is replaced rather than emptied, since a running upload may
+        still use it.
+
+        :param more: further files to delete, which are not in the queue.
+        """
+        assert self._waiting is not None
+        segments = [*self._waiting, *more]
+        self._waiting = []
+        self._position = None
+        self._recorder.forget_keys()
+        await self._run_in_pool(lambda: self._spool.remove(segments))
+
+    # -- the rest ----------------------------------------------------------------------
+
+    def _explain(self, error: Exception) -> str:
+        if isinstance(error, OSError):
+            return explain_error(error, self._spool.directory, "write")
+        return str(error)
+
+    def _log_lag_change(self) -> None:
+        problem = self.report().problem
+        if problem is not None and not self._reported:
+            self._log.warn("The change log is falling behind: {why}", why=problem)
+        elif problem is None and self._reported and self._writing is not None:
+            self._log.info("The change log has caught up")
+        self._reported = problem is not None
+
+
+def _position_of(snapshot: LastSnapshot) -> Position:
+    ended_at = snapshot.taken_at + timedelta(seconds=snapshot.seconds + 1)
+    mark = Mark(snapshot.taken_at, ended_at, snapshot.revision)
+    return Position(revision=snapshot.revision, hash=None, mark=mark)

@@ -1,0 +1,412 @@
+"""
+Keeps a cluster from adding to backups whose history of writes differs from its own.
+
+See Note [Successors and forks] in `e2d.archive.histories`. A cluster that was restored
+by hand, rolled back or cloned would use the same folder of the snapshot store as the
+cluster that it came from. So a node compares the backups with its etcd before its first
+write to a folder, and again before each renewal of the heartbeat file there (but see
+`_IDLE_HEARTBEATS`). If they differ, it raises the cluster's generation number, which
+gives the cluster a new folder.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
+from functools import partial
+
+from attrs import define, evolve, field
+
+from twisted.internet.defer import DeferredLock, execute
+from twisted.logger import Logger, LogLevel
+
+from e2d.advice import Command
+from e2d.archive.catalogue import Catalogue
+from e2d.archive.change_log import LogName
+from e2d.archive.contents import Table
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.histories import Histories, LiveState
+from e2d.archive.manifest import (
+    ClusterHeartbeat,
+    decode_heartbeat,
+    encode_heartbeat,
+    heartbeat_path,
+)
+from e2d.archive.names import ClusterFolder
+from e2d.archive.segments import Header, Segment
+from e2d.cluster.etcd_keys import LINEAGE, SNAPSHOT, encode_lineage
+from e2d.interfaces import (
+    Compare,
+    EtcdRefused,
+    IChangeSource,
+    IEtcdClient,
+    ISnapshotStore,
+    Put,
+    StoreError,
+)
+from e2d.model.changes import MAX_BACKLOG, Change
+from e2d.snapshots.reading.change_log import LogReader, any_object, list_log
+from e2d.snapshots.reading.contents import answer, contents_of
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.stores.listing import catalogue_in, heartbeat_in
+from e2d.snapshots.stores.objects import read_document
+
+_REVISIONS_BEFORE_END = 5
+"""
+How many revisions before the end of the backups to start comparing them with etcd, to
+check that both have the same history.
+"""
+
+_REVISIONS_AFTER_END = 20
+"""
+How many further revisions of the backed-up change log are compared with etcd, beyond
+where the log ended at the first check.
+
+If this cluster is a clone, the original may keep extending the log until it next checks
+the store, before writing its periodic heartbeat object.
+"""
+
+_IDLE_HEARTBEATS = 6
+"""
+The number of idle heartbeats after which the backed-up changes are compared with etcd
+only once in this many heartbeats.
+
+A heartbeat is a periodic write to the snapshot store. It is idle if etcd has had no
+write and no other node has written a heartbeat. The comparison detects a cloned
+cluster, and goes on for `_REVISIONS_AFTER_END` revisions, which an idle cluster never
+gets past. Comparing less often is safe, since a clone begins by writing a heartbeat.
+"""
+
+
+@define(eq=False, repr=False, kw_only=True)
+class GenerationCheck:
+    """
+    Checks that the backups in a store folder match this cluster's history, and
+    otherwise starts a new folder for its backups.
+
+    The methods raise `EtcdError` and `StoreError`.
+
+    :param changes: reads key changes from the same member as ``client``, to compare
+        them with those that were backed up; None to skip that comparison.
+    :param address: that member's peer address; see `LiveState`.
+    :ivar checked: the folder that is known to be this cluster's.
+    :ivar heartbeat: the status object that the cluster keeps rewriting in that folder,
+        as last read.
+    :ivar store_went_back: set when the heartbeat was gone, or older than before.
+    """
+
+    _client: IEtcdClient
+    _changes: IChangeSource | None
+    _store: ISnapshotStore
+    _keys: Callable[[], Awaitable[SnapshotKeys]]
+    address: str | None = None
+    _log: Logger = field(factory=Logger)
+    checked: ClusterFolder | None = field(default=None, init=False)
+    heartbeat: ClusterHeartbeat | None = field(default=None, init=False)
+    store_went_back: bool = field(default=False, init=False)
+    _lock: DeferredLock = field(factory=DeferredLock, init=False)
+    _compared: int = field(default=0, init=False)
+    _quiet: int = field(default=0, init=False)
+    _until: int = field(default=0, init=False)
+    _logged_levels: set[object] = field(factory=set, init=False)
+
+    async def check(self, folder: ClusterFolder) -> None:
+        """
+        Accept a store folder whose backups match etcd's history; otherwise move the
+        cluster's backups to a new folder (generation).
+        """
+        async with self._lock:
+            if folder != self.checked:
+                await self._check(folder)
+
+    async def _check(self, folder: ClusterFolder) -> None:
+        histories = await self._histories()
+        history = histories.of(folder)
+        must_move = await self._must_move(histories, folder)
+        end = history.last_revision
+        self._compared = max(1, end - _REVISIONS_BEFORE_END)
+        self._until = end + _REVISIONS_AFTER_END
+        self._quiet = 0
+        self._logged_levels.clear()
+        if must_move or await self._differs(folder):
+            await self.move(folder, history.heartbeat)
+        else:
+            self.checked = folder
+            self.heartbeat = history.heartbeat
+
+    async def confirm(self, folder: ClusterFolder, own_beat: str | None = None) -> bool:
+        """
+        Check quickly that the backups in a folder of the store still match etcd's
+        history.
+
+        If they do not, switch the cluster to a new folder and return False. For any
+        folder but the one that passed the full check (`checked`), return False and
+        change nothing.
+
+        :param own_beat: the nonce in the folder's latest status file (heartbeat), if
+            this node wrote that file.
+        """
+        async with self._lock:
+            if folder != self.checked:
+                return False
+            heartbeat = await self._readable_heartbeat(folder)
+            if self.heartbeat and (
+                not heartbeat or heartbeat.revision < self.heartbeat.revision
+            ):
+                self.store_went_back = True
+            live = await self._live_state()
+            is_quiet = (
+                heartbeat
+                and heartbeat.beat == own_beat
+                and heartbeat.revision == live.revision
+            )
+            self._quiet = self._quiet + 1 if is_quiet else 0
+            may_skip = self._quiet > _IDLE_HEARTBEATS and self._quiet % _IDLE_HEARTBEATS
+            heartbeat = heartbeat or self.heartbeat
+            if live.is_behind(heartbeat):
+                await self._mark_shared(folder)
+            elif may_skip or not await self._differs(folder):
+                self.heartbeat = heartbeat
+                return True
+            await self.move(folder, heartbeat)
+            return False
+
+    async def _mark_shared(self, folder: ClusterFolder) -> None:
+        """
+        Record in a folder of backups that a cluster and its clone may both have written
+        there.
+
+        The other cluster then has to move to a new folder, too.
+        """
+        keys = await self._keys()
+        path = heartbeat_path(folder)
+        try:
+            content = await read_document(self._store, path)
+            heartbeat = decode_heartbeat(content, folder, keys.required)
+            heartbeat = evolve(heartbeat, is_shared=True)
+            await self._store.write(path, encode_heartbeat(heartbeat, keys.signing_key))
+        except (ArchiveError, StoreError) as error:
+            self._log.warn(
+                "A clone may also have written to generation {old}, but a restore will"
+                " not warn of it, because the heartbeat cannot be updated: {why}",
+                old=folder.generation,
+                why=str(error),
+            )
+
+    async def is_replaced(self, folder: ClusterFolder) -> bool:
+        """
+        Whether the snapshot store shows that the cluster whose backups are in
+        ``folder`` has a successor, or that a restore is about to create one.
+        """
+        return await answer(partial((await self._histories()).is_replaced, folder))
+
+    async def owns(self, folder: ClusterFolder, catalogue: Catalogue) -> bool:
+        """
+        Whether the backups in a store folder still match this cluster's history,
+        judging by a listing.
+        """
+        return not await self._must_move(await self._histories(catalogue), folder)
+
+    async def move(
+        self, folder: ClusterFolder, heartbeat: ClusterHeartbeat | None = None
+    ) -> None:
+        """
+        Send the cluster's future backups to a new store folder with a higher generation
+        number, unless another node has done so.
+
+        :param heartbeat: the status file in the old folder. If a second cluster has
+            noted there that it shares the folder, the next number is skipped: that
+            cluster takes it, although the store may not show this yet.
+        """
+        self.checked = None
+        generation = (await self._histories()).next_generation(folder)
+        if heartbeat is not None and heartbeat.is_shared:
+            generation = max(generation, folder.generation + 2)
+        before = encode_lineage(folder.lineage, folder.generation)
+        unchanged = Compare.holds(LINEAGE, before)
+        put = Put(LINEAGE, encode_lineage(folder.lineage, generation))
+        if (await self._client.transact([unchanged], [put], [])).succeeded:
+            self._log.warn(
+                "Backups continue as generation {new}, because this etcd's data may"
+                " differ from generation {old}, as after a disk was rolled back,"
+                " cloned or restored by hand. Snapshots of earlier generations are"
+                " never pruned automatically: use {prune} or delete their folders",
+                prune=Command("e2d snapshot prune"),
+                new=generation,
+                old=folder.generation,
+            )
+
+    async def follows(self, folder: ClusterFolder) -> Mapping[str, object] | None:
+        """
+        Describe the earlier clusters from which this one descends, as by a restore.
+        Return None if there are none, or they are not known.
+
+        The result is the ``follows`` field of the heartbeat, a file that the cluster
+        keeps rewriting in the backup store.
+
+        :param folder: the cluster's folder in that store. It must just have passed
+            `confirm`.
+        """
+        if self.heartbeat is not None:
+            return self.heartbeat.follows
+        if folder.generation == 1:
+            return None
+        with suppress(StoreError):  # a wrong note would show two clusters for good
+            histories = Histories(
+                contents_of(self._store, await catalogue_in(self._store))
+            )
+            # An emptied store may get the earlier generations back.
+            return await answer(partial(histories.follows, folder)) or None
+        return None
+
+    async def _histories(self, catalogue: Catalogue | None = None) -> Histories:
+        contents = contents_of(
+            self._store, catalogue or await catalogue_in(self._store)
+        )
+        return Histories(evolve(contents, heartbeats=Table(self._readable_heartbeat)))
+
+    async def _readable_heartbeat(
+        self, folder: ClusterFolder
+    ) -> ClusterHeartbeat | None:
+        """
+        Read the status file (heartbeat) that a cluster keeps rewriting in its folder of
+        the snapshot store. Return None if there is none, or the store fails.
+
+        Backups must continue in a store that can be listed and written, but not read.
+        """
+        with suppress(StoreError):
+            return await heartbeat_in(self._store, folder)
+        return None
+
+    async def _must_move(self, histories: Histories, folder: ClusterFolder) -> bool:
+        # The store is read first: another node of this cluster may be writing to it.
+        await answer(lambda: histories.of(folder).last_revision)
+        live = await self._live_state()
+        with suppress(ArchiveError, StoreError):  # as in `_readable_heartbeat`
+            if await answer(partial(histories.has_unknown_snapshot, folder, live)):
+                return True
+        return histories.must_move(folder, live)
+
+    async def _live_state(self) -> LiveState:
+        page = await self._client.page(SNAPSHOT, b"", 1, None)
+        status = await self._client.status()
+        return LiveState(
+            revision=page.revision,
+            raft_term=status.raft_term,
+            raft_index=status.raft_index,
+            recorded_at=page.items[0].mod_revision if page.items else 0,
+            member_id=status.member_id,
+            address=self.address,
+        )
+
+    async def _differs(self, folder: ClusterFolder) -> bool:
+        """
+        Whether the backups in ``folder`` contain writes that etcd's own history lacks.
+        Revisions that cannot be read on both sides are not compared.
+        """
+        source = self._changes
+        after = self._compared
+        if source is None or after >= self._until:
+            return False
+        try:
+            listed = await list_log(self._store, folder, after, any_object)
+            stored = await self._changes_in(part.name for part in listed)
+        except StoreError as error:
+            self._log_unchecked(str(error))
+            return False
+        last = max((part.name.last for part in listed), default=after)
+        revision = await source.revision()
+        if last > revision:
+            return True
+        if revision - after > MAX_BACKLOG:
+            self._log_unchecked("etcd is too far ahead of the revisions to compare")
+            self._compared = self._until
+            return False
+        last = min(last, self._until)
+        differs = False
+        try:
+            while after < last and not await source.has_history(after):
+                after += 1
+            if stored and all(logged <= after for logged, _ in stored):
+                self._log_unchecked("etcd has compacted the revisions to compare")
+            stored = {(logged, total) for logged, total in stored if logged > after}
+            differs = bool(stored) and await _lacks_any(source, after, last, stored)
+        except EtcdRefused as error:
+            is_compacting = error.code == "OUT_OF_RANGE"
+            self._log_unchecked(error.message, is_fault=not is_compacting)
+        # See Note [A watch for each tick] in `e2d.snapshots.writing.changes.recording`.
+        differs = differs and await source.has_history(after)
+        self._compared = after if differs else last
+        return differs
+
+    def _log_unchecked(self, reason: str, *, is_fault: bool = False) -> None:
+        """
+        Log why e2d cannot check that the backed-up changes match this cluster's
+        history, once per backup folder and log level.
+
+        :param is_fault: whether to log a warning. That is not the default, since most
+            causes also occur in a healthy cluster.
+        """
+        level = LogLevel.warn if is_fault else LogLevel.info
+        if level not in self._logged_levels:
+            self._logged_levels.add(level)
+            self._log.emit(
+                level,
+                "Cannot check whether the change log has this cluster's history: {why}",
+                why=reason,
+            )
+
+    async def _changes_in(self, names: Iterable[LogName]) -> set[tuple[int, int]]:
+        """
+        Read the named files of the backed-up change log, and return each revision that
+        remains to be compared with etcd, with a checksum of its changes.
+        """
+        reader = LogReader(self._store, await self._keys())
+        after = self._compared
+        until = self._until
+        found: set[tuple[int, int]] = set()
+
+        def is_near(header: Header) -> bool:
+            return after < header.end.revision and header.start.revision < until
+
+        def take(segment: Segment) -> None:
+            sums = Counter[int]()
+            for part in reader.open(segment):
+                _sum_up(sums, part.changes)
+            found.update(
+                (revision, total)
+                for revision, total in sums.items()
+                if after < revision <= until
+            )
+
+        for name in names:
+            if name.first <= until:
+                try:
+                    await reader.read(name, take, is_near)
+                except ArchiveError as error:
+                    is_damaged = not isinstance(error, KeyMissing)
+                    self._log_unchecked(str(error), is_fault=is_damaged)
+        return found
+
+
+async def _lacks_any(
+    source: IChangeSource, after: int, last: int, sums: set[tuple[int, int]]
+) -> bool:
+    etcd_sums = Counter[int]()
+    reached = await source.changes(
+        after + 1, last, lambda batch: execute(_sum_up, etcd_sums, batch.changes)
+    )
+    return any(
+        revision <= reached and etcd_sums[revision] != total for revision, total in sums
+    )
+
+
+def _sum_up(sums: Counter[int], changes: Iterable[Change]) -> None:
+    """
+    Add each change's hash to the checksum of its revision in ``sums``.
+
+    A revision may have millions of changes.
+    """
+    for change in changes:
+        sums[change.revision] += hash(change)

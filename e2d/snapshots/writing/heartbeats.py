@@ -1,0 +1,262 @@
+"""Writes a heartbeat object to the store, which shows that the cluster has quorum."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from datetime import datetime
+
+from attrs import define, field
+
+from twisted.internet.defer import Deferred, DeferredLock, succeed
+from twisted.logger import Logger
+
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
+from e2d.archive.names import ClusterFolder
+from e2d.cluster.instances import InstanceView
+from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
+from e2d.interfaces import (
+    EtcdError,
+    ISnapshotStore,
+    SnapshotFailed,
+    StoreError,
+)
+from e2d.snapshots.reading.claims import mark_as_used
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.stores.stalls import StallWatch
+from e2d.snapshots.writing.taking import NotReady, SnapshotTaker, as_failure
+from e2d.support.files import RunInPool
+from e2d.support.repeats import RepeatFilter
+from e2d.support.services import InterruptibleService
+
+POLL_SECONDS = 1.0
+"""
+Seconds between checks of whether it is time to rewrite the heartbeat, the file in the
+snapshot store that shows that the cluster still serves.
+
+A check contacts neither etcd nor the store.
+"""
+
+RETRY_SECONDS = 5.0
+"""
+Seconds before retrying a failed write of the heartbeat, the file in the snapshot store
+which shows that the cluster has quorum. If the regular interval between writes is
+shorter, that applies instead.
+"""
+
+STALL_SECONDS = 10.0
+"""
+Seconds after which writing the heartbeat counts as failed, so that another node takes
+over. The heartbeat is the object in the snapshot store that shows that the cluster is
+alive.
+"""
+
+_BEAT_BYTES = 4
+
+
+def heartbeat_interval(snapshot_interval: float) -> float:
+    """
+    Seconds between two writes of the heartbeat: the file in the snapshot store that
+    shows that the cluster still has quorum.
+    """
+    return min(snapshot_interval, HEARTBEAT_SECONDS)
+
+
+@define(eq=False, repr=False, kw_only=True)
+class HeartbeatWriter:
+    """
+    Writes the heartbeat: an object in the store that shows that the cluster is alive.
+
+    :param taker: reads the state of the cluster, linearizably.
+    :param keys: loads the key that signs; called in a thread.
+    :param nonce: returns random bytes, given their number.
+    :param interval: see `heartbeat_interval`.
+    :param instances: returns the instance ids of members; None if it is too early.
+    :param logged: returns up to which revision a cluster's change log is stored.
+    """
+
+    _taker: SnapshotTaker
+    _store: ISnapshotStore
+    _keys: Callable[[], SnapshotKeys]
+    _run_in_pool: RunInPool
+    _wall_clock: Callable[[], datetime]
+    _nonce: Callable[[int], bytes]
+    _cluster_name: str
+    interval: float
+    _instances: Callable[[], InstanceView | None] = InstanceView
+    _logged: Callable[[ClusterFolder], int | None] = lambda _folder: None
+    _last_beat: str | None = field(default=None, init=False)
+    _has_marked: bool = field(default=False, init=False)
+
+    @property
+    def url(self) -> str:
+        """
+        The URL of the snapshot store in which the cluster regularly records that it is
+        alive.
+        """
+        return self._store.url
+
+    async def write(self, stalls: StallWatch) -> None:
+        """
+        Check that etcd has quorum, and write the heartbeat: the file in the snapshot
+        store which shows that the cluster is alive.
+
+        :param stalls: reports calls to the store that hang.
+        :raises NotReady: etcd does not answer, or the previous heartbeat has not been
+            read from the store yet.
+        :raises SnapshotFailed: etcd refuses, or the store fails.
+        """
+        state = await self._taker.observe()
+        instances = self._instances()
+        if instances is None:
+            raise NotReady(
+                "waiting to read the cluster's last heartbeat from the snapshot store"
+            )
+        follows = await self._confirm(state.folder, stalls)
+        size = state.keys.size
+        last = state.last_snapshot
+        before = self._taker.generations.heartbeat
+        heartbeat = ClusterHeartbeat(
+            folder=state.folder,
+            cluster_name=self._cluster_name,
+            revision=state.revision,
+            written_at=self._wall_clock(),
+            beat=self._nonce(_BEAT_BYTES).hex(),
+            members=state.members,
+            size=None if size is None else size.size,
+            interval=self.interval,
+            snapshot=None if last is None else last.name,
+            logged=self._logged(state.folder),
+            raft_term=state.status.raft_term,
+            raft_index=state.status.raft_applied_index or 0,
+            recorded_at=state.recorded_at,
+            auth_was_on=max(state.auth_was_on, before.auth_was_on if before else 0),
+            follows=follows,
+            address=self._taker.generations.address,
+            scopes=tuple(instances.scopes.items()),
+            instances=tuple(
+                (member.member_id, instance_id)
+                for member, instance_id in instances.by_member.items()
+                if member.cluster_id == state.folder.cluster_id
+            ),
+        )
+        with as_failure(StoreError, ArchiveError):
+            keys = await self._run_in_pool(self._keys)
+            written = encode_heartbeat(heartbeat, keys.signing_key)
+            await stalls.wait(self._store.write(heartbeat_path(state.folder), written))
+        self._last_beat = heartbeat.beat
+        if not self._has_marked:
+            with suppress(StoreError):  # it is tried again with the next heartbeat
+                await stalls.wait(mark_as_used(self._store, keys))
+                self._has_marked = True
+
+    async def _confirm(
+        self, folder: ClusterFolder, stalls: StallWatch
+    ) -> Mapping[str, object] | None:
+        """
+        Check that no clone of the cluster writes to its folder in the snapshot store.
+
+        :return: a description of the clusters that this one was restored or cloned
+            from, if any. It is the ``follows`` field of the cluster's status object
+            (heartbeat) in the store.
+        """
+        with as_failure(EtcdError, StoreError, may_wait=True):
+            confirming = self._taker.generations.confirm(folder, self._last_beat)
+            if not await stalls.wait(confirming):
+                raise NotReady("the cluster has begun a new generation")
+            return await stalls.wait(self._taker.generations.follows(folder))
+
+
+@define(eq=False, repr=False, kw_only=True)
+class HeartbeatService(InterruptibleService):
+    """
+    Keeps rewriting the heartbeat, a small file in the snapshot store which shows that
+    the cluster has quorum. It is written at each interval, and when its content has
+    changed.
+
+    :param is_responsible: whether this node writes the heartbeats now.
+    :param content: returns a value that changes when the voters, the target size or
+        the last snapshot do.
+    """
+
+    retry_seconds = RETRY_SECONDS
+    _writer: HeartbeatWriter
+    _is_responsible: Callable[[], bool]
+    _content: Callable[[], object]
+    _log: Logger = field(factory=Logger)
+    _problem: str | None = field(default=None, init=False)
+    _stalls: StallWatch = field(init=False)
+    _repeats: RepeatFilter = field(init=False)
+    _lock: DeferredLock = field(factory=DeferredLock, init=False)
+    _due: float | None = field(default=None, init=False)
+    _seen: object = field(default=None, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        url = self._writer.url
+        self._stalls = StallWatch(self._clock, url, STALL_SECONDS, self._log)
+        self._repeats = RepeatFilter(self._clock)
+
+    @property
+    def problem(self) -> str | None:
+        """
+        Why the last write of the heartbeat failed or hangs; None if it succeeded.
+
+        The heartbeat is a file in the snapshot store that a cluster keeps rewriting to
+        show that it has quorum.
+        """
+        return self._stalls.problem or self._problem
+
+    def stopService(self) -> Deferred[None]:
+        """
+        Stop rewriting the file in the backup store that shows that the cluster is
+        alive. A write in progress is cancelled, not awaited, since the store may hang.
+        """
+        super().stopService()  # type: ignore[unused-awaitable]
+        return succeed(None)
+
+    async def beat(self) -> None:
+        """
+        Rewrite the heartbeat now: the file in the snapshot store that shows that the
+        cluster has quorum.
+
+        This first waits for any write that is under way. A failure is logged.
+        """
+        async with self._lock:
+            if self.running:
+                began = self._clock.seconds()
+                self._seen = self._content()
+                self._due = began + min(await self._write(), self._writer.interval)
+
+    async def _write(self) -> float:
+        """
+        Try to write the heartbeat, the object in the backup store that shows that the
+        cluster has quorum. Return the seconds until the next attempt.
+        """
+        try:
+            await self._writer.write(self._stalls)
+        except NotReady:
+            return POLL_SECONDS
+        except SnapshotFailed as error:
+            if self._repeats.is_new(str(error)):
+                self._log.warn(
+                    "Could not write the cluster's heartbeat to the snapshot store:"
+                    " {why}",
+                    why=str(error),
+                )
+            self._problem = str(error)
+            return RETRY_SECONDS
+        self._problem = None
+        self._repeats.clear()
+        return self._writer.interval
+
+    async def _turn(self) -> float:
+        if not self._is_responsible():
+            self._due = self._problem = None
+            return POLL_SECONDS
+        if self._seconds_left() <= 0 or self._content() != self._seen:
+            await self.beat()
+        return min(POLL_SECONDS, self._seconds_left())
+
+    def _seconds_left(self) -> float:
+        return 0.0 if self._due is None else self._due - self._clock.seconds()

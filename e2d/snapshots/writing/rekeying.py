@@ -1,0 +1,278 @@
+"""Changes the keys that decrypt and sign stored snapshots and change logs."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import secrets
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractContextManager, nullcontext, suppress
+from datetime import datetime
+from functools import cache
+from math import inf
+from tempfile import TemporaryFile, gettempdir
+from typing import IO
+
+from attrs import evolve, frozen
+
+from e2d.archive.change_log import LogName, LogObject
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import (
+    MAX_MANIFEST_BYTES,
+    Manifest,
+    Replacement,
+    check_signature,
+    decode_heartbeat,
+    encode_manifest,
+    encode_signed,
+    heartbeat_path,
+    parse_document,
+)
+from e2d.archive.names import RESTORE_CLAIM, ClusterFolder, SnapshotName
+from e2d.archive.packing import check_stored
+from e2d.archive.sealing import KEY_BYTES, ByteReader, Sealer, unseal
+from e2d.archive.segments import Segment
+from e2d.cluster.recovery.watching import LONG_INTERVAL
+from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
+from e2d.snapshots.reading.change_log import LogReader, list_log
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.stores.listing import all_catalogues, outline_of
+from e2d.snapshots.stores.objects import completing, keys_in, pieces_of, read_document
+from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL
+from e2d.snapshots.writing.heartbeats import STALL_SECONDS
+from e2d.support.files import NoRoom, require_room_beside
+
+_Progress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
+
+
+@frozen
+class Rekeyer:
+    """
+    Makes encrypted snapshots readable with new keys, by changing only their manifests.
+
+    A snapshot itself stays encrypted with the same data key. So the old keys can still
+    decrypt it, by recovering the data key from an old manifest or from the snapshot's
+    header. A snapshot is encrypted anew only if its header can be decrypted with a
+    passphrase that e2d 1.1 weakened by misreading it.
+    """
+
+    _store: ISnapshotStore
+    _fetcher: SnapshotFetcher
+    _keys: SnapshotKeys
+    _allow_unsigned: bool = False
+    _data_directory: str = ""
+
+    async def rekey_all(
+        self, progress: _Progress = lambda *_: nullcontext(lambda _done: None)
+    ) -> tuple[list[str], list[str]]:
+        """
+        Switch all backups in the store to the configured encryption and signing keys.
+        Unencrypted backups stay unencrypted.
+
+        :return: the short names of the snapshots that were changed, and an error
+            message for each backup file that could not be; both newest first.
+        :raises StoreError: the store refused, or did not answer.
+        """
+        changed = []
+        problems = []
+        due: list[SnapshotName | LogName] = []
+        log: list[LogObject] = []
+        async for catalogue in all_catalogues(self._store):
+            due += [snapshot.name for snapshot in catalogue.snapshots]
+            due += [part.name for part in catalogue.log]
+            log += catalogue.log
+            self._require_room(
+                max((part.stored_bytes for part in catalogue.log), default=0)
+            )
+        listed = set(due)
+        reader = self._fetcher.log
+        with progress("changing keys", len(due), "objects") as show, reader.ahead(log):
+            for done, name in enumerate(due, 1):
+                try:
+                    with suppress(ObjectMissing):  # merged or expired since
+                        if isinstance(name, LogName):
+                            await self._rekey_log(reader, name)
+                        elif await self.rekey(name):
+                            changed.append(name.version)
+                except ArchiveError as error:
+                    problems.append(str(error))
+                show(done)
+                if done == len(listed):
+                    # The writer may have merged objects that were not changed yet.
+                    for folder in sorted({known.folder for known in listed}):
+                        log = await list_log(self._store, folder)
+                        due += [part.name for part in log if part.name not in listed]
+        return changed[::-1], problems[::-1]
+
+    def _require_room(self, size_bytes: int) -> None:
+        """Raise `StoreError` unless the temporary directory has room for an object."""
+        try:
+            if size_bytes:
+                require_room_beside(self._data_directory, gettempdir(), size_bytes)
+        except NoRoom as error:
+            raise StoreError(error.for_temporary_file()) from None
+
+    async def sign_records(
+        self, now: datetime, wait: Callable[[float], Awaitable[None]]
+    ) -> list[str]:
+        """
+        Sign the store's records of restores and its heartbeat files with the current
+        key, if other keys have signed them. Nothing else in them changes.
+
+        A running cluster keeps rewriting its heartbeat file, and a store cannot replace
+        a file conditionally. So this waits until the next rewrite is overdue, and skips
+        the file if it has changed meanwhile.
+
+        :param wait: sleeps for the given number of seconds.
+        :return: one message for each file that could not be signed.
+        :raises StoreError: the store refused, or did not answer.
+        """
+        names = (await outline_of(self._store)).sizes
+        problems = []
+        # A cluster's folder is the first two parts of a name.
+        folders = {ClusterFolder.parse("/".join(name.split("/")[:2])) for name in names}
+        heartbeats = {heartbeat_path(folder): folder for folder in folders if folder}
+        claims = list(filter(RESTORE_CLAIM.fullmatch, names))
+        to_sign = sorted([*heartbeats, *claims]) if self._keys.signing_key else []
+        for name in to_sign:
+            try:
+                content = await read_document(self._store, name)
+                if (signed := self._signed(content)) == content:
+                    continue
+                if name in heartbeats:
+                    heartbeat = decode_heartbeat(content, heartbeats[name], ())
+                    age = max(0, (now - heartbeat.written_at).total_seconds())
+                    overdue = (
+                        min(heartbeat.interval or inf, LONG_INTERVAL) + STALL_SECONDS
+                    )
+                    if age < overdue:
+                        await wait(overdue - age)
+                if await read_document(self._store, name) == content:
+                    await self._store.write(name, signed)
+            except ObjectMissing:
+                continue
+            except ArchiveError as error:
+                problems.append(str(error.about(name)))
+        return problems
+
+    def _signed(self, content: bytes) -> bytes:
+        document = parse_document(content)
+        if not self._allow_unsigned:
+            check_signature(document, self._keys.trusted_keys)
+        document.pop("signature", None)
+        return encode_signed(document, self._keys.signing_key)
+
+    async def rekey(self, name: SnapshotName) -> bool:
+        """
+        Encrypt a snapshot's data key for the configured keys, and sign its manifest.
+
+        :return: False if the snapshot is not encrypted for any recipient, although new
+            ones are.
+        :raises ArchiveError: none of our keys decrypts it, or TMPDIR has no room for
+            it.
+        :raises StoreError: the store refused, or did not answer.
+        """
+        manifest = (await self._fetcher.named(str(name))).manifest
+        assert manifest is not None
+        wraps = bool(manifest.keys and self._keys.recipients)
+        if wraps:
+            try:
+                key = self._keys.opening_keys.unwrap(manifest.keys)
+                manifest = evolve(manifest, keys=self._keys.wrap(key))
+                if await self._is_weakened(name):
+                    manifest = await self._encrypt_again(name, manifest, key)
+            except ArchiveError as error:
+                raise error.about(name.version) from None
+        await self._write_manifest(name, manifest)
+        return wraps or not self._keys.recipients
+
+    async def _write_manifest(self, name: SnapshotName, manifest: Manifest) -> None:
+        keys = self._keys
+        written = encode_manifest(manifest, keys.signing_key, keys.passphrase)
+        await self._store.write(name.manifest, written)
+
+    async def _is_weakened(self, name: SnapshotName) -> bool:
+        if not any(phrase.weakened for phrase in self._keys.passphrases):
+            return False
+        return self._keys.is_weakened(await keys_in(self._store, name.snapshot))
+
+    async def _encrypt_again(
+        self, name: SnapshotName, manifest: Manifest, old_key: bytes
+    ) -> Manifest:
+        """
+        Replace a snapshot by one with a new data key, and return its manifest.
+
+        Meanwhile the stored manifest describes both, so an interruption does no harm.
+        """
+        key = secrets.token_bytes(KEY_BYTES)
+        wrapped = self._keys.wrap(key)
+        with TemporaryFile() as file:
+            size = manifest.stored_bytes + MAX_MANIFEST_BYTES  # the header may grow
+            try:
+                require_room_beside(self._data_directory, gettempdir(), size)
+                os.posix_fallocate(file.fileno(), 0, size)
+            except OSError as error:
+                await self._write_manifest(name, manifest)
+                raise ArchiveError(
+                    "it opens with the new keys, but was not encrypted again:"
+                    f" {gettempdir()}: {error.strerror}: set TMPDIR to a directory with"
+                    " more room, and repeat this command"
+                ) from None
+
+            def encrypt(reader: BlockingReader) -> Replacement:
+                sealer = Sealer(key, wrapped)
+                stored = check_stored(
+                    pieces_of(reader), manifest.stored_bytes, manifest.stored_sha256
+                )
+                for chunk in unseal(ByteReader(stored), lambda _wrapped: old_key):
+                    file.write(sealer.update(chunk))
+                file.write(sealer.finish())
+                file.truncate()
+                file.seek(0)
+                sha256 = hashlib.file_digest(file, "sha256").hexdigest()
+                return Replacement(
+                    stored_bytes=file.tell(), stored_sha256=sha256, keys=wrapped
+                )
+
+            replacement = await self._store.read(name.snapshot, encrypt)
+            manifest = evolve(manifest, replacement=replacement)
+            await self._write_manifest(name, manifest)
+            await self._upload(name.snapshot, file)
+        if await keys_in(self._store, name.snapshot) != wrapped:
+            raise StoreError(
+                f"{self._store.url} did not replace {name.version}: repeat this command"
+            )
+        return manifest.settled(wrapped)
+
+    async def _rekey_log(self, reader: LogReader, name: LogName) -> None:
+        """
+        Rewrite a change log object, with its data keys wrapped for the configured keys.
+
+        The payloads stay as they are. For a command: it blocks on a temporary file.
+
+        :raises ArchiveError: it is damaged, or none of our keys opens it.
+        :raises StoreError: the store refused, or did not answer.
+        """
+        keys = self._keys
+        wrap = cache(keys.wrap)
+        with TemporaryFile() as file:
+
+            def rewrite(segment: Segment) -> None:
+                if keys.recipients and (key := reader.data_key(segment)):
+                    segment = segment.with_keys(wrap(key))
+                file.writelines(segment.encode(keys.signing_key, keys.passphrase))
+
+            await reader.read(name, rewrite)
+            await self._upload(str(name), file)
+
+    async def _upload(self, name: str, file: IO[bytes]) -> None:
+        """Upload a whole file to the store. The file's position must be at its end."""
+        size = file.tell()
+        file.seek(0)
+        if size <= BYTES_PER_CALL:  # one request in place of five
+            await self._store.write(name, file.read())
+            return
+        async with completing(await self._store.upload(name, size)) as upload:
+            for piece in pieces_of(file):
+                await upload.write(piece)

@@ -1,0 +1,635 @@
+"""
+Takes a snapshot: reads it from etcd, packs it, and writes it to the store.
+
+Note [What a snapshot holds at least]
+-------------------------------------
+A member sends its own copy of the database, which may lag behind the cluster. So e2d
+first reads from the same member, linearizably. The member has then applied everything
+that was committed before. The snapshot that follows holds at least the revision of that
+read, which becomes part of its name.
+
+Note [Recorded when found]
+--------------------------
+All nodes report the time of the last snapshot from its record in etcd. So the record is
+only written once the snapshot has been found in the store, by the search that a restore
+would use. Until then only this node knows of the snapshot. So that no restore takes an
+older one, the node names it in the heartbeat, the cluster's status object in the store.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from datetime import datetime
+from functools import partial
+
+from attrs import define, evolve, field, frozen
+
+from twisted.internet.defer import DeferredLock
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from e2d.archive.catalogue import Catalogue
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import (
+    ClusterHeartbeat,
+    Manifest,
+    encode_heartbeat,
+    encode_manifest,
+    heartbeat_path,
+)
+from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.packing import SnapshotPacker, gzip, zstd
+from e2d.archive.sealing import KEY_BYTES, Sealer, WrappedKey
+from e2d.cluster.etcd_keys import (
+    INVENTORY,
+    SNAPSHOT,
+    LastSnapshot,
+    encode_snapshot,
+    read_keys,
+)
+from e2d.config.sections.snapshot import Compression
+from e2d.interfaces import (
+    Compare,
+    EtcdDenied,
+    EtcdError,
+    EtcdUnavailable,
+    IChangeSource,
+    IEtcdClient,
+    ISnapshotStore,
+    IUpload,
+    ObjectMissing,
+    Put,
+    SnapshotFailed,
+    StoreError,
+)
+from e2d.model import Alarm, format_id
+from e2d.model.etcd import MinorVersion
+from e2d.snapshots.reading.cluster_state import (
+    ClusterState,
+    UsersWatch,
+    folder_of,
+    read_own_keys,
+)
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.key_hash import final_hash, hash_keys
+from e2d.snapshots.stores.listing import catalogue_in, listed_as
+from e2d.snapshots.stores.objects import read_document
+from e2d.snapshots.stores.stalls import StallWatch, WatchedUpload
+from e2d.snapshots.stores.wrappers import RateLimitedUpload
+from e2d.snapshots.writing.generations import GenerationCheck
+from e2d.snapshots.writing.pruning import remove_unfinished
+from e2d.snapshots.writing.streaming import StreamCopy
+from e2d.snapshots.writing.unlogged import SnapshotWithKeys, UnloggedChanges
+from e2d.snapshots.writing.vanished.check import InventoryCheck
+from e2d.support.files import RunInPool
+
+_VERSION_BYTES = 4
+_COMPRESSORS = {Compression.ZSTD: zstd, Compression.GZIP: gzip}
+
+_MAX_CHECKS = 2
+"""
+The maximum number of consecutive checks that the backups in the cluster's store folder
+match etcd's history.
+
+One is for the current folder. If the cluster then moves to a new folder, the second is
+for that.
+"""
+
+STALL_SECONDS = 5.0
+"""
+Seconds that a store may hold up etcd's snapshot stream; etcdctl waits as long for a
+read.
+"""
+
+
+class NotReady(SnapshotFailed):
+    """
+    A snapshot is not possible yet, but probably will be soon.
+
+    etcd may be electing a leader, or the cluster is too new to have the ID under which
+    its backups are stored.
+    """
+
+
+class NotFound(SnapshotFailed):
+    """The store has accepted a snapshot, but a restore would not find it there."""
+
+
+@contextmanager
+def as_failure(*errors: type[Exception], may_wait: bool = False) -> Iterator[None]:
+    """
+    Convert exceptions of the given types into `SnapshotFailed`.
+
+    :param may_wait: whether to raise `NotReady` instead if etcd is unavailable.
+    """
+    try:
+        yield
+    except errors as error:
+        if isinstance(error, EtcdDenied):
+            remedy = "set etcd.auth to a user with the role root"
+            raise SnapshotFailed(f"{error}; {remedy} (`e2d explain E2D-W11`)") from None
+        is_early = may_wait and isinstance(error, EtcdUnavailable)
+        raise (NotReady if is_early else SnapshotFailed)(str(error)) from None
+
+
+@frozen(kw_only=True)
+class SnapshotSettings:
+    """
+    The settings for labelling, compressing and uploading snapshots.
+
+    :param cluster_name: configured ``cluster.name``.
+    :param limit_rate: bytes per second of an upload; None for no limit.
+    """
+
+    cluster_name: str
+    e2d_version: str
+    compression: Compression
+    limit_rate: int | None = None
+
+
+@frozen(kw_only=True)
+class TakenSnapshot:
+    """
+    A backup that was written to the store.
+
+    :param record: what is kept in etcd about it.
+    :param unrecorded: why the record could not be written to etcd; None if it was.
+    :param is_newest: whether the store lists no newer backup of the cluster.
+    """
+
+    name: SnapshotName
+    manifest: Manifest
+    record: LastSnapshot
+    unrecorded: str | None = None
+    is_newest: bool = False
+
+
+@define(eq=False, repr=False)
+class _Unrecorded:
+    """
+    A stored snapshot that is not yet recorded in etcd as the cluster's last: see Note
+    [Recorded when found].
+
+    :param recorded_at: the etcd revision of the previous snapshot's record.
+    :param inventory: the list of stored backups, to be written to the etcd key
+        `INVENTORY` with the new record.
+    :ivar unfound: why a restore would not find the snapshot; None if it would.
+    """
+
+    taken: TakenSnapshot
+    recorded_at: int
+    inventory: bytes | None
+    unfound: str | None = (
+        "still checking that the snapshot store lists the last snapshot"
+    )
+    is_refused: bool = False
+
+
+@define(eq=False, repr=False, kw_only=True)
+class SnapshotTaker:
+    """
+    Takes snapshots from one etcd member, and writes them to the backup store.
+
+    :param keys: loads the keys that encrypt and sign snapshots; called in a thread.
+    :param run_in_pool: runs compression and encryption in a thread.
+    :param wall_clock: the current time as an aware datetime.
+    :param nonce: returns random bytes, given their number.
+    :param changes: reads the member's changes, to compare them with the backups. It is
+        passed to `GenerationCheck`, as is ``address``.
+    :param is_own: whether a store folder matches the cluster identity on this node's
+        disk; called in a thread.
+    :param stored_line: reads the etcd minor version that the database records
+        (`ClusterState.stored_line`); called in a thread.
+    :param when_full: returns the store folder to use if etcd is full and has lost the
+        key that identifies the cluster.
+    :param is_exclusive: whether to refuse a store that has only unrelated clusters.
+    :param inventory: None to keep no inventory of the store.
+    :ivar only_seals: whether this node can't decrypt the last snapshot that it
+        encrypted.
+    :ivar stalls: knows whether the store hangs.
+    :ivar hashing: locked while the member hashes its keys, which may take minutes.
+    """
+
+    _clock: IReactorTime
+    _client: IEtcdClient
+    _store: ISnapshotStore
+    _settings: SnapshotSettings
+    _keys: Callable[[], SnapshotKeys]
+    _run_in_pool: RunInPool
+    _wall_clock: Callable[[], datetime]
+    _nonce: Callable[[int], bytes]
+    _changes: IChangeSource | None = None
+    _address: str | None = None
+    _is_own: Callable[[ClusterFolder], bool] = lambda _folder: True
+    _when_full: Callable[[], ClusterFolder | None] = lambda: None
+    _is_exclusive: bool = False
+    _stored_line: Callable[[], MinorVersion | None] = lambda: None
+    inventory: InventoryCheck | None = None
+    only_seals: bool = field(default=False, init=False)
+    stalls: StallWatch = field(init=False)
+    hashing: DeferredLock = field(factory=DeferredLock, init=False)
+    generations: GenerationCheck = field(init=False)
+    unlogged: UnloggedChanges = field(init=False)
+    _users: UsersWatch = field(init=False)
+    _unrecorded: _Unrecorded | None = field(default=None, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self.stalls = StallWatch(self._clock, self._store.url, STALL_SECONDS)
+        self._users = UsersWatch(self._client)
+        self.generations = GenerationCheck(
+            client=self._client,
+            changes=self._changes,
+            address=self._address,
+            store=self._store,
+            keys=lambda: self._run_in_pool(self._keys),
+        )
+        self.unlogged = UnloggedChanges(
+            clock=self._clock,
+            wall_clock=self._wall_clock,
+            client=self._client,
+            store=self._store,
+            keys=self._keys,
+            run_in_pool=self._run_in_pool,
+            observe=self.observe,
+            users=self._users,
+        )
+
+    @property
+    def unrecorded_inventory(self) -> bytes | None:
+        """
+        The encoded list of the store's backups that could not be saved in etcd because
+        its database was full; None if there is no such list.
+        """
+        pending = self._unrecorded
+        return pending.inventory if pending and pending.is_refused else None
+
+    async def read_state(self) -> ClusterState:
+        """
+        Read what a snapshot needs to know first, such as the member's status and the
+        cluster's folder in the store.
+
+        :raises NotReady: etcd does not answer, or the cluster has no lineage yet: the
+            ID under which its backups are stored.
+        :raises SnapshotFailed: etcd refuses, or the store fails.
+        """
+        if self._unrecorded is not None:
+            with suppress(SnapshotFailed, EtcdError):
+                await self._record(self._unrecorded)
+        return await self.observe()
+
+    async def observe(self) -> ClusterState:
+        """
+        Read the cluster's state from etcd, and check that the backups in its folder of
+        the snapshot store come from this cluster's own history of writes.
+
+        Unlike `read_state`, this is safe to call while a snapshot is being taken.
+        """
+        with as_failure(EtcdError, StoreError, may_wait=True):
+            state = await self._read_state()
+            for _ in range(_MAX_CHECKS):
+                if state.folder != self.generations.checked:
+                    await self._check(state.folder)
+                    state = await self._read_state()
+        if state.folder != self.generations.checked:
+            raise NotReady("the cluster is beginning a new generation")
+        return state
+
+    async def _check(self, folder: ClusterFolder) -> None:
+        if not await self._run_in_pool(lambda: self._is_own(folder)):
+            raise NotReady(
+                "a client has overwritten /.e2d/lineage: a running e2d repairs that"
+                " key, so try again in a moment"
+            )
+        await self.stalls.wait(self.generations.check(folder))
+
+    async def _read_state(self) -> ClusterState:
+        """
+        Read the cluster's state linearizably from the member that sends snapshots.
+
+        See Note [What a snapshot holds at least].
+        """
+        status = await self._client.status()
+        page = await read_own_keys(self._client)
+        # Read these after the linearizable read, when this member is up to date.
+        members = await self._client.members_serializable()
+        recorded = [item for item in page.items if item.key == SNAPSHOT]
+        keys = read_keys((item.key, item.value) for item in page.items)
+        recorded_at = recorded[0].mod_revision if recorded else 0
+        unfound = None
+        if (
+            pending := self._unrecorded
+        ) is not None and recorded_at <= pending.recorded_at:
+            inventory = pending.inventory or keys.inventory
+            keys = evolve(keys, snapshot=pending.taken.record, inventory=inventory)
+            unfound = pending.unfound
+        folder = folder_of(keys, status)
+        if folder is None and any(Alarm.NO_SPACE in error for error in status.errors):
+            folder = self._when_full()
+        if folder is None:
+            raise NotReady(
+                "e2d has not yet given this cluster a lineage, the ID under which its"
+                " snapshots are stored: let e2d run for a moment, then try again"
+            )
+        auth = await self._users.read(folder)
+        return ClusterState(
+            folder=folder,
+            status=status,
+            members=members,
+            keys=keys,
+            revision=page.revision,
+            recorded_at=recorded_at,
+            unfound=unfound,
+            auth=auth,
+            auth_was_on=self._auth_was_on(folder),
+            stored_line=await self._run_in_pool(self._stored_line),
+        )
+
+    def _auth_was_on(self, folder: ClusterFolder) -> int:
+        """
+        The last auth revision at which etcd's authentication was seen enabled; 0 if
+        never.
+
+        This includes what other nodes, and an earlier e2d process, have recorded in the
+        heartbeat file of the cluster's backup folder.
+        """
+        heartbeat = self.generations.heartbeat
+        stored = (
+            heartbeat.auth_was_on if heartbeat and heartbeat.folder == folder else 0
+        )
+        return max(stored, self._users.enabled_at, self.unlogged.auth_was_on(folder))
+
+    async def with_hash(self, state: ClusterState) -> ClusterState:
+        """
+        Ask etcd for the hash of its keys, and return a copy of ``state`` with that
+        hash, which `take` then stores with the snapshot.
+
+        :raises SnapshotFailed: etcd did not compute the hash.
+        """
+        with as_failure(EtcdError):
+            key_hash = await self.hashing.run(hash_keys, self._client, state.revision)
+            return evolve(state, key_hash=key_hash)
+
+    async def is_stored(self, last: LastSnapshot, state: ClusterState) -> bool:
+        """
+        Whether the store still lists a snapshot, with the right size.
+
+        :raises SnapshotFailed: the store did not answer.
+        """
+        with as_failure(StoreError):
+            listing = listed_as(self._store, state.folder, last.name)
+            found = await self.stalls.wait(listing)
+        return found is not None and found.stored_bytes == last.stored_bytes
+
+    async def last_good(self, state: ClusterState) -> SnapshotName | None:
+        """
+        The newest backup that was taken without a failure, and is still in the store.
+
+        :return: None if there is none, or the cluster may have been restored by hand.
+        :raises SnapshotFailed: the store did not answer.
+        """
+        if (last := state.last_snapshot) is None:
+            return None
+        catalogue = await self._search()
+        folder = state.folder
+        with as_failure(EtcdError, StoreError):
+            if not await self.stalls.wait(self.generations.owns(folder, catalogue)):
+                return None
+        good = (
+            stored.name
+            for stored in catalogue.snapshots
+            if str(stored.name) < last.name
+            or (str(stored.name), stored.stored_bytes) == (last.name, last.stored_bytes)
+        )
+        return max((name for name in good if name.folder == folder), default=None)
+
+    async def _search(self) -> Catalogue:
+        """List the store's newest backups in the same way as a restore does."""
+        with as_failure(StoreError):
+            return await self.stalls.wait(catalogue_in(self._store))
+
+    async def _check_found(self, name: SnapshotName) -> bool:
+        """
+        Check that a restore would find a snapshot that was just written.
+
+        :return: whether the snapshot is its cluster's newest. If not, the cluster may
+            have been restored by hand, so the next `read_state` checks again that the
+            backups match etcd's history.
+        :raises SnapshotFailed: a search of the store finds only older snapshots or
+            none, or fails.
+        """
+        newest = (await self._search()).newest_in(name.folder)
+        if newest is None or newest < name:
+            raise SnapshotFailed(
+                f"{self._store.url} accepted snapshot {name.version} but does not list"
+                " it, so a restore would not find it: check snapshot.file and the store"
+            )
+        if newest != name:
+            self.generations.checked = None
+        return newest == name
+
+    async def take(
+        self,
+        state: ClusterState,
+        progress: Callable[[int], None] = lambda _done: None,
+    ) -> TakenSnapshot:
+        """
+        Take a snapshot now, and record it in etcd.
+
+        :param state: what `read_state` has just returned.
+        :param progress: called with the number of bytes that etcd has sent so far.
+        :raises SnapshotFailed: it failed, or a restore would not find it.
+        """
+        if self._is_exclusive:
+            await self._check_lineages(state)
+        with as_failure(EtcdError, StoreError, ArchiveError):
+            taken = await self._take(state, progress)
+        inventory = None
+        if self.inventory is not None:
+            inventory = self.inventory.value_with(state, taken.name)
+        pending = self._unrecorded = _Unrecorded(taken, state.recorded_at, inventory)
+        try:
+            await self._record(pending)
+        except EtcdError as error:
+            # The backup still counts: an etcd without free space needs it most.
+            pending.is_refused = True
+            return evolve(pending.taken, unrecorded=str(error))
+        return pending.taken
+
+    async def ensure_heartbeat(self, state: ClusterState) -> None:
+        """
+        Write the cluster's heartbeat file to the snapshot store, unless there is one. A
+        serving cluster normally keeps rewriting this file to show that it is alive.
+
+        Without the file, the store looks like an unfinished copy of another store. The
+        file written here may never be renewed, so it names neither the voters nor the
+        cluster's size.
+
+        :raises SnapshotFailed: the store did not answer.
+        """
+        path = heartbeat_path(state.folder)
+        with as_failure(StoreError, ArchiveError):
+            with suppress(ObjectMissing):
+                await read_document(self._store, path)
+                return
+            heartbeat = ClusterHeartbeat(
+                folder=state.folder,
+                cluster_name=self._settings.cluster_name,
+                revision=state.revision,
+                written_at=self._wall_clock(),
+                beat=self._nonce(_VERSION_BYTES).hex(),
+                members=(),
+                follows=await self.generations.follows(state.folder),
+            )
+            keys = await self._run_in_pool(self._keys)
+            await self._store.write(path, encode_heartbeat(heartbeat, keys.signing_key))
+
+    async def _check_lineages(self, state: ClusterState) -> None:
+        """
+        Refuse a snapshot store that holds only other clusters' backups. Warn if it is
+        empty although this cluster has taken snapshots.
+
+        While e2d runs, the store may have been emptied, or its volume may only now have
+        been mounted.
+        """
+        url = self._store.url
+        lineages = {folder.lineage for folder in (await self._search()).folders}
+        if lineages and state.folder.lineage not in lineages:
+            raise SnapshotFailed(
+                f"{url} holds the backups of another cluster: see `e2d explain E2D-H27`"
+            )
+        if not lineages and state.last_snapshot is not None:
+            Logger().warn("{url} has none of this cluster's earlier backups", url=url)
+
+    async def _take(
+        self, state: ClusterState, progress: Callable[[int], None]
+    ) -> TakenSnapshot:
+        name = self._name(state)
+        status = state.status
+        before = state.keys.snapshot
+        keys = await self._run_in_pool(self._keys)
+        self.only_seals = keys.only_seals
+        try:
+            packing, wrapped = await self._upload(name, state, keys, progress)
+        finally:
+            self.stalls.reset()
+        auth = packing.auth
+        was_on = auth.revision if auth and auth.enabled else 0
+        manifest = Manifest(
+            name=str(name),
+            cluster_name=self._settings.cluster_name,
+            member_id=format_id(status.member_id),
+            revision=packing.revision,
+            taken_at=name.taken_at,
+            ended_at=self._wall_clock(),
+            auth=auth,
+            auth_was_on=max(was_on, self._auth_was_on(name.folder)),
+            etcd_version=status.version,
+            e2d_version=self._settings.e2d_version,
+            snapshot_bytes=packing.snapshot_bytes,
+            stored_bytes=packing.stored_bytes,
+            stored_sha256=packing.stored_sha256,
+            previous=None if before is None else before.version,
+            keys=wrapped,
+            key_hash=await final_hash(
+                self._client, self.hashing, state.key_hash, packing.revision
+            ),
+        )
+        encode = partial(encode_manifest, manifest, keys.signing_key, keys.passphrase)
+        await self._finish(name, await self._run_in_pool(encode))
+        self.unlogged.sealed = SnapshotWithKeys(str(name), keys.identity)
+        self.unlogged.snapshot_auth = str(name), auth
+        record = LastSnapshot(
+            name=str(name),
+            revision=manifest.revision,
+            taken_at=manifest.taken_at,
+            stored_bytes=manifest.stored_bytes,
+            state=state.members_digest,
+            etcd_minor=state.etcd_minor,
+            in_use_bytes=state.status.db_size_in_use_bytes or 0,
+            seconds=int((self._wall_clock() - name.taken_at).total_seconds()),
+            number=1 if before is None else before.number + 1,
+        )
+        return TakenSnapshot(name=name, manifest=manifest, record=record)
+
+    async def _finish(self, name: SnapshotName, manifest: bytes) -> None:
+        """
+        Write a snapshot's manifest, which comes last since it completes the backup.
+        """
+        try:
+            await self.stalls.wait(self._store.write(name.manifest, manifest))
+        except StoreError:
+            # Retention leaves it until there is a newer backup, which needs the space.
+            with suppress(StoreError):
+                await self.stalls.wait(remove_unfinished(self._store, name))
+            raise
+
+    def _name(self, state: ClusterState) -> SnapshotName:
+        return SnapshotName(
+            folder=state.folder,
+            revision=state.revision,
+            taken_at=self._wall_clock().replace(microsecond=0),
+            version=self._nonce(_VERSION_BYTES).hex(),
+        )
+
+    async def _record(self, pending: _Unrecorded) -> None:
+        """
+        Record a new snapshot in etcd as the latest, unless another node has changed
+        that record meanwhile.
+
+        :raises NotFound: searching the store as a restore would did not find the
+            snapshot; see Note [Recorded when found].
+        """
+        if pending.unfound is not None:
+            try:
+                is_newest = await self._check_found(pending.taken.name)
+            except SnapshotFailed as error:
+                pending.unfound = str(error)
+                raise NotFound(pending.unfound) from None
+            pending.taken = evolve(pending.taken, is_newest=is_newest)
+            pending.unfound = None
+        unchanged = Compare.written_at(SNAPSHOT, pending.recorded_at)
+        puts = [Put(SNAPSHOT, encode_snapshot(pending.taken.record))]
+        if pending.inventory is not None:
+            puts.append(Put(INVENTORY, pending.inventory))
+        await self._client.transact([unchanged], puts, [])
+        self._unrecorded = None
+
+    async def _upload(
+        self,
+        name: SnapshotName,
+        state: ClusterState,
+        keys: SnapshotKeys,
+        progress: Callable[[int], None],
+    ) -> tuple[SnapshotPacker, tuple[WrappedKey, ...]]:
+        """
+        Stream a snapshot from etcd to the store, and start over if the store stalls.
+
+        See Note [Streams and a store that hangs] in ``stores/stalls.py``.
+
+        :return: the packer, which knows the sizes and hashes, and the wrapped data key.
+        """
+        while True:
+            data_key = self._nonce(KEY_BYTES)  # never the same for two streams
+            wrapped = keys.wrap(data_key)
+            compressor = _COMPRESSORS.get(self._settings.compression)
+            stages = [compressor()] if compressor else []
+            if wrapped:
+                stages.append(Sealer(data_key, wrapped))
+            packing = SnapshotPacker(tuple(stages), state.revision)
+            copy = StreamCopy(self._client, self._run_in_pool, packing, progress)
+            store_upload = await self.stalls.wait(
+                self._store.upload(name.snapshot, state.status.db_size_bytes)
+            )
+            upload: IUpload = WatchedUpload(
+                store_upload, self.stalls, copy.close_stream
+            )
+            if (rate := self._settings.limit_rate) is not None:
+                upload = RateLimitedUpload(upload, self._clock, rate)
+            if await copy.run(upload):
+                return packing, wrapped
+            if not self.stalls.extend():
+                raise StoreError(
+                    f"{self._store.url} is too slow: one write took more than"
+                    f" {self.stalls.limit:.0f} s; check the store and the network"
+                )

@@ -1,0 +1,285 @@
+"""What a look at the store finds: the newest backup, heartbeats and claims."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from pathlib import Path
+
+from attrs import evolve
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.archive.manifest import encode_heartbeat, heartbeat_path
+from e2d.archive.names import SnapshotName
+from e2d.cluster.recovery.two_clusters import other_generation
+from e2d.cluster.situation import Situation
+from e2d.interfaces import JobFailed, StoredObject, StoreError
+from e2d.model import FoundingClaim, RestoreClaim, StoreState
+from e2d.snapshots.reading.before_start import unverified
+from e2d.snapshots.reading.claims import (
+    StoreClaims,
+    decode_founding_claim,
+    decode_restore_claim,
+)
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.polling import StoreCheck
+from simulation.snapshot_store import MemorySnapshotStore
+from tests.cluster.builders import LINEAGE
+from tests.cluster.recovery.test_two_clusters import POLICY, newer
+from tests.cluster.restores import PROPOSAL
+from tests.snapshots.saved import INTERVAL, Saving
+
+RELEASED = Path(__file__).parents[2] / "fixtures/released"
+KEYS = SnapshotKeys(signing_keys=(b"k",), trusted_keys=(b"k",))
+CLAIM = RestoreClaim.of(evolve(PROPOSAL, assumed=True))
+CLAIM_NAME = f"{LINEAGE}/000002.json"
+FIRST = FoundingClaim(number=1, proposal_id=PROPOSAL.proposal_id)
+
+
+async def keys():
+    """The keys of a node that signs."""
+    return KEYS
+
+
+class SurveyTests(SynchronousTestCase):
+    """A cluster has taken two snapshots."""
+
+    def setUp(self):
+        """Let it."""
+        saving = self.saving = Saving()
+        saving.founded()
+        for each in (saving.heartbeats, saving.service):
+            each.startService()
+            self.addCleanup(each.stopService)
+        saving.pass_seconds(1)
+        saving.put()
+        saving.pass_seconds(INTERVAL)
+        self.content = saving.store.content
+        _, self.newest = sorted(n[:-5] for n in self.content if n.endswith(".snap"))
+        self.check = StoreCheck(
+            clock=saving.clock,
+            store=saving.store,
+            keys=lambda: succeed(SnapshotKeys()),
+            on_change=tuple,
+        )
+
+    def look(self, seconds=0.0):
+        """The answer after some time."""
+        self.saving.pass_seconds(seconds)
+        return self.check.current_answer(0.0)
+
+    def test_newest(self):
+        """It finds the newest backup and the voters."""
+        answer = self.look()
+        self.assertEqual(answer.newest.source.name, self.newest)
+        self.assertEqual([each.name for each in answer.clusters[0].voters], ["n1"])
+
+    def test_log_is_behind(self):
+        """A change log counts as up to date while it lacks a few seconds at most."""
+        folder = SnapshotName.parse(self.newest).folder
+        path, stored = heartbeat_path(folder), self.look().clusters[0]
+        self.assertFalse(stored.is_logged)
+        for ahead, seconds, is_logged in ((0, 99, True), (1, 5, True), (1, 6, False)):
+            beat = evolve(
+                unverified(folder, self.content[path]),
+                logged=stored.backup_revision,
+                revision=stored.backup_revision + ahead,
+                written_at=stored.backup_at + timedelta(seconds=seconds),
+            )
+            self.content[path] = encode_heartbeat(beat, None)
+            self.assertEqual(self.look().clusters[0].is_logged, is_logged)
+
+    def test_newest_missing(self):
+        """An older backup does not take the place of one that the heartbeat names."""
+        del self.content[f"{self.newest}.json"]
+        answer = self.look()
+        self.assertIsNone(answer.newest)
+        self.assertRegex(answer.doubt, f"{self.newest[-8:]}.* not list")
+
+    def test_two_lineages(self):
+        """
+        The heartbeat of another cluster is enough to leave the choice to a person.
+        """
+        self.content[f"{'a' * 16}/000001-{'b' * 16}/head.json"] = b"{}"
+        self.assertIn("more than one cluster", self.look().doubt)
+
+    def test_failure_after_claims(self):
+        """A failure after the claims were read does not hide them."""
+        self.content[CLAIM_NAME] = (RELEASED / "restore-claim-1.json").read_bytes()
+        self.saving.store.refused = {"original": StoreError("503")}
+        answer = self.look()
+        self.assertEqual((answer.words, answer.claims), ("503", (CLAIM,)))
+
+    def test_original_and_unknown_claim(self):
+        """Go e2d's snapshot is not the newest if a restore may have followed it."""
+
+        class WithOriginal(MemorySnapshotStore):
+            async def original(self):
+                return StoredObject("original", 5)
+
+        store = WithOriginal(content={CLAIM_NAME: b'{"format": 99}'})
+        self.check = StoreCheck(
+            clock=self.saving.clock,
+            store=store,
+            keys=lambda: succeed(SnapshotKeys()),
+            on_change=tuple,
+        )
+        self.assertIsNone(self.look().newest)
+        self.assertIn("later restore", self.look().doubt)
+
+    def test_hang_after_claims(self):
+        """Claims count, and wake the loop, while the rest of the look still hangs."""
+        self.content[CLAIM_NAME] = (RELEASED / "restore-claim-1.json").read_bytes()
+        saving, hang, woken = self.saving, Deferred(), []
+        saving.store.delays = {"original": lambda: hang}
+        self.check = StoreCheck(
+            clock=saving.clock,
+            store=saving.store,
+            keys=lambda: succeed(SnapshotKeys()),
+            on_change=lambda: woken.append(1),
+        )
+        answer = self.look()
+        self.assertEqual((answer.state, answer.claims), (StoreState.UNCLEAR, (CLAIM,)))
+        self.assertEqual((answer.is_partial, woken), (True, [1]))
+        hang.callback(None)
+        self.assertEqual(self.look().state, StoreState.HOLDS)
+
+    def test_hang_between_claims(self):
+        """The latest claim is read first, and counts without the earlier ones."""
+        self.content[CLAIM_NAME] = (RELEASED / "restore-claim-1.json").read_bytes()
+        self.content[f"{LINEAGE}/000001.json"] = b"{"
+        self.saving.store.delays = {"read": [Deferred(), succeed(None)].pop}
+        self.assertEqual(self.look().claims, (CLAIM,))
+
+    def test_failure_between_claims(self):
+        """The claims of an earlier look are not lost over one that ends early."""
+        self.content[CLAIM_NAME] = (RELEASED / "restore-claim-1.json").read_bytes()
+        self.content[f"{LINEAGE}/000003.json"] = b"{"
+        whole = self.look().claims
+        self.saving.appointed, second = False, Deferred()
+        self.saving.store.delays = {"read": [second, succeed(None)].pop}
+        self.look()
+        self.saving.store.refusal = StoreError("503")
+        second.callback(None)
+        answer = self.check.current_answer()
+        self.assertEqual((answer.words, answer.claims), ("503", whole))
+
+    def test_watched(self):
+        """A heartbeat stands still only while it is the same and the store answers."""
+        self.look()
+        (moving,) = self.look(INTERVAL).clusters
+        self.assertEqual((moving.moved, moving.still_for), (True, 0.0))
+        self.saving.appointed = False
+        self.assertEqual(self.look(100).clusters[0].still_for, 100)
+        self.saving.store.refusal = StoreError("503")
+        self.look(100)
+        self.saving.store.refusal = None
+        (again,) = self.look(100).clusters
+        self.assertEqual((again.moved, again.still_for), (True, 0.0))
+
+    def test_written_after(self):
+        """A new heartbeat is younger than the last look, unless the store fails."""
+        first = self.look()
+        self.assertIsNone(first.clusters[0].written_after)
+        self.assertEqual(self.look(INTERVAL).clusters[0].written_after, first.asked_at)
+        self.saving.appointed = False
+        self.assertEqual(self.look(100).clusters[0].written_after, first.asked_at)
+        self.saving.store.refusal = StoreError("503")
+        self.look(100)
+        self.saving.store.refusal = None
+        self.assertIsNone(self.look(100).clusters[0].written_after)
+
+    def rivals_after(self, *heartbeats):
+        """Whether E2D-H26 follows each of another's heartbeats: bytes, or an age."""
+        own = SnapshotName.parse(self.newest).folder
+        other = evolve(own, cluster_id=1)
+        found = []
+        for given in heartbeats:
+            self.saving.pass_seconds(30)
+            content = given
+            if isinstance(given, int):
+                beat = unverified(own, self.content[heartbeat_path(own)])
+                at = self.saving.wall_clock() - timedelta(seconds=given)
+                beat = evolve(beat, folder=other, snapshot=None, written_at=at)
+                content = encode_heartbeat(beat, None)
+            self.content[heartbeat_path(other)] = content
+            answer = self.look()
+            old = evolve(answer.clusters[0], lineage=LINEAGE)
+            seen = newer(None)
+            clusters = (old, seen.store.clusters[1])
+            store = evolve(seen.store, clusters=clusters, asked_at=answer.asked_at)
+            seen = evolve(seen, store=store, child=evolve(seen.child, since=0))
+            found.append(other_generation(Situation(seen, POLICY)) is not None)
+        return found
+
+    def test_overwritten_predecessor(self):
+        """Neither damage to its heartbeat nor the repair is a sign of life."""
+        self.assertEqual(self.rivals_after(600, b"x", b"y", 690), [False] * 4)
+
+    def test_predecessor_copied_back(self):
+        """Nor is an earlier heartbeat from a copy, or its last from old versions."""
+        self.assertEqual(self.rivals_after(600, 900, 600), [False] * 3)
+
+    def test_live_predecessor(self):
+        """One new heartbeat shows it."""
+        self.assertEqual(self.rivals_after(60, 0), [False, True])
+
+    def test_live_with_slow_clock(self):
+        """Two heartbeats that look old show it too."""
+        self.assertEqual(self.rivals_after(900, 800, 700), [False, False, True])
+
+
+class FirstSnapshotTests(SynchronousTestCase):
+    """A cluster that dies after its first snapshot does not look like half a copy."""
+
+    def test_heartbeat_first(self):
+        """The heartbeat precedes it, even if the service of snapshots is quicker."""
+        saving = Saving()
+        saving.founded()
+        for service in (saving.heartbeats, saving.service):
+            saving.appointed = service is saving.service
+            service.startService()
+            self.addCleanup(service.stopService)
+            saving.clock.advance(0)
+        self.assertRegex(" ".join(saving.store.content), r"head\.json .*\.snap")
+
+
+class ClaimTests(SynchronousTestCase):
+    """`StoreClaims`."""
+
+    def setUp(self):
+        """An empty store."""
+        self.store = MemorySnapshotStore()
+        self.claims = StoreClaims(self.store, keys)
+
+    def test_one_wins(self):
+        """The first claim wins, also when it is repeated."""
+        rival = RestoreClaim.of(evolve(PROPOSAL, proposal_id="0" * 32))
+        made = (CLAIM, rival, CLAIM, FIRST, evolve(FIRST, proposal_id="0" * 32))
+        won = [self.successResultOf(self.claims.claim(each)) for each in made]
+        self.assertEqual(won, [True, False, True, True, False])
+
+    def test_refused(self):
+        """A failure is neither won nor lost."""
+        self.store.refusal = StoreError("403")
+        self.failureResultOf(self.claims.claim(CLAIM), JobFailed)
+
+    def test_released(self):
+        """Claims of format 1 are read."""
+        restore = (RELEASED / "restore-claim-1.json").read_bytes()
+        self.assertEqual(decode_restore_claim(CLAIM_NAME, restore, KEYS), CLAIM)
+        first = (RELEASED / "founding-claim-1.json").read_bytes()
+        self.assertEqual(decode_founding_claim(FIRST.name, first), FIRST)
+
+    def test_edited(self):
+        """
+        An edited claim stops no member, and a damaged one still has its generation.
+        """
+        content = (RELEASED / "restore-claim-1.json").read_bytes()
+        edited = decode_restore_claim(
+            CLAIM_NAME, content.replace(b'"c1"', b'"c7"'), KEYS
+        )
+        self.assertFalse(edited.proposal.assumed)
+        damaged = decode_restore_claim(CLAIM_NAME, content[:40], KEYS)
+        self.assertEqual(damaged, evolve(CLAIM, proposal=None))

@@ -1,0 +1,144 @@
+"""Tests of `e2d.snapshots.reading.polling`."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.interfaces import StoreError
+from e2d.model import StoreAnswer, StoreState
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.polling import StoreCheck
+from simulation.snapshot_store import MemorySnapshotStore
+
+EMPTY = StoreAnswer(StoreState.EMPTY)
+NAME = "11ea9e0000000000/000001-00000000000000c1/" + "0" * 20 + "-20260101T120000Z-"
+
+
+class StoreCheckTests(SynchronousTestCase):
+    """`StoreCheck`."""
+
+    def setUp(self) -> None:
+        """Make an empty store that answers at once."""
+        self.clock, self.store = Clock(), MemorySnapshotStore()
+        self.news: list[float] = []
+        self.inquiry = StoreCheck(
+            clock=self.clock,
+            store=self.store,
+            keys=lambda: succeed(SnapshotKeys()),
+            on_change=lambda: self.news.append(self.clock.seconds()),
+        )
+
+    def look(self) -> StoreAnswer | None:
+        """Get the answer after so many seconds."""
+        self.clock.advance(10)
+        return self.inquiry.current_answer()
+
+    def test_empty(self) -> None:
+        """The first call does not wait; the next one has the answer."""
+        self.store.held = Deferred()
+        self.assertEqual(self.inquiry.current_answer(), None)
+        self.store.held.callback(None)
+        self.assertEqual(self.news, [0])
+        self.assertEqual(self.inquiry.current_answer(), EMPTY)
+
+    def test_copy(self) -> None:
+        """A copy that hangs is not empty, and does not end the checks."""
+        copy = MemorySnapshotStore()
+        copy.delays = {"objects": Deferred}
+        self.inquiry = evolve(self.inquiry, copy=copy)
+        self.look()
+        self.look()
+        self.assertIn("does not answer", self.look().elsewhere.failure)
+        copy.delays = {}
+        self.look()
+        self.assertEqual(self.look(), EMPTY)
+        copy.content = {f"{NAME}00000001{end}": b"" for end in (".snap", ".json")}
+        self.assertEqual(self.look().elsewhere.places, ("the copy memory://",))
+
+    def test_no_news(self) -> None:
+        """The same answer again is not reported as a change."""
+        self.look()
+        self.look()
+        self.assertEqual(self.news, [10])
+
+    def test_holds(self) -> None:
+        """Any object makes the store count as not empty."""
+        for names, words in [
+            (
+                ["holiday.jpg"],
+                "memory:// holds 1 object (e2d did not write 'holiday.jpg')",
+            ),
+            (["a", "b"], "memory:// holds 2 objects (e2d did not write 'a')"),
+            ([f"{NAME}00000001.snap"], "memory:// holds 1 object"),
+            ([f"{NAME}00000001{end}" for end in (".snap", ".json")], "1 snapshot"),
+        ]:
+            self.store.content = dict.fromkeys(names, b"")
+            self.clock.advance(60)
+            self.look()
+            answer = self.inquiry.current_answer()
+            assert answer is not None
+            self.assertEqual(answer.state, StoreState.HOLDS)
+            self.assertTrue(answer.words.endswith(words), answer.words)
+
+    def test_refused(self) -> None:
+        """A store that refuses is not an empty one."""
+        self.look()
+        self.store.refusal = StoreError("403: you may not list")
+        self.look()
+        unclear = evolve(EMPTY, state=StoreState.UNCLEAR, words="403: you may not list")
+        self.assertEqual(self.inquiry.current_answer(), unclear)
+
+    def test_seldom(self) -> None:
+        """A store that is not empty is listed less often."""
+        self.store.content = {"a": b""}
+        self.look()
+        self.store.calls.clear()
+        for _ in range(12):
+            self.assertIsNotNone(self.look())
+        self.assertEqual(self.store.calls.count("objects"), 2)
+
+    def test_refused_slowly(self) -> None:
+        """Until there is another answer, a refusal stays valid."""
+        self.store.refusal = StoreError("it does not answer")
+        self.look()
+        self.store.held = Deferred()
+        for _ in range(6):
+            answer = self.look()
+            assert answer is not None
+            self.assertEqual(answer.state, StoreState.UNCLEAR)
+
+    def test_hangs(self) -> None:
+        """There is one check at a time, and an old answer expires meanwhile."""
+        self.look()
+        self.store.calls.clear()
+        self.store.held = Deferred()
+        for _ in range(6):
+            last = self.look()
+        self.assertEqual(self.store.calls, ["objects"])
+        self.assertEqual(last, None)
+
+    def test_long_ago(self) -> None:
+        """An answer of long ago does not count."""
+        self.look()
+        self.assertEqual(self.inquiry.current_answer(), EMPTY)
+        self.store.content = {"a": b""}
+        self.clock.advance(365 * 24 * 3600)
+        self.store.held = Deferred()
+        self.assertEqual(self.inquiry.current_answer(), None)
+        self.store.held.callback(None)
+        answer = self.inquiry.current_answer()
+        assert answer is not None
+        self.assertEqual(answer.state, StoreState.HOLDS)
+
+    def test_defect(self) -> None:
+        """After a defect in a plugin's store, the check is repeated."""
+        self.store.refused = {"objects": KeyError("planted")}
+        self.assertEqual(self.look(), None)
+        self.assertEqual(len(self.flushLoggedErrors(KeyError)), 1)
+        self.store.refused = {}
+        self.look()
+        self.assertEqual(self.inquiry.current_answer(), EMPTY)

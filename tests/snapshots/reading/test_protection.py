@@ -1,0 +1,371 @@
+"""Signatures of passphrases, and the backups whose secrets e2d 1.1.0 misread."""
+
+import hashlib
+import json
+from contextlib import redirect_stderr
+from datetime import UTC, datetime
+from io import StringIO
+from itertools import chain
+from pathlib import Path
+from tempfile import TemporaryFile
+
+from attrs import evolve
+
+from twisted.python.components import proxyForInterface
+from twisted.trial.unittest import SynchronousTestCase
+
+import e2d.snapshots.writing.rekeying
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.manifest import mark_drilled
+from e2d.archive.names import SnapshotName
+from e2d.archive.packing import OpenedSnapshot
+from e2d.archive.recipients import Passphrase, _scrypt, parse_key
+from e2d.archive.replay import Replay
+from e2d.cli.backups.access import _with_its_log
+from e2d.cli.backups.options import Wanted
+from e2d.cli.backups.restore_command import _warn_of_log
+from e2d.config import HostFacts, load
+from e2d.config.sections.certificates import NEXT_DIRECTORY
+from e2d.interfaces import ISnapshotStore, StoreError
+from e2d.snapshots.reading.encryption_keys import _other_ca_keys, load_keys
+from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.reading.protection import Weakness
+from e2d.snapshots.restoring.drill.trial import Drill
+from e2d.snapshots.stores.directory import DirectoryStore
+from e2d.snapshots.writing.rekeying import Rekeyer
+from tests.archive.test_sealing import CURVE
+from tests.options import thorough
+from tests.snapshots.stores.test_directory import at_once
+from tests.snapshots.writing.changes.logged import result
+from tests.tarballs import extract
+
+RELEASED = Path(__file__).parents[2] / "fixtures/released"
+TYPED = b"correct horse\n"
+SAME_LENGTH = "секрет\n".encode("cp1251")
+
+
+class StoreCase(SynchronousTestCase):
+    """
+    Stores with a snapshot and a log, each beside the file of its secret.
+
+    A node of e2d 1.1.0 wrote those in ``secret-files-1``.
+    """
+
+    def use(self, name, fixture="secret-files-1"):
+        """Unpack a store, and configure its secret."""
+        root = Path(self.mktemp()).absolute()
+        extract(RELEASED / f"{fixture}.tar.xz", root)
+        self.root = root / name
+        self.secret = self.root / "secret"
+        self.store = DirectoryStore(
+            "file:///x/", str(self.root / "store"), str(root / "none"), at_once
+        )
+        self.snapshot = max(self.root.rglob("*.snap"))
+        self.manifest = self.snapshot.with_suffix(".json")
+        self.settings = {"encryption": True, "passphraseFile": str(self.secret)}
+        if name.startswith("signed"):
+            self.settings = {"signingKeyFile": str(self.secret)}
+
+    def keys(self, *files):
+        """The configured keys, and those of ``--key``."""
+        text = json.dumps({"snapshot": self.settings})
+        loaded = load(text, source="test", host=HostFacts(host_ip="127.0.0.1"))
+        return load_keys(loaded.configuration, files)
+
+    def verify(self, *files):
+        """Read the newest state, and return the weaknesses of snapshot and log."""
+        found = {}
+        fetcher = SnapshotFetcher(self.store, self.keys(*files), warn=found.__setitem__)
+        self.backup, _ = result(fetcher.choose_point(None))
+        revision = result(fetcher.verify(self.backup, lambda _done: None))
+        self.assertGreater(revision, self.backup.manifest.revision)
+        return list(found.values())
+
+    def rekey(self, *files, store=None, unsigned=False):
+        """Return the problems."""
+        keys = self.keys(*files)
+        fetcher = SnapshotFetcher(self.store, keys, unsigned)
+        return result(Rekeyer(store or self.store, fetcher, keys).rekey_all())[1]
+
+    def replace_secret(self, content):
+        """Return the path of the old file."""
+        old = self.secret.rename(self.root / "old")
+        self.secret.write_bytes(content)
+        return str(old)
+
+    def open_alone(self):
+        """Decrypt the snapshot without its manifest."""
+        pieces = iter([self.snapshot.read_bytes()])
+        return b"".join(OpenedSnapshot(pieces, self.keys().opening_keys))
+
+    def edit(self, **fields):
+        """Change the manifest."""
+        document = json.loads(self.manifest.read_text())
+        self.manifest.write_text(json.dumps(document | fields))
+
+
+class FailingStore(proxyForInterface(ISnapshotStore, "_store")):
+    """Fails from one of its writes on."""
+
+    writes_left = 0
+
+    def _count(self):
+        self.writes_left -= 1
+        if self.writes_left < 0:
+            raise StoreError("away")
+
+    def write(self, *arguments):
+        """See `ISnapshotStore`."""
+        self._count()
+        return self._store.write(*arguments)
+
+    def upload(self, *arguments):
+        """See `ISnapshotStore`."""
+        self._count()
+        return self._store.upload(*arguments)
+
+
+class MisreadTests(StoreCase):
+    """Old backups open with a warning, and ``rekey`` ends it."""
+
+    @thorough
+    def test_typed_again(self) -> None:
+        """After a rekey, the words alone are enough."""
+        for name in ("mark", "utf-16"):
+            self.use(name)
+            self.assertEqual(self.verify(), [Weakness.MISREAD] * 2)
+            self.assertEqual((self.rekey(), self.verify()), ([], []))
+            self.secret.write_bytes(TYPED)
+            self.assertEqual((self.verify(), self.backup.signed), ([], True))
+
+    def test_older_node(self) -> None:
+        """New backups also open as e2d 1.1 reads a file with a mark."""
+        self.use("mark")
+        wrapped = self.keys().wrap(bytes(32))
+        self.assertTrue(Passphrase("\ufeffcorrect horse", b"").opens(wrapped))
+
+    @thorough
+    def test_same_length(self) -> None:
+        """After a rekey, another passphrase opens not even the bare snapshot."""
+        self.use("cp1251")
+        self.assertEqual(self.verify(), [Weakness.MISREAD] * 2)
+        before = self.open_alone()
+        self.assertEqual((self.rekey(), self.verify()), ([], []))
+        self.assertEqual(self.open_alone(), before)
+        self.secret.write_bytes(SAME_LENGTH)
+        self.assertRaises(KeyMissing, self.verify)
+        self.assertRaises(KeyMissing, self.open_alone)
+
+    @thorough
+    def test_interrupted(self) -> None:
+        """The backup is whole after each write, and a second rekey ends the job."""
+        for writes in (1, 2):
+            self.use("cp1251")
+            old = self.replace_secret(TYPED)
+            store = FailingStore(self.store)
+            store.writes_left = writes
+            self.assertRaises(StoreError, self.rekey, old, store=store)
+            self.verify(old)
+            self.assertEqual((self.rekey(old), self.verify()), ([], []))
+            self.open_alone()
+
+    def test_upload_without_effect(self) -> None:
+        """A store's word is not enough to drop the old snapshot's key."""
+        self.use("cp1251")
+        store = FailingStore(self.store)
+        store.writes_left = 99
+        store.upload = lambda _name, size: self.store.upload("elsewhere", size)
+        store.write = lambda name, content: self.store.write(
+            "elsewhere" if name.endswith(".snap") else name, content
+        )
+        self.assertRaises(StoreError, self.rekey, store=store)
+        self.verify()
+
+    def test_no_room(self) -> None:
+        """All gets the new key, and a second rekey encrypts the snapshot again."""
+        self.use("cp1251")
+        old = self.replace_secret(TYPED)
+        # Only the first temporary file, the snapshot's, is on a full disk.
+        files = chain([open("/dev/full", "r+b")], iter(TemporaryFile, None))  # noqa: SIM115 - rekey closes it
+        self.patch(e2d.snapshots.writing.rekeying, "TemporaryFile", lambda: next(files))
+        problems = self.rekey(old)
+        self.assertIn("TMPDIR", problems[0])
+        self.assertEqual((self.verify(), self.rekey(old)), ([], []))
+        self.open_alone()
+
+    def interrupt(self):
+        """Stop a rekey before the snapshot's last manifest, and return its name."""
+        self.verify()
+        name = SnapshotName.parse(self.backup.manifest.name)
+        store, keys = FailingStore(self.store), self.keys()
+        store.writes_left = 2
+        rekeying = Rekeyer(store, SnapshotFetcher(store, keys), keys).rekey(name)
+        self.assertRaises(StoreError, result, rekeying)
+        return name
+
+    def mark(self):
+        """Record a drill, and return the problem."""
+        self.verify()
+        unused = dict.fromkeys(["clock", "tools", "free_room", "directory", "timeout"])
+        drill = Drill(store=self.store, run_in_pool=at_once, keys=self.keys, **unused)
+        return result(drill.mark(self.backup, datetime(2026, 1, 1, tzinfo=UTC)))
+
+    def test_drill(self) -> None:
+        """It is recorded only once a rekey will not replace the snapshot."""
+        self.use("cp1251")
+        before = self.manifest.read_bytes()
+        self.assertIn("rekey", self.mark() or "")
+        self.assertEqual(self.manifest.read_bytes(), before)
+        self.interrupt()
+        self.assertEqual((self.mark(), self.mark()), (None, None))
+
+    def test_users_after_interruption(self) -> None:
+        """They are read from the new snapshot."""
+        self.use("cp1251")
+        fetcher = SnapshotFetcher(self.store, self.keys())
+        self.assertIsNotNone(result(fetcher._auth_in(self.interrupt())))
+
+    def test_also_unsigned(self) -> None:
+        """One weakness does not hide another. A restore finds them without a replay."""
+        self.use("mark")
+        self.verify()
+        found = []
+        fetcher = SnapshotFetcher(
+            self.store, self.keys(), warn=lambda _, weakness: found.append(weakness)
+        )
+        result(fetcher.choose(None))
+        self.assertEqual(found, [Weakness.UNSIGNED, Weakness.MISREAD])
+        found.clear()
+        self.patch(Replay, "apply", None)
+        with redirect_stderr(StringIO()) as said:
+            result(_warn_of_log(fetcher, self.backup, unsigned=False))
+        self.assertIn("first and last", said.getvalue())
+        self.assertEqual(set(found), {Weakness.UNSIGNED, Weakness.MISREAD})
+
+    def test_log_is_not_listed(self) -> None:
+        """A named snapshot is used alone then, with a warning."""
+
+        async def refuse(*_arguments):
+            raise StoreError("denied")
+
+        self.use("plain")
+        fetcher = SnapshotFetcher(self.store, self.keys())
+        backup = result(fetcher.choose(None))
+        self.patch(DirectoryStore, "objects_after", refuse)
+        with redirect_stderr(StringIO()) as said:
+            result(_with_its_log(fetcher, backup, Wanted(None, None)))
+        self.assertIn("denied", said.getvalue())
+
+    def test_signs_as_before(self) -> None:
+        """Nodes of e2d 1.1 trust the key that signs."""
+        self.use("signed-mark")
+        self.assertEqual(self.keys().signing_key, "correct horse".encode("utf-8-sig"))
+        self.assertIn(b"correct horse", self.keys().trusted_keys)
+        self.assertEqual(self.verify(), [Weakness.MISREAD_SIGNER] * 2)
+
+    def test_new_signing_key(self) -> None:
+        """A passphrase of ``--key`` is no signing key, so it takes ``--unsigned``."""
+        for name in ("signed-cp1251", "signed-mark"):
+            self.use(name)
+            old = self.replace_secret(TYPED)
+            self.assertRaises(KeyMissing, self.verify, old)
+            self.assertEqual((self.rekey(old, unsigned=True), self.verify()), ([], []))
+
+    def test_pem_of_next_ca(self) -> None:
+        """It is read like the current CA's key."""
+        root = Path(self.mktemp()).absolute()
+        (root / NEXT_DIRECTORY).mkdir(parents=True)
+        (root / NEXT_DIRECTORY / "ca.key").write_text(CURVE[0].decode(), "utf-16")
+        loaded = load("{}", source="test", host=HostFacts(host_ip="127.0.0.1"))
+        configuration = evolve(loaded.configuration, ca_cert=str(root / "ca.crt"))
+        self.assertEqual([pem for _, pem in _other_ca_keys(configuration)], [CURVE[0]])
+
+    def test_only_signed(self) -> None:
+        """A rekey without encryption leaves the keys of encrypted backups alone."""
+        self.use("plain")
+        self.settings = {"signingKeyFile": str(self.secret)}
+        keys = self.keys()
+        fetcher = SnapshotFetcher(self.store, keys, allow_unsigned=True)
+        result(Rekeyer(self.store, fetcher, keys).rekey_all())
+        self.assertEqual(self.verify(str(self.secret)), [])
+
+    def test_pem(self) -> None:
+        """An escrow key may have been through an editor."""
+        self.use("plain")
+        self.settings = {}
+        for encoding in ("utf-8-sig", "utf-16"):
+            self.secret.write_text(CURVE[0].decode(), encoding, newline="\r\n")
+            (key,) = self.keys(str(self.secret)).opening_keys.keys
+            self.assertEqual(key.name, parse_key(CURVE[0]).name)
+
+
+class SignatureTests(StoreCase):
+    """A node has only a passphrase."""
+
+    def setUp(self) -> None:
+        """The passphrase has signed the backups."""
+        self.use("plain", "passphrase-signed-1")
+
+    def test_signed(self) -> None:
+        """The check needs no scrypt but that which decrypts."""
+        _scrypt.cache_clear()
+        self.assertEqual((self.verify(), self.backup.signed), ([], True))
+        self.assertEqual(_scrypt.cache_info().misses, 1)
+
+    def test_drilled(self) -> None:
+        """A node needs no passphrase to record a drill."""
+        at = datetime(2026, 1, 1, tzinfo=UTC)
+        self.manifest.write_bytes(mark_drilled(self.manifest.read_bytes(), at, ()))
+        self.assertEqual(self.verify(), [])
+
+    def test_edited_manifest(self) -> None:
+        """It is refused, and not signed again."""
+        self.edit(cluster_name="other")
+        self.assertIn("edited", str(self.assertRaises(ArchiveError, self.verify)))
+        self.assertIn("edited", self.rekey()[0])
+
+    def test_edited_log(self) -> None:
+        """It is refused."""
+        log = max(self.root.rglob("*.log"))
+        log.write_bytes(log.read_bytes().replace(b'"began_at": "2', b'"began_at": "1'))
+        self.assertIn("edited", str(self.assertRaises(ArchiveError, self.verify)))
+
+    def test_changed_passphrase(self) -> None:
+        """The old one is asked for, and then checks the signature."""
+        old = self.replace_secret(b"new\n")
+        self.assertFalse(self.assertRaises(KeyMissing, self.verify).to_check)
+        self.assertEqual((self.verify(old), self.backup.signed), ([], True))
+
+    def test_signing_key(self) -> None:
+        """A passphrase does not stand in for it."""
+        self.settings["signingKey"] = "other"
+        self.assertTrue(self.assertRaises(KeyMissing, self.verify).to_check)
+
+    def test_older(self) -> None:
+        """Backups of 1.1.0 are read with a warning, until a rekey."""
+        self.use("plain")
+        self.assertEqual(self.verify(), [Weakness.UNSIGNED] * 2)
+        self.assertEqual((self.rekey(), self.verify()), ([], []))
+
+    def test_unencrypted(self) -> None:
+        """The warning says whether they are at least signed."""
+        encrypting = self.settings
+        self.use("signed-mark")
+        self.replace_secret(TYPED)
+        self.rekey(unsigned=True)
+        self.settings |= encrypting
+        self.assertEqual(self.verify(), [Weakness.UNENCRYPTED] * 2)
+        self.settings = encrypting
+        self.assertEqual(self.verify(), [Weakness.UNPROTECTED] * 2)
+        self.settings = {}
+        self.assertEqual(self.verify(), [])
+
+    def test_only_said_to_be_encrypted(self) -> None:
+        """Keys in a manifest do not make a plain snapshot pass for encrypted."""
+        self.use("plain")
+        plain = self.open_alone()
+        self.snapshot.write_bytes(plain)
+        digest = hashlib.sha256(plain).hexdigest()
+        self.edit(stored_bytes=len(plain), stored_sha256=digest)
+        error = self.assertRaises(ArchiveError, self.verify)
+        self.assertIn("not encrypted", str(error))

@@ -1,0 +1,540 @@
+"""Tests of `restoring.drill.service` with whole drills, on an injected clock."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from attrs import define, evolve
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
+from twisted.logger import LogLevel, capturedLogs, formatEvent
+
+from e2d.archive.manifest import Manifest, decode_manifest
+from e2d.archive.recipients import PublicKey
+from e2d.cluster.backups.drills import DrillSchedule, DrillView
+from e2d.cluster.etcd_keys import (
+    DRILL,
+    LINEAGE,
+    DrillRecord,
+    encode_drill,
+    encode_lineage,
+)
+from e2d.interfaces import JobFailed, StoreError
+from e2d.model import EtcdStatus, EtcdVersion, JobKind
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.restoring.drill.room import RESERVE, Room
+from e2d.snapshots.restoring.drill.service import DrillService
+from e2d.snapshots.restoring.drill.trial import Drill
+from e2d.snapshots.restoring.drill.workspace import Workspace, remove_leftovers
+from e2d.support.jobs import JobRunner
+from tests.archive.samples import REVISION
+from tests.options import thorough
+from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
+from tests.snapshots.writing.test_scheduler import DAY, SavingCase
+
+DELAY, PERIOD = 10, 400
+PLENTY = Room(disk_bytes=1 << 40, memory_bytes=1 << 40)
+
+
+@define(eq=False)
+class Tools:
+    """
+    Tools whose scratch etcd answers as the saved member does.
+
+    :ivar lasts: seconds that a restore takes.
+    :ivar hash_error: is added to each hash.
+    :ivar compactions: so many of the next hashes have another compact revision.
+    """
+
+    saving: Saving
+    installed: bool = True
+    lasts: float = 0.0
+    hash_error: int = 0
+    compactions: int = 0
+    too_large: str | None = None
+
+    async def check(self, _version: str) -> EtcdVersion:
+        """Fail unless they are installed."""
+        if not self.installed:
+            raise JobFailed("there is no etcdutl")
+        return EtcdVersion(3, 6, 0)
+
+    async def restore(self, *_paths: str, **_options: bool) -> None:
+        """Take time."""
+        await deferLater(self.saving.clock, self.lasts)
+
+    @asynccontextmanager
+    async def boot(self, _directory: str) -> AsyncIterator[Tools]:
+        """This object is the client, too."""
+        yield self
+
+    async def try_out(self, _client: Tools) -> str | None:
+        """As the test says."""
+        return self.too_large
+
+    async def status(self) -> EtcdStatus:
+        """The member's."""
+        return await self.saving.etcd.status()
+
+    async def hash_kv(self, revision: int) -> tuple[int, int]:
+        """The member's, changed as the test says."""
+        value, compacted = await self.saving.etcd.hash_kv(revision)
+        if self.compactions:
+            self.compactions -= 1
+            return value + 1, compacted + 1
+        return value + self.hash_error, compacted
+
+
+class DrillCase(SavingCase):
+    """A node that takes snapshots, and drills."""
+
+    drill_interval: float = PERIOD
+    is_agent = False
+
+    def setUp(self) -> None:
+        """The services are not started yet."""
+        super().setUp()
+        for _ in range(REVISION):  # keeps the keys of the sample database in order
+            self.saving.put()
+        self.tools, self.jobs = Tools(self.saving), JobRunner(self.saving.clock)
+        self.room, self.keys, self.leads = PLENTY, SnapshotKeys(), False
+        self.directory, self.member = Path(self.mktemp()).absolute(), "n1"
+
+    def run_for(self, seconds: float, every: int | None = None) -> None:
+        """Start the services, and let time pass."""
+        saving, directory = self.saving, str(self.directory)
+        drill = Drill(
+            clock=saving.clock,
+            store=self.store,
+            tools=self.tools,
+            run_in_pool=at_once,
+            keys=lambda: self.keys,
+            free_room=lambda: self.room,
+            directory=directory,
+            timeout=300,
+            is_agent=self.is_agent,
+        )
+        self.drills = DrillService(
+            clock=saving.clock,
+            wall_clock=saving.wall_clock,
+            jobs=self.jobs,
+            client=saving.etcd,
+            snapshots=self.service,
+            schedule=DrillSchedule(
+                interval=self.drill_interval, every=every, delay=DELAY
+            ),
+            make_drill=lambda: drill,
+            clean_up=lambda: at_once(lambda: remove_leftovers(directory)),
+            view=self.view,
+            is_responsible=lambda: saving.appointed,
+        )
+        self.start()
+        self.drills.startService()
+        self.addCleanup(lambda: self.successResultOf(self.drills.stopService()))
+        saving.pass_seconds(seconds)
+
+    def view(self) -> DrillView:
+        """What the loop would see."""
+        state = self.successResultOf(
+            Deferred.fromCoroutine(self.saving.taker.observe())
+        )
+        return DrillView(
+            keys=state.keys,
+            leads_others=self.leads,
+            member=self.member,
+            database_bytes=1,
+        )
+
+    def record(self) -> DrillRecord:
+        """What etcd has."""
+        return self.view().keys.drill
+
+    def manifests(self) -> list[Manifest]:
+        """All in the store, oldest first."""
+        names = self.saving.names()
+        return [decode_manifest(self.store.content[n.manifest], ()) for n in names]
+
+    def write_for(self, intervals: int) -> None:
+        """Cause a snapshot in each interval."""
+        for _ in range(intervals):
+            self.saving.put()
+            self.saving.pass_seconds(INTERVAL)
+
+
+class ScheduleTests(DrillCase):
+    """When drills run."""
+
+    def test_first(self) -> None:
+        """After the delay a snapshot gets a hash, and is recorded as verified."""
+        self.run_for(20)
+        plain, drilled = self.manifests()
+        self.assertEqual(self.saving.ages(), [0, DELAY + 1])
+        self.assertEqual((plain.key_hash, plain.verified), (None, "uploaded"))
+        self.assertEqual(drilled.key_hash.revision, drilled.revision)
+        self.assertEqual(self.record().verified_at, drilled.verified_at)
+        self.assertFalse(self.directory.exists())
+
+    def test_unknown_memory(self) -> None:
+        """The drill runs, and the log says that the memory was not checked."""
+        self.room = evolve(PLENTY, memory_bytes=None)
+        with capturedLogs() as events:
+            self.run_for(20)
+        self.assertEqual(self.drills.report().passed, 1)
+        self.assertEqual(" ".join(map(formatEvent, events)).count("meminfo"), 1)
+
+    def test_idle(self) -> None:
+        """The record of a drill causes no snapshot, and so no other drill."""
+        self.run_for(PERIOD + 100, every=1)
+        self.assertEqual((self.drills.report().passed, self.saving.etcd.sent), (2, 3))
+
+    def test_written_meanwhile(self) -> None:
+        """A single write during a drill is not mistaken for the drill's record."""
+        self.tools.lasts = 20
+        self.run_for(20)
+        self.write_for(1)
+        self.assertEqual(self.saving.etcd.sent, 3)
+
+    def test_every(self) -> None:
+        """A drill is due after so many snapshots."""
+        self.run_for(20, every=3)
+        self.write_for(2)
+        self.assertEqual(self.drills.report().passed, 1)
+        self.write_for(1)
+        self.assertEqual(self.drills.report().passed, 2)
+
+    def test_leader(self) -> None:
+        """A member that becomes the leader ends its drill, and starts none."""
+        self.tools.lasts = 100
+        self.run_for(20)
+        self.assertIn("restoring", self.jobs.jobs()[JobKind.DRILL].progress.stage)
+        self.leads = True
+        self.saving.pass_seconds(PERIOD + 20)
+        self.assertEqual((self.jobs.jobs(), self.record().ended_at), ({}, None))
+        self.assertFalse(self.directory.exists())
+
+    def test_restored(self) -> None:
+        """A restored cluster forgets the old one's drills, and waits for the delay."""
+        self.run_for(20)
+        self.saving.put(LINEAGE, encode_lineage(OURS, 2))
+        self.saving.pass_seconds(DELAY)
+        self.assertIsNone(self.drills.report().record)
+        self.saving.pass_seconds(2)
+        self.assertEqual(self.drills.report().passed, 2)
+
+    def test_retention(self) -> None:
+        """A backup is kept during its drill, and until a newer one has passed."""
+        self.tools.lasts = 200
+        self.run_for(20)
+        self.write_for(6)
+        self.assertEqual([m.verified for m in self.manifests()][:-2], ["drilled"])
+        self.write_for(9)
+        (kept,) = self.saving.names()[:-2]
+        self.assertEqual(kept.version, self.record().verified)
+        self.assertEqual(self.drills.report().passed, 2)
+
+    def test_stopped(self) -> None:
+        """A stop during the drill's snapshot is neither a failure nor a skip."""
+        self.run_for(5)
+        self.saving.etcd.lasts = 100
+        self.saving.pass_seconds(20)
+        self.successResultOf(self.drills.stopService())
+        self.assertIsNone(self.record().ended_at)
+
+
+class FailureTests(DrillCase):
+    """Drills that fail, and some that must not."""
+
+    def test_wrong_hash(self) -> None:
+        """A failure is logged and recorded, a snapshot follows, and a pass ends it."""
+        self.tools.hash_error = 1
+        self.run_for(65, every=1)
+        (line,) = self.said(LogLevel.error)
+        self.assertIn(f"failed: {self.record().problem}", line)
+        self.assertRegex(line, "on n1: [0-9a-f]{8}: .*keys have the hash")
+        self.assertEqual(self.service.report().taken, 3)
+        self.assertEqual([m.verified for m in self.manifests()], ["uploaded"] * 2)
+        self.tools.hash_error = 0
+        self.saving.pass_seconds(PERIOD)
+        self.assertIsNone(self.record().problem)
+
+    def test_backoff(self) -> None:
+        """A drill that fails is tried again after one, two and four minutes."""
+        self.tools.hash_error = 1
+        self.run_for(20)
+        counts = []
+        for minutes in (1, 1, 1, 3, 1):
+            self.saving.pass_seconds(60 * minutes)
+            counts.append(self.drills.report().failures)
+        self.assertEqual(counts, [2, 2, 3, 3, 4])
+
+    def test_unreadable(self) -> None:
+        """A backup that cannot be fetched fails at the third attempt."""
+        self.store.refused = {"read": StoreError("connection reset")}
+        self.run_for(20)
+        counts = []
+        for minutes in (1, 1, 1, 3, 1):
+            self.saving.pass_seconds(60 * minutes)
+            counts.append(self.drills.report().failures)
+        self.assertEqual(counts, [0, 0, 1, 1, 2])
+
+    def test_over_the_quota(self) -> None:
+        """A backup that would take no writes here does not pass."""
+        self.tools.too_large = "it is over the quota"
+        self.run_for(20)
+        self.assertRegex(self.record().problem, "[0-9a-f]{8}: it is over the quota")
+        self.assertEqual({each.verified for each in self.manifests()}, {"uploaded"})
+
+    def test_skip_hides_no_failure(self) -> None:
+        """A failure stays on record when the next drill is skipped."""
+        self.store.refused = {"read": StoreError("access\ndenied")}
+        self.run_for(200)
+        self.tools.installed = False
+        self.saving.pass_seconds(PERIOD)
+        self.assertIn("denied", self.record().problem)
+        self.assertEqual(self.record().skipped, "on n1: there is no etcdutl")
+
+    def test_timeout(self) -> None:
+        """A drill that takes too long fails."""
+        self.tools.lasts = 1000
+        self.run_for(320)
+        self.assertIn("snapshot.drill.timeout", self.record().problem)
+        self.assertFalse(self.directory.exists())
+
+    def test_compacted(self) -> None:
+        """Another compact revision is no failure: another snapshot is taken."""
+        self.tools.compactions = 1
+        self.run_for(20)
+        self.assertEqual((self.drills.report().passed, self.saving.etcd.sent), (1, 3))
+
+    def test_no_space_in_etcd(self) -> None:
+        """A result that etcd refuses is written later, without another drill."""
+        member = self.saving.raise_alarm("NOSPACE")
+        self.run_for(100)
+        Deferred.fromCoroutine(self.saving.etcd.disarm(member, "NOSPACE"))
+        self.saving.pass_seconds(40)
+        self.assertIsNotNone(self.record().verified)
+        self.assertEqual(self.drills.report().passed, 1)
+
+
+class SkipTests(DrillCase):
+    """Drills that can't run."""
+
+    def skipped(self, words: str) -> None:
+        """The drill was skipped visibly, and did not fail."""
+        self.assertIn(words, self.record().skipped)
+        self.assertEqual((self.record().problem, self.record().verified), (None, None))
+        self.assertEqual(len(self.said(LogLevel.warn)), 1)
+
+    def test_disk(self) -> None:
+        """Without room on the disk, not even a snapshot is taken."""
+        self.room = Room(disk_bytes=1 << 20, memory_bytes=None)
+        self.run_for(200)
+        self.skipped("needs 384 MiB of free disk, but only 1 ")
+        self.assertEqual(self.saving.etcd.sent, 1)
+
+    @thorough
+    def test_room_again(self) -> None:
+        """The warning ends within a minute after its cause."""
+        self.room = Room(disk_bytes=1 << 20, memory_bytes=None)
+        self.run_for(3000)
+        self.room = PLENTY
+        self.saving.pass_seconds(61)
+        self.assertIsNone(self.record().skipped)
+
+    @thorough
+    def test_store_is_back(self) -> None:
+        """After a long outage of the store, a drill follows the first snapshot."""
+        self.run_for(5)
+        self.store.refusal = StoreError("connection refused")
+        self.saving.pass_seconds(3000)
+        self.skipped("connection refused")
+        self.store.refusal = None
+        self.saving.pass_seconds(INTERVAL + 2)
+        self.assertEqual(
+            (self.record().skipped, self.drills.report().passed), (None, 1)
+        )
+
+    def test_outage_during_the_fetch(self) -> None:
+        """That says nothing about the backup, and a drill passes a minute later."""
+        self.store.refused = {"read": StoreError("connection reset")}
+        self.run_for(20)
+        self.assertIn("connection reset", self.record().skipped)
+        self.store.refused = {}
+        self.saving.pass_seconds(61)
+        report = self.drills.report()
+        self.assertEqual((report.passed, report.failures), (1, 0))
+
+    def test_another_reason(self) -> None:
+        """The warning names the reason that holds now."""
+        self.room = Room(disk_bytes=1 << 20, memory_bytes=None)
+        self.run_for(20)
+        self.room, self.tools.installed = PLENTY, False
+        self.saving.pass_seconds(61)
+        self.assertIn("no etcdutl", self.record().skipped)
+
+    def test_another_node(self) -> None:
+        """The warning names the node that skips now, though the reason is the same."""
+        self.tools.installed = False
+        self.run_for(20)
+        self.member = "n2"
+        self.saving.pass_seconds(61)
+        self.assertEqual(self.record().skipped, "on n2: there is no etcdutl")
+
+    def test_memory_runs_out(self) -> None:
+        """A drill ends when the node's own etcd is about to lack memory."""
+        self.tools.lasts = 100
+        self.run_for(20)
+        self.room = Room(disk_bytes=1 << 40, memory_bytes=0)
+        self.saving.pass_seconds(2)
+        self.skipped("free memory")
+        self.assertFalse(self.directory.exists())
+
+    def test_public_keys_only(self) -> None:
+        """A node that can't open backups does not try."""
+        self.keys = SnapshotKeys(recipients=(PublicKey(None),))
+        self.run_for(20)
+        self.skipped("no key")
+
+    def test_never_comparable(self) -> None:
+        """Snapshots are not taken again for ever."""
+        self.tools.compactions = 3
+        self.run_for(20)
+        self.skipped("could not be compared")
+
+    def test_another_drill(self) -> None:
+        """The files of a person's drill are left alone."""
+        other = Workspace(str(self.directory))
+        self.addCleanup(other.close)
+        work = Path(other.open())
+        self.run_for(20)
+        self.skipped("another drill")
+        self.assertTrue(work.exists())
+
+
+class AgentWithoutEtcdTests(DrillCase):
+    """An agent that cannot drill verifies instead."""
+
+    is_agent = True
+
+    def setUp(self) -> None:
+        """There is neither etcd nor room for a drill."""
+        super().setUp()
+        self.tools.installed, self.room = False, RESERVE
+
+    def test_no_claim(self) -> None:
+        """It takes no snapshot, and marks none as drilled."""
+        self.run_for(PERIOD)
+        self.assertEqual(self.saving.etcd.sent, 1)
+        self.assertIn("no drill runs", self.record().skipped)
+        self.assertEqual((self.record().problem, self.record().verified), (None, None))
+        self.assertEqual({each.verified for each in self.manifests()}, {"uploaded"})
+        self.assertEqual(self.drills.report().passed, 0)
+
+    def test_damage(self) -> None:
+        """The backup is read once an interval, and a damaged one is replaced."""
+        self.run_for(100)
+        name = self.saving.names()[-1].snapshot
+        self.store.content[name] = self.store.content[name][:-4] + b"oops"
+        self.saving.pass_seconds(PERIOD - 100)
+        self.assertEqual(self.drills.report().failures, 0)
+        self.saving.pass_seconds(60)
+        self.assertIn("verifying the backup without etcd", self.record().problem)
+        self.saving.pass_seconds(61)
+        self.assertIsNone(self.record().problem)
+        self.assertIn("no drill runs", self.record().skipped)
+
+    @thorough
+    def test_installed(self) -> None:
+        """A drill runs within a minute after etcd is there."""
+        self.run_for(3000)
+        self.tools.installed, self.room = True, PLENTY
+        self.saving.pass_seconds(62)
+        self.assertEqual(self.drills.report().passed, 1)
+
+    def test_failed_drill_stays(self) -> None:
+        """Checksums do not refute what a drill has found."""
+        self.tools.installed, self.tools.hash_error, self.room = True, 1, PLENTY
+        self.run_for(20)
+        self.tools.installed = False
+        self.saving.pass_seconds(PERIOD)
+        self.assertIn("keys have the hash", self.record().problem)
+
+
+class WaitTests(DrillCase):
+    """The wait for the next attempt, with drills and snapshots far apart."""
+
+    drill_interval = 1000
+
+    def make_saving(self) -> Saving:
+        """No regular snapshot notices an outage of the store."""
+        return Saving(interval=DAY)
+
+    def fail_four_times(self) -> None:
+        """Let drills fail until the wait is eight minutes."""
+        self.tools.hash_error = 1
+        self.run_for(440)
+        self.assertEqual(self.drills.report().failures, 4)
+
+    def test_store_is_back(self) -> None:
+        """The warning ends within a minute, however long the store was away."""
+        self.run_for(5)
+        self.store.refusal = StoreError("connection refused")
+        self.saving.pass_seconds(500)
+        self.store.refusal = None
+        self.saving.pass_seconds(61)
+        self.assertIsNone(self.record().skipped)
+
+    def test_store_hung(self) -> None:
+        """The time for which the store hung is not rested again."""
+        self.run_for(5)
+        held: Deferred[None] = Deferred()
+        self.store.delays["append"] = lambda: held
+        self.saving.pass_seconds(180)
+        del self.store.delays["append"]
+        held.errback(StoreError("timed out"))
+        self.saving.pass_seconds(61)
+        self.assertEqual(self.drills.report().passed, 1)
+
+    def test_rest(self) -> None:
+        """A long snapshot that fails is followed by as long a rest."""
+        self.run_for(5)
+        self.saving.etcd.lasts = 200
+        self.store.refused = {"write": StoreError("access denied")}
+        self.saving.pass_seconds(400)
+        self.assertEqual(self.saving.etcd.sent, 2)
+        self.assertFalse(self.service.report().taking)
+
+    def test_passed_elsewhere(self) -> None:
+        """After another node's pass, old failures don't lengthen the wait."""
+        self.fail_four_times()
+        passed = evolve(self.record(), problem=None)
+        self.saving.put(DRILL, encode_drill(passed))
+        self.saving.pass_seconds(1000 + 200)
+        self.assertEqual(self.drills.report().failures, 4 + 3)
+
+    def test_restored(self) -> None:
+        """A restored cluster does not wait for the failures of the old one."""
+        self.fail_four_times()
+        self.saving.put(LINEAGE, encode_lineage(OURS, 2))
+        self.saving.pass_seconds(DELAY + 65)
+        self.assertEqual(self.drills.report().failures, 4 + 2)
+
+
+class OnlyVoterTests(DrillCase):
+    """Its database is large."""
+
+    def view(self) -> DrillView:
+        """What the loop would see."""
+        return evolve(super().view(), is_only_voter=True, database_bytes=2 * 10**9)
+
+    def test_no_hash(self) -> None:
+        """That would stop all clients. The snapshot is restored all the same."""
+        self.run_for(DELAY + 30)
+        self.assertIsNotNone(self.record().verified)
+        self.assertIs(self.record().keys_compared, False)
+        # That is also true of the member beside a lone backup agent.
+        self.assertIn("this member is the leader", str(self.said(LogLevel.info)))
+        self.assertNotIn(b"key_hash", b"".join(self.store.content.values()))

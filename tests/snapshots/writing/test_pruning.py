@@ -1,0 +1,173 @@
+"""Tests of `Pruner`: retention is right in any store, whatever else fails."""
+
+from __future__ import annotations
+
+from attrs import evolve
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.archive.catalogue import catalogue_of
+from e2d.archive.manifest import heartbeat_path
+from e2d.archive.retention import RetentionPolicy, expired_snapshots
+from e2d.interfaces import ObjectPage, RemovalDenied, StoreError
+from e2d.snapshots.writing.pruning import Pruner
+from tests.archive.test_retention import FOLDER
+from tests.options import examples
+from tests.snapshots.crowded import CrowdedStore, old_backup
+from tests.snapshots.stores.test_listing import ShortPages
+
+TWO = RetentionPolicy(last=2, hourly=0, daily=0, weekly=0)
+
+
+class Troubled(ShortPages):
+    """Some objects cannot be removed, read or listed."""
+
+    size = 1000
+    locked = unreadable = unlisted = frozenset()
+
+    async def remove(self, name):
+        """See `ISnapshotStore.remove`."""
+        if name in self.locked:
+            raise RemovalDenied("locked")
+        await super().remove(name)
+
+    async def read(self, name, consume):
+        """See `ISnapshotStore.read`."""
+        if name in self.unreadable:
+            raise StoreError("unreadable")
+        return await super().read(name, consume)
+
+    async def objects_after(self, name, limit):
+        """See `ISnapshotStore.objects_after`."""
+        page = await super().objects_after(name, limit)
+        listed = (each for each in page.objects if each.name not in self.unlisted)
+        return ObjectPage(tuple(listed), page.more)
+
+
+def objects_of(names):
+    """The objects of backups."""
+    return {each: b"" for name in names for each in (name.snapshot, name.manifest)}
+
+
+def kept_of(objects, policy):
+    """What the policy keeps, given a whole listing."""
+    whole = catalogue_of((each, 0) for each in objects)
+    gone = set(expired_snapshots(whole, FOLDER, policy))
+    return set(objects_of(each.name for each in whole.snapshots if each not in gone))
+
+
+class TroubleTests(SynchronousTestCase):
+    """There is a backup of each of twenty days, and two are to be kept."""
+
+    def setUp(self):
+        """Store them."""
+        self.names = [old_backup(FOLDER, 1440 * each, 50_000) for each in range(20)]
+        self.store = Troubled(content=objects_of(self.names))
+        self.pruner = Pruner(self.store, TWO)
+
+    def prune(self):
+        """Make one attempt."""
+        return self.successResultOf(self.pruner.prune(self.names[-1]))
+
+    def check_left(self, *others):
+        """These are left, and the two newest."""
+        left = objects_of([*others, *self.names[-2:]])
+        self.assertEqual(set(self.store.content), set(left))
+
+    def test_locked(self):
+        """One that cannot be removed is reported, and the others are removed."""
+        self.store.locked = {self.names[9].manifest}
+        pruning = self.prune()
+        self.assertEqual((pruning.problem, pruning.is_forbidden), ("locked", False))
+        self.check_left(self.names[9])
+
+    def test_many_locked(self):
+        """Later attempts go on behind the failures."""
+        self.store.locked = set(objects_of(self.names[10:]))
+        for _ in range(3):
+            self.prune()
+        self.check_left(*self.names[10:])
+
+    def test_unreadable_manifest(self):
+        """Its backup stays, since it may be the last that passed a drill."""
+        self.store.unreadable = {self.names[9].manifest}
+        self.assertEqual(self.prune().problem, "unreadable")
+        self.check_left(self.names[9])
+
+    def test_unreadable_heartbeat(self):
+        """It is reported, and holds nothing up."""
+        self.store.unreadable = {heartbeat_path(FOLDER)}
+        self.assertEqual(self.prune().problem, "unreadable")
+        self.check_left()
+
+    def test_halves(self):
+        """A snapshot without a manifest is removed, and so is a manifest alone."""
+        del self.store.content[self.names[3].manifest]
+        del self.store.content[self.names[5].snapshot]
+        self.assertIsNone(self.prune().problem)
+        self.check_left()
+
+    def test_snapshot_not_listed(self):
+        """A listing that lacks a snapshot does not make its manifest an orphan."""
+        self.store.unlisted = {self.names[3].snapshot}
+        self.prune()
+        self.check_left(self.names[3])
+
+    def test_manifest_not_listed(self):
+        """A listing that lacks a manifest does not make its snapshot an orphan."""
+        self.store.unlisted = {self.names[3].manifest}
+        self.prune()
+        self.check_left(self.names[3])
+
+    def test_by_hand(self):
+        """What would be removed is found in all pages, and nothing is removed yet."""
+        self.store.size = 6
+        found = self.successResultOf(self.pruner.expired(self.names[-1], 100))
+        self.assertEqual(sorted(found.removed), self.names[:-2])
+        self.check_left(*self.names)
+        some = self.successResultOf(self.pruner.expired(self.names[-1], 5))
+        self.assertFalse(some.is_finished)
+
+
+class PageTests(SynchronousTestCase):
+    """A page at a time has the result of a whole listing."""
+
+    @settings(max_examples=examples(60), deadline=None, database=None, derandomize=True)
+    @given(
+        st.lists(st.integers(0, 30_000), min_size=1, max_size=40, unique=True),
+        st.builds(
+            RetentionPolicy,
+            **dict.fromkeys(("last", "hourly", "daily", "weekly"), st.integers(0, 4)),
+        ),
+        st.integers(4, 9),
+        st.booleans(),
+    )
+    def test_same(self, minutes, policy, size, clock_is_right):
+        """With a clock that jumps, more may stay, but never less."""
+        times = sorted(minutes) if clock_is_right else minutes
+        names = [
+            evolve(old_backup(FOLDER, minute, 30_000), revision=revision)
+            for revision, minute in enumerate(times, 1)
+        ]
+        store = ShortPages(content=objects_of(names))
+        store.size = size
+        kept, pruner = kept_of(store.content, policy), Pruner(store, policy)
+        while not self.successResultOf(pruner.prune(names[-1])).is_finished:
+            pass
+        self.assertLessEqual(kept, set(store.content))
+        if clock_is_right:
+            self.assertEqual(kept, set(store.content))
+
+    def test_catches_up(self):
+        """Once removals are allowed again, each attempt removes a page."""
+        policy = RetentionPolicy(last=10, hourly=24, daily=7, weekly=4)
+        store = CrowdedStore(crowds={FOLDER: 2500})
+        kept, pruner = kept_of(store.names_after(""), policy), Pruner(store, policy)
+        store.refused = {"remove": RemovalDenied("403")}
+        for attempt in range(9):
+            self.successResultOf(pruner.prune(old_backup(FOLDER, 2499, 2500)))
+            if attempt == 1:
+                store.refused = {}
+        self.assertEqual(set(store.names_after("")), kept)
