@@ -1,7 +1,5 @@
 """Mutants of the change log, and of the restores that use it."""
 
-# ruff: noqa: E501 - lines of the sources, as they are there
-
 from __future__ import annotations
 
 from tests.simulation.changed import Edit

@@ -103,8 +103,7 @@ class Instance:
             **NO_KEYS,
             "BOTO_CONFIG": os.devnull,
             "AWS_EC2_METADATA_DISABLED": "false",
-            "AWS_EC2_METADATA_SERVICE_ENDPOINT":"
-            f" f"http://127.0.0.1:{server.server_port}",
+            "AWS_EC2_METADATA_SERVICE_ENDPOINT": f"http://127.0.0.1:{server.server_port}",
         }
 
 

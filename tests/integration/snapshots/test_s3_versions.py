@@ -24,7 +24,7 @@ from e2d.snapshots.stores import as_of, versions
 from e2d.snapshots.stores.as_of import store_as_of_time
 from e2d.snapshots.stores.listing import outline_of
 from e2d.snapshots.stores.objects import read_document
-from e2d.snapshots.stores.s3 import versions
+from e2d.snapshots.stores.s3 import versions as s3_versions
 from simulation.contracts.driving import driven
 from tests.archive.test_retention import FOLDER
 from tests.harness.radosgw import radosgw_missing, shared_radosgw
@@ -200,8 +200,8 @@ class VersionTests(ProxiedTestCase):
     @driven
     async def test_search_among_markers(self) -> None:
         """It finds all but the log before each newest snapshot."""
-        self.patch(versions, "SKIMMED", 6)
-        self.patch(versions, "_MANY_DELETIONS", 1)
+        self.patch(s3_versions, "SKIMMED", 6)
+        self.patch(s3_versions, "_MANY_DELETIONS", 1)
         self.server.keep_versions(self.bucket)
         later = evolve(FOLDER, generation=2)
         log = [
@@ -225,9 +225,9 @@ class VersionTests(ProxiedTestCase):
     @driven
     async def test_where_markers_are(self) -> None:
         """A small folder's markers cost no more requests. A later folder's count."""
-        self.patch(versions, "SKIMMED", 6)
-        self.patch(versions, "_MANY_DELETIONS", 1)
-        self.patch(versions, "_PLAIN_SEARCHES", 1)
+        self.patch(s3_versions, "SKIMMED", 6)
+        self.patch(s3_versions, "_MANY_DELETIONS", 1)
+        self.patch(s3_versions, "_PLAIN_SEARCHES", 1)
         self.server.keep_versions(self.bucket)
         for _ in range(6):
             self.put(HEAD)

@@ -21,8 +21,8 @@ Segments with new keys stay on the local disk until there is such a snapshot. So
 moment, one set of keys can restore the newest state.
 
 That holds while one node writes the log. The node that wrote it before may go on for
-some seconds with its old keys, so `e2d.snapshots.writing.unlogged` also tries the keys on the
-log after that snapshot.
+some seconds with its old keys, so `e2d.snapshots.writing.unlogged` also tries the keys
+on the log after that snapshot.
 """
 
 from __future__ import annotations

@@ -439,7 +439,7 @@ class SimulationTests(SynchronousTestCase):
     @thorough
     def test_mutants(self) -> None:
         """Each rule is needed."""
-        name = "snapshots.changes.service"
+        name = "snapshots.writing.changes.service"
         for expected, old, new in [
             ("a hole behind the newest snapshot", "if start.hash is None", "if False"),
             (

@@ -13,8 +13,8 @@ from tests.options import ROUNDS, examples, long
 from tests.simulation.changed import load_changed
 from tests.snapshots.writing.copy.copied import Copied
 
-FOLDER = "snapshots.copy.folder"
-RUN = "snapshots.copy.run"
+FOLDER = "snapshots.writing.copy.folder"
+RUN = "snapshots.writing.copy.run"
 SMALL_BATCHES = (FOLDER, "size > HELD_BYTES", "size > 3000")
 
 MUTANTS = {
