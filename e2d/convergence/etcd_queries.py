@@ -19,7 +19,6 @@ from typing import TypeVar
 
 from attrs import define, evolve, field, frozen
 
-from twisted.internet import defer
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
@@ -50,6 +49,7 @@ from e2d.model import (
     format_id,
 )
 from e2d.model.recovery import MIN_RESTORED_INDEX
+from e2d.support.deadlines import TimedOut, within
 
 _T = TypeVar("_T")
 
@@ -276,11 +276,9 @@ class EtcdQueries:
 
     async def _within_limit(self, call: Awaitable[_T]) -> _T | EtcdError | None:
         """Await a call to etcd, and return its result or error; None on a timeout."""
-        query = Deferred.fromCoroutine(_answer(call))
-        query.addTimeout(STATUS_SECONDS, self._clock)  # type: ignore[unused-awaitable]
         try:
-            return await query
-        except defer.TimeoutError:
+            return await within(self._clock, STATUS_SECONDS, _answer(call))
+        except TimedOut:
             return None
 
 

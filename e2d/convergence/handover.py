@@ -23,8 +23,6 @@ from contextlib import suppress
 
 from attrs import define, field
 
-from twisted.internet import defer
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
@@ -34,6 +32,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.stopping import successor
 from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient
 from e2d.model import EtcdMember, MemberID
+from e2d.support.deadlines import TimedOut, within
 
 _TIMEOUT_SECONDS = 3.0
 """
@@ -78,13 +77,11 @@ class Handover:
 
         Either may be None, which skips that step. Failures are only logged.
         """
-        leaving = Deferred.fromCoroutine(self._announce(target, kept))
-        leaving.addTimeout(_TIMEOUT_SECONDS, self._clock)  # type: ignore[unused-awaitable]
         try:
-            await leaving
+            await within(self._clock, _TIMEOUT_SECONDS, self._announce(target, kept))
         except EtcdError as error:
             self._log_failure(str(error))
-        except defer.TimeoutError:
+        except TimedOut:
             self._log_failure(f"no answer within {_TIMEOUT_SECONDS:g} s")
 
     def _log_failure(self, reason: str) -> None:

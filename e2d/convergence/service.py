@@ -42,6 +42,7 @@ from e2d.status.node_status import (
     plan_report,
     refused_report,
 )
+from e2d.support.deadlines import cancel_timer
 from e2d.support.loop_health import describe_error
 from e2d.support.loop_state import LoopState
 from e2d.support.services import Repeater
@@ -113,8 +114,7 @@ class ConvergenceService(Service):
         way.
         """
         super().stopService()
-        if self._ring_timer is not None and self._ring_timer.active():
-            self._ring_timer.cancel()
+        cancel_timer(self._ring_timer)
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:

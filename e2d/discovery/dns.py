@@ -34,7 +34,6 @@ from typing import Any
 from attrs import define, field
 
 from twisted.internet.defer import Deferred
-from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.internet.error import CannotListenError
 from twisted.internet.protocol import ClientFactory, DatagramProtocol
 from twisted.names import dns
@@ -45,6 +44,7 @@ from e2d.config.endpoints import is_ip, read_peer
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance
+from e2d.support.deadlines import TimedOut, within
 
 QUERY_SECONDS = 3.0
 """
@@ -346,7 +346,7 @@ class DNSRecords:
         try:
             port.connect(server.host, server.port)
             port.write(query.encode())
-            return await query.answered.addTimeout(QUERY_SECONDS, reactor)
+            return await within(reactor, QUERY_SECONDS, query.answered)
         finally:
             port.stopListening()
 
@@ -357,7 +357,7 @@ class DNSRecords:
             server.host, server.port, factory, QUERY_SECONDS, None
         )
         try:
-            return await query.answered.addTimeout(QUERY_SECONDS, reactor)
+            return await within(reactor, QUERY_SECONDS, query.answered)
         finally:
             connector.disconnect()
 

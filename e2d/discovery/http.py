@@ -9,11 +9,9 @@ from urllib.parse import urlsplit
 
 from attrs import frozen
 
-from twisted.internet.defer import Deferred
-from twisted.internet.defer import TimeoutError as TimedOut
-
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed
+from e2d.support.deadlines import within
 from e2d.support.web import Connections, Reply, RequestFailed, Servers
 
 REQUEST_SECONDS = 10.0
@@ -87,15 +85,10 @@ class Session:
         """
         context = self._context
         with context.call(what or f"{method} {url}") as call:
-            exchange = Deferred.fromCoroutine(
-                self._connections.request(method, url, headers, body)
-            )
+            exchange = self._connections.request(method, url, headers, body)
+            late = DiscoveryFailed(f"{call.what}: no answer in {seconds:g} s")
             try:
-                reply = await exchange.addTimeout(seconds, context.reactor)
-            except TimedOut:
-                raise DiscoveryFailed(
-                    f"{call.what}: no answer in {seconds:g} s"
-                ) from None
+                reply = await within(context.reactor, seconds, exchange, late)
             except RequestFailed as failed:
                 raise DiscoveryFailed(f"{call.what}: {failed}") from None
             call.outcome = f"HTTP {reply.status}"

@@ -22,8 +22,7 @@ from random import Random
 
 from attrs import define, field
 
-from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.defer import TimeoutError as TimedOut
+from twisted.internet.defer import CancelledError
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
@@ -31,6 +30,7 @@ from e2d.discovery.last_answer import LastAnswerFile
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
 from e2d.status.report import DiscoveryReport
+from e2d.support.deadlines import within
 from e2d.support.files import RunInPool
 from e2d.support.services import Backoff, InterruptibleService
 
@@ -78,13 +78,8 @@ async def look_up(
 
     :raises DiscoveryFailed: it gave no usable answer.
     """
-    asking = Deferred.fromCoroutine(source.discover(watched))
-    try:
-        answer = await asking.addTimeout(LOOKUP_TIMEOUT_SECONDS, clock)
-    except TimedOut:
-        raise DiscoveryFailed(
-            f"no answer in {LOOKUP_TIMEOUT_SECONDS:g} seconds"
-        ) from None
+    late = DiscoveryFailed(f"no answer in {LOOKUP_TIMEOUT_SECONDS:g} seconds")
+    answer = await within(clock, LOOKUP_TIMEOUT_SECONDS, source.discover(watched), late)
     instances = sorted(
         set(answer),
         key=lambda instance: (str(instance.address), instance.instance_id or ""),

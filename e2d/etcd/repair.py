@@ -12,7 +12,6 @@ from typing import assert_never
 
 from attrs import define, field
 
-from twisted.internet import defer
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
@@ -51,6 +50,7 @@ from e2d.interfaces import (
     SnapshotFailed,
 )
 from e2d.model import Alarm, format_id
+from e2d.support.deadlines import finishes_within
 from e2d.support.services import InterruptibleService, shielded
 
 WAIT_SECONDS = 1.0
@@ -216,9 +216,7 @@ class SpaceRepair(InterruptibleService):
         self._set_activity("taking a snapshot")
         self._unrecorded = True
         saving = Deferred.fromCoroutine(self._try_to_save(self._snapshots))
-        try:
-            await shielded(saving).addTimeout(SAVE_SECONDS, self._clock)
-        except defer.TimeoutError:
+        if not await finishes_within(self._clock, SAVE_SECONDS, shielded(saving)):
             self._log.warn(_UNSAVED, why=f"it takes more than {SAVE_SECONDS:.0f} s")
 
     async def _try_to_save(self, snapshots: ISnapshotControl) -> None:

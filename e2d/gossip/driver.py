@@ -26,6 +26,7 @@ from e2d.gossip.event_log import RateLimitedWarnings
 from e2d.gossip.streams import StreamClient, StreamFailed, StreamOptions
 from e2d.gossip.traffic import Traffic
 from e2d.gossip.udp import SendFailed, UDPProtocol
+from e2d.support.deadlines import cancel_timer
 from e2d.support.services import start_logged
 from e2d.swim.effects import (
     Effect,
@@ -175,8 +176,7 @@ class Driver:
     async def stop(self) -> None:
         """Stop gossiping, abort outgoing connections, and wait for all tasks."""
         self._stopped = True
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        cancel_timer(self._timer)
         self._timer = None
         self._effects.clear()
         await self.stream_client.stop()

@@ -25,6 +25,7 @@ from e2d.gossip.codec.direct_messages import ReportMessage, pack_report_message
 from e2d.gossip.codec.reports import ReportVersion, version_of
 from e2d.gossip.streams import StreamFailed
 from e2d.model import NodeID, PeerReport
+from e2d.support.deadlines import cancel_timer
 from e2d.swim.messages import PeerAddress, UserMessage
 
 MAX_TARGETS = 32
@@ -240,8 +241,7 @@ class _ReportSender:
         self._timer = self._sync.clock.callLater(seconds, self._start_sending)
 
     def _cancel_timer(self) -> None:
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        cancel_timer(self._timer)
         self._timer = None
 
     def _start_sending(self) -> None:

@@ -48,6 +48,7 @@ from e2d.gossip.traffic import Traffic
 from e2d.gossip.udp import UDPProtocol
 from e2d.interfaces import IDaemonReactor, IGossipRing, MessageUndelivered
 from e2d.model import Address, Announcement, NodeName, RingView
+from e2d.support.deadlines import cancel_timer
 from e2d.support.files import RunInPool
 from e2d.support.services import Backoff, start_logged
 from e2d.swim.encryption import Keyring
@@ -232,8 +233,7 @@ class GossipService(Service):
         self._retry = self._reactor.callLater(delay, self._listen)
 
     async def _stop(self) -> None:
-        if self._retry is not None and self._retry.active():
-            self._retry.cancel()
+        cancel_timer(self._retry)
         if self._opening is not None:
             await self._opening
         if self._leaving is not None:

@@ -38,6 +38,7 @@ from twisted.python.failure import Failure
 from e2d.gossip.addresses import address_of
 from e2d.gossip.traffic import Traffic
 from e2d.status.text import printable
+from e2d.support.deadlines import cancel_timer
 from e2d.support.files import RunInPool
 from e2d.swim.errors import WireError
 from e2d.swim.limits import Limits
@@ -240,8 +241,7 @@ class StreamConnection(Protocol):
         """
         self._is_closed = True
         self._closed_cleanly = reason.check(ConnectionDone) is not None
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        cancel_timer(self._timer)
         if not self._decoding:
             self._finish_reading()
         self._connections.pop(self, None)

@@ -13,7 +13,6 @@ from typing import Any
 from attrs import define, field, frozen
 
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
@@ -21,6 +20,7 @@ from e2d.model.events import EventKind
 from e2d.model.warning_codes import WarningCode
 from e2d.status.events import Event, one_line
 from e2d.status.warnings import StatusWarning
+from e2d.support.deadlines import TimedOut, within
 from e2d.support.services import Backoff, InterruptibleService
 
 ATTEMPT_SECONDS = 30.0
@@ -224,9 +224,8 @@ class Delivery(InterruptibleService):
         return 0.0
 
     async def _try(self, event: Event) -> HookFailed | None:
-        sending = Deferred.fromCoroutine(self._send(event))
         try:
-            await sending.addTimeout(ATTEMPT_SECONDS, self._clock)
+            await within(self._clock, ATTEMPT_SECONDS, self._send(event))
         except TimedOut:
             return HookFailed(f"it did not finish in {ATTEMPT_SECONDS:g} s")
         except HookFailed as error:

@@ -12,7 +12,6 @@ from typing import Any
 
 from attrs import define, evolve, field
 
-from twisted.internet import defer
 from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
@@ -20,6 +19,7 @@ from twisted.python.failure import Failure
 
 from e2d.interfaces import JobFailed, ReportProgress
 from e2d.model import Job, JobKind, JobProgress
+from e2d.support.deadlines import finishes_within
 
 Work = Callable[[ReportProgress], Coroutine[Any, Any, object]]
 """A function that does a job and returns its result, or raises `JobFailed`."""
@@ -91,11 +91,7 @@ class JobRunner:
         """Cancel all jobs, and wait some seconds at most until they have ended."""
         for kind in tuple(self._runs):
             self.cancel(kind)
-        try:
-            await Deferred.fromCoroutine(self._all_ended()).addTimeout(
-                STOP_SECONDS, self._clock
-            )
-        except defer.TimeoutError:
+        if not await finishes_within(self._clock, STOP_SECONDS, self._all_ended()):
             self._log.warn(
                 "A background job did not stop in time; e2d will clean up after it at"
                 " its next start"

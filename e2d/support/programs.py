@@ -17,6 +17,7 @@ from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 
 from e2d.interfaces import IDaemonReactor
+from e2d.support.deadlines import cancel_timer
 from e2d.support.processes import FLUSH_SECONDS
 
 MAX_OUTPUT_BYTES = 1024 * 1024
@@ -63,8 +64,7 @@ class ClosesPipes(ProcessProtocol):
         """
         Cancel the timer that would close the process's pipes, which are closed already.
         """
-        if self._closing is not None and self._closing.active():
-            self._closing.cancel()
+        cancel_timer(self._closing)
 
     def _flushed(self, reason: Failure) -> None:  # noqa: ARG002 - for subclasses
         self._close()

@@ -24,6 +24,7 @@ from twisted.python.failure import Failure
 
 from e2d.interfaces import IEtcdServer
 from e2d.model import Absent
+from e2d.support.deadlines import cancel_timer
 
 _T = TypeVar("_T")
 
@@ -186,8 +187,7 @@ class Repeater:
         self._timer = self._clock.callLater(max(0.0, delay), self._start_turn)
 
     def _cancel_timer(self) -> None:
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        cancel_timer(self._timer)
         self._timer = None
 
     def _start_turn(self) -> None:
@@ -346,8 +346,7 @@ class DelayedStart(Service):
     def stopService(self) -> Deferred[None]:
         """Stop the wrapped service, and fire when it has stopped."""
         super().stopService()
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        cancel_timer(self._timer)
         service = self._service
         self._service = None
         return succeed(None) if service is None else maybeDeferred(service.stopService)

@@ -24,6 +24,8 @@ from attrs import define, field
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
+from e2d.support.deadlines import cancel_timer
+
 TICK_SECONDS = 1.0
 
 TOLERATED_DELAY_SECONDS = 2.0
@@ -88,8 +90,7 @@ class RunningTimeClock:
     def stop(self) -> None:
         """Stop detecting suspensions of this process: all time counts from now on."""
         self._last_read = None
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        cancel_timer(self._timer)
         self._timer = None
 
     def _tick(self, reactor: IReactorTime) -> None:

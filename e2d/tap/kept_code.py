@@ -24,6 +24,7 @@ from twisted.application.service import Service
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
+from e2d.support.deadlines import cancel_timer
 from e2d.support.own_files import own_files
 
 PRELOADED_MODULES = (
@@ -134,8 +135,7 @@ class KeptCode(Service):
         services stop later.
         """
         super().stopService()
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        cancel_timer(self._timer)
 
     def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
         """

@@ -14,13 +14,12 @@ from contextlib import suppress
 
 from attrs import define, field
 
-from twisted.internet.defer import Deferred
-from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from e2d.interfaces import ConfigurationRefused, IDaemonReactor
 from e2d.model import Job, JobKind
+from e2d.support.deadlines import TimedOut, within
 from e2d.support.services import start_logged
 
 DELAY_SECONDS = 1.0
@@ -59,9 +58,9 @@ def own_trial(reactor: IDaemonReactor) -> Trial:
     async def trial() -> str | None:
         from e2d.support.programs import run_program
 
-        loading = Deferred.fromCoroutine(run_program(reactor, command, environment))
+        loading = run_program(reactor, command, environment)
         try:
-            done = await loading.addTimeout(LOAD_SECONDS, reactor)
+            done = await within(reactor, LOAD_SECONDS, loading)
         except TimedOut:
             return f"the installed e2d did not load in {LOAD_SECONDS:g} s; try again"
         last_line = done.errors.rpartition("\n")[2]

@@ -9,9 +9,6 @@ from typing import Any
 
 from attrs import frozen
 
-from twisted.internet.defer import Deferred
-from twisted.internet.defer import TimeoutError as DeferredTimeout
-
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import Manifest
 from e2d.cli.backups.output import progress_bar
@@ -22,6 +19,7 @@ from e2d.interfaces import (
 from e2d.model import SnapshotSource
 from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher, find_manifest
 from e2d.status.text import format_time
+from e2d.support.deadlines import TimedOut, within
 from e2d.tap.backups.stores import make_store
 from e2d.tap.threads import SnapshotThreads
 
@@ -101,8 +99,8 @@ async def _matching_manifest(
 ) -> Manifest | None:
     if configuration.snapshot.file is None:
         return None
-    with suppress(ArchiveError, StoreError, DeferredTimeout):
+    with suppress(ArchiveError, StoreError, TimedOut):
         store = make_store(configuration, pool.run)
-        finding = Deferred.fromCoroutine(find_manifest(store, revision, size))
-        return await finding.addTimeout(_STORE_TIMEOUT_SECONDS, pool.reactor)
+        finding = find_manifest(store, revision, size)
+        return await within(pool.reactor, _STORE_TIMEOUT_SECONDS, finding)
     return None

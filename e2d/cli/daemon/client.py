@@ -9,7 +9,6 @@ import click
 from attrs import define, evolve
 
 from twisted.internet.defer import Deferred
-from twisted.internet.defer import TimeoutError as DeferredTimeout
 from twisted.internet.error import ConnectError
 from twisted.internet.protocol import ClientCreator, Protocol
 
@@ -23,6 +22,7 @@ from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import IDaemonReactor
 from e2d.status.document import Status
 from e2d.status.json_form import Document
+from e2d.support.deadlines import TimedOut, within
 
 RING_TIMEOUT_SECONDS = 120.0
 """
@@ -177,10 +177,9 @@ class DaemonClient:
         Send a request to the daemon once, and return its answer. Raises `NoAnswer` if
         none comes in time.
         """
-        answering = Deferred.fromCoroutine(self._send(request))
         try:
-            answer = await answering.addTimeout(timeout, self.reactor)
-        except DeferredTimeout:
+            answer = await within(self.reactor, timeout, self._send(request))
+        except TimedOut:
             raise NoAnswer(f"no answer within {timeout:.0f} s", ETIMEDOUT) from None
         except ConnectError as error:
             if isinstance(number := error.osError, int):

@@ -9,8 +9,6 @@ from typing import TypeVar
 
 import yaml
 
-from twisted.internet import defer
-
 from e2d.agent.client import AgentClient
 from e2d.cli.backups.access import store_threads
 from e2d.cli.init.etcd_processes import LocalEtcd
@@ -29,6 +27,7 @@ from e2d.etcd.client.session import Login
 from e2d.interfaces import EtcdDenied, EtcdError, EtcdRefused, IDaemonReactor
 from e2d.rpc import methods
 from e2d.status.text import printable
+from e2d.support.deadlines import within
 from e2d.tap.clock import wall_clock
 from e2d.tap.threads import SnapshotThreads
 from e2d.undo.kubernetes_roots import served_roots
@@ -64,14 +63,11 @@ async def agent_settings(
 
 
 async def _read(pool: SnapshotThreads, blocking: Callable[[], _T]) -> _T:
-    reading = defer.Deferred.fromCoroutine(pool.run(blocking))
-    try:
-        return await reading.addTimeout(_READ_SECONDS, pool.reactor)
-    except defer.TimeoutError:
-        raise Failed(
-            f"could not read etcd's settings within {_READ_SECONDS} s; check for a disk"
-            " or a name server that hangs"
-        ) from None
+    hangs = Failed(
+        f"could not read etcd's settings within {_READ_SECONDS} s; check for a disk"
+        " or a name server that hangs"
+    )
+    return await within(pool.reactor, _READ_SECONDS, pool.run(blocking), hangs)
 
 
 def _given_login() -> Login | None:

@@ -21,12 +21,12 @@ from botocore.exceptions import ClientError, NoCredentialsError, PartialCredenti
 from botocore.session import Session
 
 from twisted.internet.defer import Deferred
-from twisted.internet.defer import TimeoutError as TimedOut
 
 from e2d.discovery.aws.answers import ERROR_CODE, is_transient
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
 from e2d.support.aws_cas import trust_host_cas
+from e2d.support.deadlines import within
 from e2d.support.processes import BlockingProcess
 
 WAIT_SECONDS = 15.0
@@ -101,13 +101,11 @@ class CredentialChain:
             Thread(target=self._work, name="credentials", daemon=True).start()
             self._is_busy = True
         with self._context.call("credentials") as call:
-            try:
-                result = await waiting.addTimeout(WAIT_SECONDS, self._context.reactor)
-            except TimedOut:
-                raise DiscoveryFailed(
-                    f"could not get AWS credentials: no answer in {WAIT_SECONDS:g} s;"
-                    " check the instance metadata service or the AWS profile"
-                ) from None
+            late = DiscoveryFailed(
+                f"could not get AWS credentials: no answer in {WAIT_SECONDS:g} s;"
+                " check the instance metadata service or the AWS profile"
+            )
+            result = await within(self._context.reactor, WAIT_SECONDS, waiting, late)
             if isinstance(result, DiscoveryFailed):
                 call.outcome = "none"
                 raise result

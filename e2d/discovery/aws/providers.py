@@ -29,7 +29,6 @@ from contextlib import suppress
 from attrs import frozen
 
 from twisted.internet.defer import Deferred, FirstError, gatherResults
-from twisted.internet.defer import TimeoutError as TimedOut
 from zope.interface import implementer
 
 from e2d.discovery.aws import answers
@@ -42,6 +41,7 @@ from e2d.discovery.http import Session, Web
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
 from e2d.model.instances import read_instance_id
+from e2d.support.deadlines import TimedOut, within
 
 _MAX_FILTER_VALUES = 200
 """
@@ -189,10 +189,10 @@ class _Provider:
         described: dict[str, Described] = {}
 
         async def describe(ids: list[str]) -> None:
-            asking = Deferred.fromCoroutine(_describe_ids(client, ids))
+            asking = _describe_ids(client, ids)
             with suppress(DiscoveryFailed, TimedOut):
                 described.update(
-                    await asking.addTimeout(_BATCH_SECONDS, self._context.reactor)
+                    await within(self._context.reactor, _BATCH_SECONDS, asking)
                 )
 
         requests = [

@@ -45,7 +45,6 @@ from weakref import WeakSet
 
 from attrs import define, evolve, field, frozen
 
-from twisted.internet import defer
 from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from twisted.internet.threads import deferToThreadPool
 from twisted.python.failure import Failure
@@ -65,6 +64,7 @@ from e2d.rpc.errors import (
     tls_error_in,
 )
 from e2d.rpc.methods import Fields, Metadata, Method, Reply
+from e2d.support.deadlines import TimedOut, within
 
 if TYPE_CHECKING:
     from e2d.etcd.client.http2 import Http2Channel, Http2Stream
@@ -341,10 +341,9 @@ class Connection:
         cancel = channel.call(
             method, fields, seconds + GRPC_EXTRA_SECONDS, metadata, settled
         )
-        answer.addTimeout(seconds, self._reactor)  # type: ignore[unused-awaitable]
         try:
-            return await answer
-        except defer.TimeoutError:
+            return await within(self._reactor, seconds, answer)
+        except TimedOut:
             reason = f"no answer within {seconds:g} s"
             raise EtcdUnavailable(self.current_endpoint, reason) from None
 
@@ -423,10 +422,9 @@ class Connection:
     async def _in_pool(self, blocking: Callable[[], _T]) -> _T:
         done = deferToThreadPool(self._reactor, self._pool, blocking)
         seconds = self._timeouts.request
-        done.addTimeout(seconds, self._reactor)  # type: ignore[unused-awaitable]
         try:
-            return await done
-        except defer.TimeoutError:
+            return await within(self._reactor, seconds, done)
+        except TimedOut:
             raise EtcdUnavailable(
                 self.current_endpoint,
                 "the request timed out waiting for a free thread in e2d",

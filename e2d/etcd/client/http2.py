@@ -33,6 +33,7 @@ from e2d.interfaces import EtcdError, EtcdUnavailable, IDaemonReactor
 from e2d.model import Address
 from e2d.rpc.methods import Metadata, Method
 from e2d.support.connections import REQUEST_ERRORS, error_text, is_cancellation
+from e2d.support.deadlines import calling_later
 
 WINDOW_BYTES = 512 * 1024
 """The flow-control window of an HTTP/2 stream: the unread bytes that it may hold."""
@@ -162,12 +163,8 @@ class Http2Channel(Protocol):
         silent too long.
         """
         reason = f"the stream was silent for {self._stall:g} s"
-        timeout = self._reactor.callLater(self._stall, self.abort, reason)
-        try:
+        with calling_later(self._reactor, self._stall, lambda: self.abort(reason)):
             await waiter
-        finally:
-            if timeout.active():
-                timeout.cancel()
 
     # -- called by Twisted ------------------------------------------------------
 

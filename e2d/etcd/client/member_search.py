@@ -31,6 +31,7 @@ from twisted.python.failure import Failure
 from e2d.etcd.client.peers import usable_address
 from e2d.interfaces import EtcdDenied, EtcdError, EtcdUnavailable, IEtcdClient
 from e2d.model import Address, EtcdMember, EtcdStatus
+from e2d.support.deadlines import cancel_timer
 
 SEARCH_SECONDS = 20.0
 """
@@ -117,8 +118,7 @@ class MemberSearch:
             await self._over
         finally:
             for timer in self._timers:
-                if timer.active():
-                    timer.cancel()
+                cancel_timer(timer)
             for question in reversed(self._questions):  # first those without a slot
                 question.cancel()
             await DeferredList(self._questions)

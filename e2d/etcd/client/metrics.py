@@ -23,8 +23,6 @@ from typing import TYPE_CHECKING
 
 from attrs import define, field
 
-from twisted.internet import defer
-from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThreadPool
 from twisted.python.threadpool import ThreadPool
 
@@ -32,6 +30,7 @@ from e2d.etcd.client.errors import NoMetrics, UnreadableMetrics
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdUnavailable, IDaemonReactor
 from e2d.model import Address, MemberID
+from e2d.support.deadlines import finishes_within
 
 if TYPE_CHECKING:
     from e2d.etcd.client.scrape import Scrape
@@ -82,13 +81,10 @@ async def read_metrics(
     :param metrics: parses the answer; it is complete when this returns.
     :raises EtcdUnavailable: there was no complete answer in time.
     """
-    reading = Deferred.fromCoroutine(_fetch(reactor, pool, address, tls, metrics))
-    reading.addTimeout(METRICS_TIMEOUT_SECONDS, reactor)  # type: ignore[unused-awaitable]
-    try:
-        await reading
-    except defer.TimeoutError:
+    reading = _fetch(reactor, pool, address, tls, metrics)
+    if not await finishes_within(reactor, METRICS_TIMEOUT_SECONDS, reading):
         reason = f"etcd did not send its metrics within {METRICS_TIMEOUT_SECONDS:g} s"
-        raise EtcdUnavailable(str(address), reason) from None
+        raise EtcdUnavailable(str(address), reason)
 
 
 async def _fetch(

@@ -40,7 +40,6 @@ from weakref import WeakSet
 
 from attrs import define, field, frozen
 
-from twisted.internet import defer
 from twisted.internet.defer import CancelledError, Deferred, FailureGroup, race
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
@@ -51,6 +50,7 @@ from e2d.interfaces import EtcdError, EtcdRefused
 from e2d.model.text_files import encoding_of, first_line
 from e2d.rpc.errors import is_auth_disabled, is_learner_refusal
 from e2d.rpc.methods import Metadata
+from e2d.support.deadlines import TimedOut, within
 
 SHARED_TOKEN_SECONDS = 10.0
 """The greatest age, in seconds, at which a login token is reused for another member."""
@@ -176,8 +176,8 @@ class Session:
             await self.renew(None)
         elif self._in_doubt:
             renewal = self._renewal.join()
-            with suppress(EtcdError, defer.TimeoutError):
-                await renewal.addTimeout(TOKEN_REQUEST_SECONDS, self._clock)
+            with suppress(EtcdError, TimedOut):
+                await within(self._clock, TOKEN_REQUEST_SECONDS, renewal)
 
     def forget(self) -> None:
         """
@@ -297,7 +297,7 @@ class _NoToken(Exception):
     """
 
 
-_TOKEN_REQUEST_ERRORS = (EtcdError, _NoToken, defer.TimeoutError, CancelledError)
+_TOKEN_REQUEST_ERRORS = (EtcdError, _NoToken, TimedOut, CancelledError)
 
 
 @define(eq=False, repr=False)

@@ -21,6 +21,7 @@ from e2d.interfaces import (
     IDaemonReactor,
 )
 from e2d.rpc.errors import CallError
+from e2d.support.deadlines import calling_later
 
 if TYPE_CHECKING:
     from e2d.rpc.channel import GrpcStream
@@ -89,12 +90,8 @@ class SnapshotStream:
             if self._error is not None:
                 return self._error
             self._read()
-        timeout = self._reactor.callLater(self._stall, self._on_timeout)
-        try:
+        with calling_later(self._reactor, self._stall, self._on_timeout):
             return await self._pieces.get()
-        finally:
-            if timeout.active():
-                timeout.cancel()
 
     def _read(self) -> None:
         if self._reading:

@@ -11,12 +11,12 @@ from collections.abc import Mapping, Sequence
 from attrs import define, evolve, field, frozen
 
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.interfaces import IDelayedCall
 
 from e2d.etcd.process.command_line import inherited_environment
 from e2d.etcd.process.versions import GOOD_ETCD, NotEtcd, parse_version
 from e2d.interfaces import IDaemonReactor
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
+from e2d.support.deadlines import calling_later
 from e2d.support.programs import ProgramRun
 
 _TIMEOUT_SECONDS = 10.0
@@ -98,15 +98,14 @@ class BinaryFinder:
     async def _run(self, path: str, *arguments: str) -> ProgramRun:
         protocol = ProgramRun(self._reactor, b"", keep_output=True)
         environment = inherited_environment(self._environment)
-        timer: IDelayedCall | None = None
         try:
             self._reactor.spawnProcess(
                 protocol, path, [path, *arguments], env=environment
             )
-            timer = self._reactor.callLater(_TIMEOUT_SECONDS, protocol.kill)
-            await protocol.ended
-            if not timer.active():
-                raise LaunchFailed(_timeout_problem(path))
+            with calling_later(self._reactor, _TIMEOUT_SECONDS, protocol.kill) as timer:
+                await protocol.ended
+                if not timer.active():
+                    raise LaunchFailed(_timeout_problem(path))
         except OSError as error:
             raise LaunchFailed(self._unusable_problem(path, str(error))) from error
         except CancelledError:
@@ -114,9 +113,6 @@ class BinaryFinder:
             protocol.kill()
             await protocol.ended
             raise
-        finally:
-            if timer is not None and timer.active():
-                timer.cancel()
         return protocol
 
     async def _ask_version(self, path: str) -> EtcdVersion:

@@ -40,6 +40,7 @@ from zope.interface import implementer
 from e2d.etcd.process.diagnosis import Exit
 from e2d.etcd.process.procfs import Processes
 from e2d.interfaces import IDaemonReactor
+from e2d.support.deadlines import cancel_timer
 
 _GROUP_POLL_SECONDS = 0.2
 """Seconds between two checks for processes left in etcd's process group."""
@@ -289,8 +290,7 @@ class AdoptedChild:
         self._release()
 
     def _release(self) -> None:
-        if self._poll_timer is not None and self._poll_timer.active():
-            self._poll_timer.cancel()
+        cancel_timer(self._poll_timer)
         self._poll_timer = None
         if self._descriptor is not None:
             self._reactor.removeReader(self)
@@ -389,7 +389,5 @@ class ProcessGroup:
     def stop_watching(self) -> None:
         """Stop waiting for the end of etcd's process group. Idempotent."""
         self._on_exit = None
-        timer = self._timer
+        cancel_timer(self._timer)
         self._timer = None
-        if timer is not None and timer.active():
-            timer.cancel()

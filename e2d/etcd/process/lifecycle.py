@@ -63,6 +63,7 @@ from e2d.model import (
     Starting,
     Stopping,
 )
+from e2d.support.deadlines import cancel_timer
 from e2d.support.services import Backoff
 
 _CLEAN_EXITS = (Exit(code=0), Exit(signal=signal.SIGTERM))
@@ -194,8 +195,7 @@ class SupervisedProcess:
     def clear_child(self) -> None:
         """Forget etcd's process after its exit, and stop the health checks."""
         self.health.stop()
-        if self.timer is not None and self.timer.active():
-            self.timer.cancel()
+        cancel_timer(self.timer)
         self.timer = None
         self.child = None
         self.stop_problem = None

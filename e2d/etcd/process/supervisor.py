@@ -18,7 +18,6 @@ from typing import Self
 
 from attrs import define
 
-from twisted.internet import defer
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
@@ -69,6 +68,7 @@ from e2d.model import (
 )
 from e2d.model.etcd import MinorVersion
 from e2d.model.trust import TrustedCAs
+from e2d.support.deadlines import finishes_within
 from e2d.support.files import RunInPool
 from e2d.support.services import Backoff, shielded
 
@@ -405,9 +405,9 @@ class EtcdSupervisor:
         self._comparison = None
         if comparing is None:
             return
-        try:
-            await shielded(comparing).addTimeout(_COMPARISON_END_SECONDS, self._clock)
-        except defer.TimeoutError:
+        if not await finishes_within(
+            self._clock, _COMPARISON_END_SECONDS, shielded(comparing)
+        ):
             self._log.warn(
                 "The process etcd --version hangs and can't be stopped; e2d continues"
                 " without it"

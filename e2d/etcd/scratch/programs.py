@@ -22,6 +22,7 @@ from twisted.python.failure import Failure
 
 from e2d.etcd.process.log_lines import LINE_LIMIT_BYTES, LogLevel, parse_line
 from e2d.interfaces import IDaemonReactor, JobFailed
+from e2d.support.deadlines import finishes_within
 from e2d.support.own_files import own_files
 from e2d.support.programs import ClosesPipes
 
@@ -184,10 +185,8 @@ class ProgramRunner:
         """
         failed = f"{command[0]} could not {action}"
         async with self.running(command) as program:
-            try:
-                await program.ended().addTimeout(seconds, self._reactor)
-            except defer.TimeoutError:
-                raise JobFailed(f"{failed} within {seconds:.0f} s") from None
+            if not await finishes_within(self._reactor, seconds, program.ended()):
+                raise JobFailed(f"{failed} within {seconds:.0f} s")
         if program.exit_code != 0:
             raise JobFailed(f"{failed}: {program.problem}")
         return program.output.decode("utf-8", "replace")

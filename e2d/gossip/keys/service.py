@@ -22,7 +22,6 @@ from typing import Any, TypeVar
 
 from attrs import define, evolve, field
 
-from twisted.internet import defer
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
 from zope.interface import implementer
@@ -49,6 +48,7 @@ from e2d.model import (
     NodeName,
     name_key,
 )
+from e2d.support.deadlines import TimedOut, within
 from e2d.support.services import PeriodicService, Repeater, start_logged
 
 _T = TypeVar("_T")
@@ -324,9 +324,8 @@ class RingKeysService(PeriodicService):
         self._pending_answers[request.request_id] = answer
         try:
             await self._membership.send_message(node, pack_key_message(request))
-            answer.addTimeout(ANSWER_SECONDS, self._clock)  # type: ignore[unused-awaitable]
-            result = await answer
-        except (MessageUndelivered, defer.TimeoutError):
+            result = await within(self._clock, ANSWER_SECONDS, answer)
+        except (MessageUndelivered, TimedOut):
             return None
         finally:
             self._pending_answers.pop(request.request_id, None)

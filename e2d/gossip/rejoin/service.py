@@ -10,12 +10,10 @@ chooses the addresses and the time of the next round.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from datetime import datetime
 
 from attrs import define, field
 
-from twisted.internet import defer
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -26,6 +24,7 @@ from e2d.gossip.rejoin.resolver import NameResolver
 from e2d.gossip.rejoin.scheduler import KnownAddresses, RejoinRound, RejoinScheduler
 from e2d.gossip.service import GossipService
 from e2d.model import Address, GossipMember, GossipState
+from e2d.support.deadlines import finishes_within
 from e2d.support.services import PeriodicService, Repeater, shielded, start_logged
 from e2d.swim.messages import PeerAddress
 
@@ -205,8 +204,7 @@ class RejoinService(PeriodicService):
         self._loading = True
         loading = Deferred.fromCoroutine(self._load())
         loading.addErrback(self._load_failed)  # type: ignore[unused-awaitable]
-        with suppress(defer.TimeoutError):
-            await shielded(loading).addTimeout(LOAD_TIMEOUT_SECONDS, self._clock)
+        await finishes_within(self._clock, LOAD_TIMEOUT_SECONDS, shielded(loading))
 
     async def _load(self) -> None:
         self._peer_cache = await self._peer_file.load(
@@ -259,11 +257,8 @@ class RejoinService(PeriodicService):
         await super().stopService()
         if self._peer_cache is None:
             return
-        saved = Deferred.fromCoroutine(self._peer_file.save(self._peer_cache))
-        saved.addTimeout(SAVE_TIMEOUT_SECONDS, self._clock)  # type: ignore[unused-awaitable]
-        try:
-            await saved
-        except defer.TimeoutError:
+        saving = self._peer_file.save(self._peer_cache)
+        if not await finishes_within(self._clock, SAVE_TIMEOUT_SECONDS, saving):
             self._log.warn("Saving the list of gossip peers timed out; check the disk")
 
 
