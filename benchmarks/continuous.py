@@ -50,7 +50,7 @@ from e2d.archive.change_log import LogName, LogObject, spans_of
 from e2d.cli.terminal import run_with_reactor
 from e2d.interfaces import IDaemonReactor
 from e2d.snapshots.reading.encryption_keys import load_keys
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.tap.backups.stores import make_store
 from e2d.tap.threads import SnapshotThreads
 

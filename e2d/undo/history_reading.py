@@ -30,7 +30,8 @@ from e2d.etcd.compaction import oldest_revision
 from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
 from e2d.model import Revision
 from e2d.model.changes import MAX_BACKLOG, Change
-from e2d.snapshots.reading.change_log import LogReader, list_log
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.change_log import LogReader
 from e2d.support.services import for_each
 from e2d.undo.comparison import Comparison
 from e2d.undo.key_history import KeyHistory, Moment, Revisions
@@ -422,7 +423,7 @@ class HistoryReader:
         *,
         only_missing: bool,
     ) -> None:
-        listed = await list_log(backups.fetcher.store, folder, self.span.after)
+        listed = await BackupStore(backups.fetcher.store).log(folder, self.span.after)
         listed = [part for part in listed if part.name.first <= self.limit]
         damaged = [part for part in listed if part in self._damaged]
         # Damaged objects come last, so that they hide no others with their revisions.

@@ -14,7 +14,7 @@ from e2d.interfaces import EtcdRefused, StoreError
 from e2d.model import LeaseID
 from e2d.model.changes import Change
 from e2d.rpc.errors import is_compacted
-from e2d.snapshots.reading.fetching import Backup
+from e2d.snapshots.reading.choosing import Backup
 from e2d.support.services import for_each
 from e2d.undo.comparison import Comparison
 from e2d.undo.sources import Backups, ServingCluster

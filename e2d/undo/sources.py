@@ -28,10 +28,11 @@ from e2d.etcd.page_limit import PageLimit
 from e2d.interfaces import KeyValue
 from e2d.model import ClusterID, Revision
 from e2d.model.changes import Change
+from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.cluster_state import folder_of
 from e2d.snapshots.reading.contents import answer
-from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.stores.listing import catalogue_in
+from e2d.snapshots.reading.outline import catalogue_in
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.temporary_files import UndoError, require_space, scratch_file
 

@@ -21,8 +21,8 @@ from e2d.model import (
     RestoreProposal,
     SnapshotSource,
 )
-from e2d.snapshots.reading.claims import StoreClaims
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.writing.claiming import StoreClaims
 from simulation.backups import product
 from simulation.backups.product import Disk
 from simulation.backups.questions import Answer

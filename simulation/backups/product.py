@@ -30,7 +30,7 @@ from e2d.model import StoreAnswer
 from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.contents import LogRuns
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.changes.database import DatabaseChanges
 from e2d.snapshots.writing.changes.last_writes import UPLOAD_SECONDS, LastWrites
 from e2d.snapshots.writing.changes.recording import Recorder

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime
-from functools import partial
 from io import BytesIO
 from typing import Any, TypeVar
 
@@ -21,10 +20,11 @@ from e2d.archive.rows import Selection
 from e2d.interfaces import EtcdRefused, KeyValue
 from e2d.model import SnapshotSource
 from e2d.model.recovery import RestoreOffer
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.listing import all_catalogues
-from e2d.snapshots.stores.objects import revision_of
 from e2d.undo.comparison import Comparison, PastRow
 from e2d.undo.temporary_files import UndoError
 from simulation.backups.etcd import LifeClient
@@ -201,7 +201,7 @@ class Questions:
             store, runs = self._store(), self._parts.runs()
             async for catalogue in all_catalogues(store):
                 runs.add(catalogue)
-            found = runs.restorable(partial(revision_of, store))
+            found = runs.restorable(BackupStore(store).revision_of)
             return [
                 Span(run.folder, base.revision, run.last) async for base, run in found
             ]

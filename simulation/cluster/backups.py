@@ -17,12 +17,12 @@ from e2d.cluster.policy import Policy
 from e2d.config.quantities import DAY
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import IChangeSource, ISnapshotStore
-from e2d.snapshots.reading.claims import StoreClaims
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.writing.changes.service import ChangeLogService
 from e2d.snapshots.writing.changes.spool import Spool
 from e2d.snapshots.writing.changes.upkeep import log_bases
+from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.heartbeats import (
     HeartbeatService,
     HeartbeatWriter,

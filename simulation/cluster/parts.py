@@ -22,11 +22,11 @@ from e2d.interfaces import (
     IEtcdDataDirectory,
 )
 from e2d.snapshots.reading.change_log import LogReader
-from e2d.snapshots.reading.claims import StoreClaims
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.writing.changes.recording import Recorder
 from e2d.snapshots.writing.changes.service import ChangeLogService
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep
+from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.duties import SnapshotDuties
 from simulation.etcd.data_directory import FakeDataDirectory, FakeMount
 

@@ -116,7 +116,7 @@ class RecoveryScenario:
         simulation.watches.append(checks.look)
         store = None if self.policy.store is None else SimulatedStore(simulation.random)
         if store is not None and (seed + 1) % 4 == 0:
-            store.page_size = 4  # see Note [Skipping] in `e2d.snapshots.stores.listing`
+            store.page_size = 4  # Note [Skipping] in `e2d.snapshots.reading.outline`
         for host in simulation.hosts:
             host.store = store
         run = RecoveryRun(simulation, checks, store)

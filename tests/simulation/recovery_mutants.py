@@ -32,7 +32,7 @@ _OBSERVE = "convergence.observe"
 _STEPS = "convergence.recovery_steps"
 _FIRST_WRITE = "operations.first_write"
 _CHECK = "snapshots.reading.polling"
-_CLAIMS = "snapshots.reading.claims"
+_CLAIMS = "snapshots.writing.claiming"
 _SURVEY = "snapshots.reading.before_start"
 _READING = "snapshots.reading.change_log"
 _RECORDING = "snapshots.writing.changes.recording"
@@ -54,8 +54,9 @@ _COPIED = (
     "archive.histories",
     "archive.remains",
     "archive.retention",
+    "snapshots.reading.backup_store",
     "snapshots.reading.contents",
-    "snapshots.reading.fetching",
+    "snapshots.reading.choosing",
     _READING,
     _RECORDING,
     _LOG,
@@ -279,7 +280,7 @@ MUTANTS = (
     _mutant(
         "a claim whose answer was lost is another's",
         ("lost_answers", 0, "comeback"),
-        _never(_CLAIMS, 'existing.get("id") == document["id"]'),
+        _never(_CLAIMS, 'existing == document["id"]'),
     ),
     _mutant(
         "a generation that was skipped can be claimed",

@@ -18,7 +18,7 @@ EDITS = {
     "false alarm": [(HISTORIES, "(name.folder, name.revision) > (own", "() < (own")],
     "no witness": [(HISTORIES, "self.require_no_traces()", "pass")],
     "no warning": [
-        ("snapshots.reading.fetching", "warning = _NO_HEARTBEAT", "warning = None"),
+        ("snapshots.reading.choosing", "warning = _NO_HEARTBEAT", "warning = None"),
         (HISTORIES, "if later and generation is None:", "if False:"),
     ],
     "less than is known": [

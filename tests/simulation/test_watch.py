@@ -10,10 +10,9 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.archive.manifest import encode_heartbeat, heartbeat_path
+from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.names import RESTORE_CLAIM
 from e2d.model import InstanceState
-from e2d.snapshots.reading.before_start import unverified
 from e2d.snapshots.writing import heartbeats
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.stores import StoreFault
@@ -60,7 +59,7 @@ def new_writer(run, cloud):
     """The last heartbeat does not tell of the log, as a writer's first one."""
     terminate(run, cloud, form(run))
     folder, content = run.store.backups()[-1].folder, run.store.truth.content
-    beat = unverified(folder, content[heartbeat_path(folder)])
+    beat = decode_heartbeat(content[heartbeat_path(folder)], folder, ())
     content[heartbeat_path(folder)] = encode_heartbeat(evolve(beat, logged=None), None)
     start_at_once(run, run.add(3))
     expect_commit(run, *SHORT)

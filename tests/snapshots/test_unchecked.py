@@ -13,7 +13,7 @@ from e2d.archive.manifest import (
     heartbeat_path,
 )
 from e2d.cli.backups.options import point_lines
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing import generations
 from tests.snapshots.saved import at_once
 from tests.snapshots.writing.changes.logged import result

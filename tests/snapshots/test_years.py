@@ -11,9 +11,9 @@ from twisted.logger import LogLevel
 
 from e2d.archive.retention import RetentionPolicy
 from e2d.interfaces import StoreError
-from e2d.snapshots.reading.fetching import SnapshotFetcher
 from e2d.snapshots.restoring.drill import service as drills
 from e2d.snapshots.restoring.drill.room import Room
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing import heartbeats
 from e2d.snapshots.writing import scheduler as service
 from tests.harness.trends import Sample, growth, table

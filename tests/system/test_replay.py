@@ -8,8 +8,9 @@ from random import Random
 from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.change_log import LogName
 from e2d.archive.replay import Replay
-from e2d.snapshots.reading.change_log import LogReader, append_checksum
+from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.restoring.fetching import append_checksum
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.harness.bare import BareEtcd
 from tests.harness.histories import b64, rows, write_history

@@ -24,10 +24,11 @@ from e2d.cli.terminal import Failed, WrongUsage, echo, print_note, run_with_reac
 from e2d.config import needs
 from e2d.interfaces import EtcdError, SnapshotFailed, StoreError
 from e2d.interfaces.snapshot_store import Period
+from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.contents import answer
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
-from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.reading.protection import Weakness
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.as_of import store_as_of_time
 from e2d.status.text import printable
 

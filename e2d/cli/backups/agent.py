@@ -16,8 +16,9 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.scratch.tools import ADDED_REVISIONS
 from e2d.interfaces import EtcdUnavailable, ISnapshotStore
 from e2d.model.etcd import parse_line
-from e2d.snapshots.reading.fetching import Backup
-from e2d.snapshots.stores.listing import catalogue_in, heartbeat_in
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.choosing import Backup
+from e2d.snapshots.reading.outline import catalogue_in
 from e2d.status.sentences import RESTART_CLIENTS
 from e2d.status.text import printable
 
@@ -92,7 +93,7 @@ async def last_heartbeat(
         return None
     folders = (await catalogue_in(store)).with_heartbeat
     same = [folder for folder in folders if folder.lineage == backup.folder.lineage]
-    return await heartbeat_in(store, max(same, default=backup.folder))
+    return await BackupStore(store).heartbeat(max(same, default=backup.folder))
 
 
 def initial_cluster(heartbeat: ClusterHeartbeat | None) -> str:

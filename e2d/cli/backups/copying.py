@@ -21,7 +21,7 @@ from e2d.config import needs
 from e2d.config.sections.snapshot import Copy, other_scheme, url_problem
 from e2d.snapshots.plugins import has_plugin, store_problem
 from e2d.snapshots.reading.contents import answer, contents_of
-from e2d.snapshots.stores.listing import catalogue_in
+from e2d.snapshots.reading.outline import catalogue_in
 from e2d.status.text import format_count
 
 if TYPE_CHECKING:

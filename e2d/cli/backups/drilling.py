@@ -15,10 +15,11 @@ from e2d.cli.terminal import Failed
 from e2d.config.configuration import Configuration
 from e2d.interfaces import JobFailed, ReportProgress
 from e2d.model import JobProgress
+from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.encryption_keys import load_keys
-from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.restoring.drill.room import DrillSkipped
 from e2d.snapshots.restoring.drill.trial import DrillResult
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.status.text import printable
 from e2d.support.files import explain_error
 from e2d.support.temporary import deleted_after_kill, temporary_directory

@@ -22,7 +22,7 @@ from e2d.status.json_form import Document
 from e2d.status.text import format_count, format_size, format_time, printable
 
 if TYPE_CHECKING:
-    from e2d.snapshots.reading.fetching import Backup
+    from e2d.snapshots.reading.choosing import Backup
 
 
 def snapshot_document(name: SnapshotName, stored_bytes: int) -> Document:

@@ -25,7 +25,7 @@ from e2d.cli.terminal import (
 from e2d.config import needs
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.reading.contents import answer, contents_of
-from e2d.snapshots.stores.listing import catalogue_in
+from e2d.snapshots.reading.outline import catalogue_in
 from e2d.status.text import format_count, printable
 
 if TYPE_CHECKING:

@@ -46,10 +46,11 @@ from e2d.cli.terminal import (
 )
 from e2d.config import needs
 from e2d.interfaces import ISnapshotStore
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.contents import compared_catalogues
 from e2d.snapshots.reading.encryption_keys import load_keys
-from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.stores.objects import revision_of
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.status.text import printable
 from e2d.support.files import require_room_beside
 
@@ -84,7 +85,7 @@ def list_snapshots(
 
         original = await store.original() is not None
         show = print_catalogues_as_json if as_json else print_catalogues
-        await show(pages(), partial(revision_of, store), original=original)
+        await show(pages(), BackupStore(store).revision_of, original=original)
         if await warn_of_missing(store, only_page, store_as_of):
             await note_ways_back(configuration, pool, store)
 

@@ -31,7 +31,8 @@ from e2d.cli.terminal import (
 )
 from e2d.config import needs
 from e2d.interfaces import ObjectMissing
-from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.reading.choosing import Backup
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.status.text import printable
 
 if TYPE_CHECKING:

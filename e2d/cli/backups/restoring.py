@@ -31,7 +31,8 @@ from e2d.interfaces import (
     JobFailed,
 )
 from e2d.model import GIVEN_FILE, ClusterID, Empty, Lost, Missing, SnapshotSource
-from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.reading.choosing import Backup
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.status.document import Status
 from e2d.status.json_form import Document

@@ -50,8 +50,8 @@ from e2d.etcd.process.versions import LINES, RELEASES_URL
 from e2d.interfaces import SCRATCH_MEMBER, FirstMember, JobFailed
 from e2d.model import GIVEN_FILE, NodeName, RestoredData, RestoreRequest, SnapshotSource
 from e2d.model.etcd import MinorVersion, line_text, parse_line
-from e2d.snapshots.reading.change_log import append_checksum
-from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.reading.choosing import Backup
+from e2d.snapshots.restoring.fetching import SnapshotFetcher, append_checksum
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.status.json_form import Document
 from e2d.status.sentences import RESTART_CLIENTS

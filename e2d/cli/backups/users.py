@@ -22,7 +22,8 @@ from e2d.interfaces import (
     EtcdUnavailable,
     StoreError,
 )
-from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.reading.choosing import Backup
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.tap.etcd import make_client
 from e2d.tap.threads import SnapshotThreads
 from e2d.undo.sources import look_at_cluster

@@ -1,7 +1,5 @@
 """
-Reads what a node must know from the backup store before it creates or restores a
-cluster: the backups, the records of earlier bootstraps and restores, and the
-heartbeats. A heartbeat is an object that a cluster with quorum keeps rewriting.
+Sums up the whole store once, for a node that may have to create or restore a cluster.
 
 Note [A listing may lie]
 ------------------------
@@ -27,7 +25,7 @@ from e2d.archive.contents import Contents, LogPart, Table
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import MAX_WATCHED, Histories
 from e2d.archive.history import History
-from e2d.archive.manifest import ClusterHeartbeat, decode_heartbeat, heartbeat_path
+from e2d.archive.manifest import ClusterHeartbeat, heartbeat_path
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
 from e2d.archive.refusals import Incomplete, LogBroken, NotListed
 from e2d.archive.remains import Remains
@@ -41,18 +39,14 @@ from e2d.model import (
     StoredCluster,
     StoreState,
 )
-from e2d.snapshots.reading.claims import decode_founding_claim, decode_restore_claim
+from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
+from e2d.snapshots.reading.choosing import BackupChooser
 from e2d.snapshots.reading.contents import answer
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import SnapshotFetcher
-from e2d.snapshots.stores.listing import Outline, outline_of
-from e2d.snapshots.stores.objects import read_document
+from e2d.snapshots.reading.outline import Outline, outline_of
 
-Heartbeats = Mapping[ClusterFolder, bytes | None]
-"""
-The raw content of each cluster's status file (heartbeat) in the backup store; None for
-a cluster that has none.
-"""
+Heartbeats = Mapping[ClusterFolder, StoredFile[ClusterHeartbeat] | None]
+"""Each cluster's heartbeat; None for a cluster that has none."""
 
 _MAX_SNAPSHOTS_TO_LIST = 200
 """
@@ -106,14 +100,15 @@ class StoreSurvey:
             claims=claims,
             only_seals=self._keys.only_seals,
         )
-        fetcher = SnapshotFetcher(self._store, self._keys)
-        contents = fetcher.contents(
+        chooser = BackupChooser(self._store, self._keys)
+        contents = chooser.contents(
             catalogue, catalogue.log if outline.is_whole else None
         )
         logs = Table(partial(_log_part, outline, catalogue, contents))
         contents = evolve(contents, logs=logs)
-        for folder, content in heartbeats.items():
-            contents.heartbeats[folder] = unverified(folder, content)
+        for folder, file in heartbeats.items():
+            # An operator who has lost the keys must still learn who the voters were.
+            contents.heartbeats[folder] = file.if_valid() if file else None
             names = [
                 stored.name
                 for stored in catalogue.snapshots
@@ -125,7 +120,7 @@ class StoreSurvey:
             try:
                 await answer(Histories(contents).newest)
             except LogBroken:  # the log of a live cluster has moved since the listing
-                contents = evolve(contents, logs=fetcher.contents(catalogue).logs)
+                contents = evolve(contents, logs=chooser.contents(catalogue).logs)
         summary = await answer(
             partial(self._with_newest, summary, contents, heartbeats)
         )
@@ -166,7 +161,7 @@ class StoreSurvey:
 
     async def _empty(self, foundings: Sequence[str]) -> StoreAnswer:
         claims = [
-            decode_founding_claim(name, await read_document(self._store, name))
+            await BackupStore(self._store).founding_claim(name)
             for name in foundings[-MAX_WATCHED:]
         ]
         return StoreAnswer(StoreState.EMPTY, foundings=tuple(claims))
@@ -192,9 +187,9 @@ class StoreSurvey:
         by_generation = sorted(claim_names, key=posixpath.basename)
         claims: list[RestoreClaim] = []
         for name in reversed(by_generation[-MAX_WATCHED:]):
-            content = await read_document(self._store, name)
-            claims.insert(0, decode_restore_claim(name, content, self._keys))
-            self._on_claim(claims[0])
+            claim = await BackupStore(self._store).restore_claim(name, self._keys)
+            claims.insert(0, claim)
+            self._on_claim(claim)
         return tuple(claims)
 
     async def _heartbeats(
@@ -222,15 +217,14 @@ class StoreSurvey:
             for claim in claims
             if (proposal := claim.proposal) is not None and not claim.withdrawn
         }
-        heartbeats: dict[ClusterFolder, bytes | None] = {}
+        heartbeats: dict[ClusterFolder, StoredFile[ClusterHeartbeat] | None] = {}
+        backups = BackupStore(self._store)
         by_generation = sorted(
             listed | claimed, key=lambda folder: (folder.generation, folder)
         )
         for folder in by_generation[-MAX_WATCHED:]:
             try:
-                heartbeats[folder] = await read_document(
-                    self._store, heartbeat_path(folder)
-                )
+                heartbeats[folder] = await backups.heartbeat_file(folder)
             except ObjectMissing:
                 if folder in listed:
                     heartbeats[folder] = None
@@ -262,7 +256,7 @@ class StoreSurvey:
             )
         try:
             for folder in latest:
-                self._check_signature(folder, heartbeats[folder])
+                self._check_signature(folder, heartbeats)
                 histories.of(folder).newest_snapshot()
         except KeyMissing as error:
             if name is not None:  # the error of its manifest names all missing keys
@@ -291,18 +285,11 @@ class StoreSurvey:
             is_shared=heartbeat is not None and heartbeat.is_shared,
         )
 
-    def _check_signature(self, folder: ClusterFolder, content: bytes | None) -> None:
-        """
-        Check the signature of a heartbeat, the status file that a serving cluster keeps
-        rewriting in the snapshot store.
-
-        :param content: the file's bytes; None if there is no such file, which is not an
-            error.
-        :raises ArchiveError: the heartbeat is not valid.
-        """
+    def _check_signature(self, folder: ClusterFolder, heartbeats: Heartbeats) -> None:
+        """Raise `ArchiveError` if a cluster has a heartbeat that is not valid."""
         try:
-            if content is not None:
-                decode_heartbeat(content, folder, self._keys.required)
+            if stored := heartbeats[folder]:
+                stored.decode(self._keys.required)
         except ArchiveError as error:
             raise error.about(heartbeat_path(folder)) from None
 
@@ -410,16 +397,3 @@ def _last_write_at(
     ):
         return newest.taken_at
     return None if heartbeat is None else heartbeat.written_at
-
-
-def unverified(folder: ClusterFolder, content: bytes | None) -> ClusterHeartbeat | None:
-    """
-    Decode a cluster's status file (heartbeat) from the backup store without checking
-    its signature; None if it is missing or damaged.
-
-    An operator who has lost the keys must still learn who the voters were.
-    """
-    try:
-        return None if content is None else decode_heartbeat(content, folder, ())
-    except ArchiveError:
-        return None

@@ -1,19 +1,14 @@
-"""
-Lists and reads the change log, the stored puts and deletes between snapshots, and
-applies it to a snapshot.
-"""
+"""Reads and checks the segments inside the change log's objects."""
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from io import BytesIO
 from math import inf
-from typing import BinaryIO
 
 from attrs import define, field
 
@@ -28,7 +23,6 @@ from e2d.archive.change_log import (
     LogName,
     LogObject,
     chain_from,
-    log_prefix,
     replaceable,
 )
 from e2d.archive.errors import ArchiveError, KeyMissing
@@ -38,21 +32,12 @@ from e2d.archive.refusals import LogBroken
 from e2d.archive.replay import OtherHistory, Replay
 from e2d.archive.segments import Header, Records, Segment, read_segments
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
+from e2d.snapshots.reading.backup_store import BackupStore, reaching
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.protection import Warn, Weakness, examine
-from e2d.snapshots.stores.listing import PAGE, objects_below
 from e2d.snapshots.stores.objects import pieces_of, read_in_pool, read_up_to
 from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL, WIDE, CallsAhead
 from e2d.support.files import RunInPool
-
-MAX_LISTED = 200_000
-"""
-The maximum number of change log files to list from the snapshot store at once.
-
-Continuous backup writes that many in two days, unless they are merged into larger
-files. Their list takes about 60 MB.
-"""
-
 
 _ATTEMPTS = 3
 """
@@ -87,60 +72,6 @@ has timed out.
 
 A database that is filling up cannot afford many such delays.
 """
-
-
-async def list_log(
-    store: ISnapshotStore,
-    folder: ClusterFolder,
-    after: int = 0,
-    enough: Callable[[Sequence[LogObject]], bool] = lambda _found: False,
-) -> list[LogObject]:
-    """
-    List the objects of a cluster's change log that have revisions above ``after``.
-
-    :param enough: whether to stop after a page, given all that was found.
-    :raises StoreError: the store did not answer, or there are too many.
-    """
-    found: list[LogObject] = []
-    prefix = log_prefix(folder)
-    position = f"{prefix}{after + 1:020d}"
-    while len(found) <= MAX_LISTED:
-        page = await objects_below(store, prefix, position, PAGE)
-        inside = [stored for stored in page.objects if stored.name.startswith(prefix)]
-        for stored in inside:
-            name = LogName.parse(stored.name)
-            if name is not None:
-                found.append(LogObject(name, stored.size_bytes))
-        is_last_page = not page.more or len(inside) < len(page.objects)
-        if is_last_page or (found and enough(found)):
-            return found
-        position = inside[-1].name
-    raise StoreError(
-        Advice(
-            f"{store.url}: the change log has more than {MAX_LISTED} objects after one"
-            " snapshot: give e2d permission to delete objects there, or name a snapshot"
-            " from ",
-            Command("e2d snapshot list"),
-        )
-    )
-
-
-def any_object(found: Sequence[LogObject]) -> bool:
-    """
-    Whether a listing has found any file of the change log. Passed to `list_log`, this
-    stops the listing as soon as it has.
-    """
-    return bool(found)
-
-
-def reaching(revision: int) -> Callable[[Sequence[LogObject]], bool]:
-    """
-    Return a predicate that makes `list_log` stop once it has listed the change log file
-    that contains ``revision``.
-    """
-    return lambda found: any(
-        part.name.first <= revision <= part.name.last for part in found[-PAGE:]
-    )
 
 
 def name_of(first: Header, last: Header) -> LogName:
@@ -310,7 +241,9 @@ class LogReader:
 
         Raises the same errors as `read`.
         """
-        listed = await list_log(self._store, folder, revision - 1, reaching(revision))
+        listed = await BackupStore(self._store).log(
+            folder, revision - 1, reaching(revision)
+        )
         for part in chain_from(listed, revision - 1)[:1]:
             await self.read(
                 part.name,
@@ -338,8 +271,8 @@ class LogReader:
 
     async def _follow(self, replay: Replay, folder: ClusterFolder) -> None:
         """List the change log once, and replay it up to the target or the first gap."""
-        listed = await list_log(
-            self._store, folder, replay.revision, reaching(replay.target)
+        listed = await BackupStore(self._store).log(
+            folder, replay.revision, reaching(replay.target)
         )
         for part in replaceable(listed, replay.revision, replay.target):
             try:  # beforehand, since half a segment cannot be taken back
@@ -387,7 +320,9 @@ class LogReader:
         put that its own revision deletes] in `e2d.archive.replay`.
         """
         revision = replay.revision
-        listed = await list_log(self._store, folder, revision - 1, reaching(revision))
+        listed = await BackupStore(self._store).log(
+            folder, revision - 1, reaching(revision)
+        )
         chain = chain_from(listed, revision - 1)
         if not chain:
             raise ArchiveError(
@@ -433,12 +368,6 @@ def _title(name: LogName) -> str:
     return str(name).removeprefix(f"{name.folder}/")
 
 
-def append_checksum(file: BinaryIO) -> None:
-    """Append the SHA-256 that turns a database file into an etcd snapshot. Blocks."""
-    file.seek(0)
-    file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
-
-
 @define(eq=False, repr=False, kw_only=True)
 class LogWait:
     """
@@ -474,6 +403,8 @@ class LogWait:
     async def _poll(self, folder: ClusterFolder, revision: int) -> None:
         while True:
             with suppress(StoreError):
-                if await list_log(self._store, folder, revision - 1, any_object):
+                if await BackupStore(self._store).log(
+                    folder, revision - 1, enough=bool
+                ):
                     return
             await deferLater(self._clock, _WAIT_POLL_SECONDS)

@@ -1,7 +1,4 @@
-"""
-Reads the snapshot store's listings and metadata files on demand for
-`e2d.archive.histories`, which works out what can be restored.
-"""
+"""Answers questions about many backups, and reads only what each answer needs."""
 
 from __future__ import annotations
 
@@ -20,22 +17,20 @@ from e2d.archive.contents import Contents, LogPart, Marks, Table, Unread
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, LaterFormat
 from e2d.archive.history import first_base
-from e2d.archive.manifest import Manifest, decode_manifest
+from e2d.archive.manifest import Manifest
 from e2d.archive.names import SnapshotName
 from e2d.archive.segments import Segment
 from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
 from e2d.model import Revision
-from e2d.snapshots.reading.change_log import LogReader, list_log, reaching
-from e2d.snapshots.reading.claims import read_restore
+from e2d.snapshots.reading.backup_store import BackupStore, reaching
+from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.listing import (
     PAGE,
     all_catalogues,
-    heartbeat_in,
     listed_as,
     snapshots_in,
 )
-from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.stores.read_ahead import NARROW, CallsAhead
 
 _T = TypeVar("_T")
@@ -95,12 +90,13 @@ def contents_of(
     :param manifest: reads a snapshot's manifest.
     :param auth: reads the state of a snapshot's users and roles.
     """
+    backups = BackupStore(store)
 
     async def read_manifest(name: SnapshotName) -> Manifest | ArchiveError:
         try:
             if manifest is not None:
                 return await manifest(name)
-            return decode_manifest(await read_document(store, name.manifest), ())
+            return (await backups.manifest_file(name)).decode()
         except ObjectMissing as error:
             return ArchiveError(str(error))
         except ArchiveError as error:
@@ -111,20 +107,20 @@ def contents_of(
 
     return Contents(
         catalogue=catalogue,
-        heartbeats=Table(partial(heartbeat_in, store)),
-        restores=Table(partial(read_restore, store)),
+        heartbeats=Table(backups.heartbeat),
+        restores=Table(backups.restore_of),
         snapshots=Table(partial(snapshots_in, store)),
         is_listed=Table(is_listed),
         manifests=Table(read_manifest),
         auth=Table(auth),
-        logs=Table(partial(_log_part, store, log)),
+        logs=Table(partial(_log_part, backups, log)),
         marks=Table(partial(_marks, reader or LogReader(store, SnapshotKeys()))),
         ends=Table(partial(_last_readable_revision, LogReader(store, SnapshotKeys()))),
     )
 
 
 async def _log_part(
-    store: ISnapshotStore, log: Sequence[LogObject] | None, part: LogPart
+    backups: BackupStore, log: Sequence[LogObject] | None, part: LogPart
 ) -> Sequence[LogObject]:
     folder = part.folder
     after = part.after
@@ -133,10 +129,10 @@ async def _log_part(
         own = (stored for stored in log if stored.name.folder == folder)
         return [stored for stored in own if stored.name.last > after]
     if isinstance(until, datetime):
-        return await list_log(store, folder, after, partial(_is_past, until))
+        return await backups.log(folder, after, partial(_is_past, until))
     if until is None:
-        return await list_log(store, folder, after)
-    return await list_log(store, folder, after, reaching(until))
+        return await backups.log(folder, after)
+    return await backups.log(folder, after, reaching(until))
 
 
 def _is_past(moment: datetime, found: Sequence[LogObject]) -> bool:
@@ -193,9 +189,7 @@ async def compared_catalogues(store: ISnapshotStore) -> AsyncIterator[Catalogue]
 
     async def compare(stored: StoredSnapshot) -> StoredSnapshot:
         try:
-            manifest = decode_manifest(
-                await read_document(store, stored.name.manifest), ()
-            )
+            manifest = (await BackupStore(store).manifest_file(stored.name)).decode()
         except (ObjectMissing, LaterFormat):
             return stored
         except ArchiveError:
@@ -247,7 +241,13 @@ class LogRuns:
 
         Revisions before that snapshot cannot be restored.
         """
-        revisions = Table(revision_of)
+
+        async def read_revision(name: SnapshotName) -> Revision:
+            with suppress(StoreError):  # a store that denies reading is still listed
+                return await revision_of(name)
+            return name.revision
+
+        revisions = Table(read_revision)
 
         async def base_of(run: LogName) -> SnapshotName | None:
             own = [name for name in self.snapshots if name.folder == run.folder]

@@ -34,9 +34,11 @@ from e2d.interfaces.snapshot_store import (
     Period,
 )
 from e2d.model.store import Elsewhere, FoundingClaim, StoreAnswer, StoreState
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.outline import catalogue_in
+from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.snapshots.stores.as_of import StoreAsOf
-from e2d.snapshots.stores.listing import catalogue_in, heartbeat_in, named_by_heartbeat
-from e2d.snapshots.stores.versions import NotVersioned, folders_in, skim, versions_of
+from e2d.snapshots.stores.versions import NotVersioned, folders_in, skim
 
 _UNDELETE_MARGIN = timedelta(hours=1)
 """
@@ -178,7 +180,7 @@ async def _in_later_folders(
     A folder whose last snapshot is no newer than ``since`` is ignored: it belonged to a
     rival cluster, not to a successor.
     """
-    if (versions := await versions_of(store)) is None:
+    if (versions := await AdaptedStore(store).versions()) is None:
         return Elsewhere()
     saved = {}
     async for later in skim(versions, f"{own.lineage}/", f"{own}/~"):
@@ -187,7 +189,7 @@ async def _in_later_folders(
             if last and not last.is_latest and last.made_at > since:
                 saved[later] = last
     if saved and (
-        heartbeat := await heartbeat_in(store, own)
+        heartbeat := await BackupStore(store).heartbeat(own)
     ):  # the cluster may be idle
         since = heartbeat.written_at - _CLOCK_SKEW
         saved = {later: last for later, last in saved.items() if last.made_at > since}
@@ -195,7 +197,7 @@ async def _in_later_folders(
 
 
 async def _in_old_versions(store: ISnapshotStore) -> Elsewhere:
-    if (versions := await versions_of(store)) is None:
+    if (versions := await AdaptedStore(store).versions()) is None:
         return Elsewhere()
     try:
         folders = await folders_in(versions)
@@ -232,7 +234,7 @@ async def _last_snapshot(
     past = StoreAsOf(url, versions, _ALWAYS)
     named = last = None
     with suppress(StoreError):  # the heartbeat only shortens the listing
-        named = await named_by_heartbeat(past, folder)
+        named = await BackupStore(past).named_by_heartbeat(folder)
     for after in dict.fromkeys((named or "", "")):
         async for version in past.existing(f"{folder}/0", after):
             if version.name.endswith(SNAPSHOT_SUFFIX):

@@ -22,7 +22,7 @@ from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import RestoreClaim, StoreAnswer, StoreState
 from e2d.model.store import Elsewhere
-from e2d.snapshots.reading.before_start import Heartbeats, StoreSurvey, unverified
+from e2d.snapshots.reading.before_start import Heartbeats, StoreSurvey
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.lost import deleted_after, lacks_backups, look_elsewhere
 from e2d.support.services import start_logged
@@ -109,8 +109,8 @@ class _HeartbeatWatch:
         """
         # Whether one was signed again by ``rekey`` does not count.
         heartbeats = {
-            folder: unverified(folder, stored[folder]) or stored[folder]
-            for folder in stored
+            folder: file and (file.if_valid() or file)
+            for folder, file in stored.items()
         }
         known = heartbeats.keys() & self._last.keys()
         same = {folder for folder in known if heartbeats[folder] == self._last[folder]}

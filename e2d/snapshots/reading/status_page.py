@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime
-from functools import partial
 
 from attrs import define, evolve, field
 
@@ -20,10 +19,10 @@ from e2d.archive.histories import Histories
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.peers import own_lineage
 from e2d.interfaces import ILoop, ISnapshotStore, StoreError
+from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.cluster_state import folder_of
 from e2d.snapshots.reading.contents import LogRuns, contents_of
 from e2d.snapshots.stores.listing import PAGE, all_catalogues
-from e2d.snapshots.stores.objects import revision_of
 from e2d.status.timeline import RestorableSpan, StoredPoint, Timeline
 
 REST_SECONDS = 5.0
@@ -133,7 +132,7 @@ class TimelineReader:
                 last_revision=run.last,
                 last_at=max(base.taken_at, run.ended_at),
             )
-            async for base, run in runs.restorable(partial(revision_of, self._store))
+            async for base, run in runs.restorable(BackupStore(self._store).revision_of)
             if run.folder in folders
         ]
         snapshots = [

@@ -64,9 +64,10 @@ from e2d.model import (
     format_id,
 )
 from e2d.operations.compacting import shrink
-from e2d.snapshots.reading.change_log import list_log, reaching
+from e2d.snapshots.reading.backup_store import BackupStore, reaching
+from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher, create_private_file
+from e2d.snapshots.restoring.fetching import SnapshotFetcher, create_private_file
 from e2d.snapshots.restoring.leases import prolong_leases, put_leases
 from e2d.snapshots.restoring.page_checking import check_pages
 from e2d.snapshots.restoring.work_directory import WorkDirectory
@@ -424,8 +425,8 @@ async def _as_of(backup: Backup, fetcher: SnapshotFetcher) -> datetime | None:
         times.extend(mark.began_at for mark in marks if mark.revision <= revision)
 
     try:
-        parts = await list_log(
-            fetcher.store, backup.folder, revision - 1, reaching(revision)
+        parts = await BackupStore(fetcher.store).log(
+            backup.folder, revision - 1, reaching(revision)
         )
         if parts:
             await fetcher.log.read(parts[0].name, take)

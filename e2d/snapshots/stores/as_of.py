@@ -25,8 +25,9 @@ from e2d.interfaces.snapshot_store import (
     StoredObject,
     StoreError,
 )
+from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.snapshots.stores.listing import PAGE, all_objects, backups_after
-from e2d.snapshots.stores.versions import folders_in, skim, versions_of
+from e2d.snapshots.stores.versions import folders_in, skim
 
 _T = TypeVar("_T")
 
@@ -55,7 +56,7 @@ async def store_as_of_time(
     """
     if period is None:
         return store
-    versions = await versions_of(store)
+    versions = await AdaptedStore(store).versions()
     if versions is None or not (folders := await folders_in(versions)):
         raise StoreError(
             f"{store.url} has no old versions of backups: --store-as-of needs an S3"
@@ -137,7 +138,7 @@ class StoreAsOf:
         reserve the right to bootstrap or restore a cluster. The folders' contents are
         not listed.
 
-        See Note [Delete markers] in `e2d.snapshots.stores.listing`.
+        See Note [Delete markers] in `e2d.snapshots.reading.outline`.
         """
         async for landmark in skim(self._versions):
             if isinstance(landmark, ClusterFolder):

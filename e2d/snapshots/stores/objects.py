@@ -10,9 +10,7 @@ from typing import TypeVar
 
 from attrs import define
 
-from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import MAX_MANIFEST_BYTES, decode_manifest
-from e2d.archive.names import SnapshotName
+from e2d.archive.manifest import MAX_MANIFEST_BYTES
 from e2d.archive.sealing import ByteReader, WrappedKey, read_header
 from e2d.interfaces import (
     BlockingReader,
@@ -21,7 +19,6 @@ from e2d.interfaces import (
     ObjectMissing,
     StoreError,
 )
-from e2d.model import Revision
 from e2d.support.files import RunInPool
 
 _T = TypeVar("_T")
@@ -75,22 +72,6 @@ async def keys_in(store: ISnapshotStore, name: str) -> tuple[WrappedKey, ...]:
     return tuple(wrapped)
 
 
-async def revision_of(
-    store: ISnapshotStore, name: SnapshotName, ignored: type[StoreError] = StoreError
-) -> Revision:
-    """
-    Read a snapshot's revision from its manifest, without checking the signature.
-
-    If the manifest is not valid, return the revision in the snapshot's name.
-
-    :param ignored: the store errors for which the name's revision is returned, too.
-    """
-    try:
-        return decode_manifest(await read_document(store, name.manifest), ()).revision
-    except (ignored, ArchiveError):
-        return name.revision
-
-
 def read_up_to(reader: BlockingReader, limit: int) -> bytes:
     """Read ``limit`` bytes, or fewer if the reader ends first. Blocks."""
     content = BytesIO()
@@ -142,21 +123,3 @@ async def read_in_pool(
         )
     finally:
         ended.set()
-
-
-async def try_upload(store: ISnapshotStore, name: str) -> None:
-    """
-    Test write access to a store, by beginning an upload and aborting it.
-
-    That leaves no object, and needs no permission to delete.
-
-    :raises StoreError: the store does not accept it.
-    """
-    upload = await store.upload(name, 1)
-    try:
-        if hasattr(upload, "probe"):
-            await upload.probe()
-        else:
-            await upload.write(b"\n")
-    finally:
-        await upload.abort()

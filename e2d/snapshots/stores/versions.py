@@ -11,7 +11,6 @@ from e2d.archive.manifest import heartbeat_path
 from e2d.archive.names import ClusterFolder, skippable_prefix
 from e2d.interfaces.snapshot_store import (
     IOldVersions,
-    ISnapshotStore,
     NoOldVersions,
     ObjectVersion,
     VersionPage,
@@ -29,14 +28,6 @@ class NotVersioned(NoOldVersions):
     The object storage server has no call that lists old versions of objects, so it
     keeps none.
     """
-
-
-async def versions_of(store: ISnapshotStore) -> IOldVersions | None:
-    """
-    Return an interface to a store's old object versions; None if that type of store has
-    none. May raise `NoOldVersions`.
-    """
-    return await store.versions() if hasattr(store, "versions") else None
 
 
 async def skim(

@@ -22,9 +22,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.interfaces.snapshot_store import IOldVersions
-from e2d.snapshots.stores.listing import objects_below
-from e2d.snapshots.stores.objects import exists
-from e2d.snapshots.stores.versions import versions_of
+from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.support.files import RunInPool
 
 _T = TypeVar("_T")
@@ -44,12 +42,12 @@ class LazyStore:
     url: str
     _run_in_pool: RunInPool
     _open_store: Callable[[], ISnapshotStore]
-    _store: ISnapshotStore | None = field(default=None, init=False)
+    _store: AdaptedStore | None = field(default=None, init=False)
 
-    async def _get_store(self) -> ISnapshotStore:
+    async def _open(self) -> AdaptedStore:
         if self._store is None:
             try:
-                self._store = await self._run_in_pool(self._open_store)
+                self._store = AdaptedStore(await self._run_in_pool(self._open_store))
             except ImportError as error:
                 raise StoreError(
                     f"{self.url}: cannot load the Python library for this snapshot"
@@ -59,79 +57,52 @@ class LazyStore:
 
     async def objects(self) -> tuple[StoredObject, ...]:
         """List all objects of the store, opening it first if necessary."""
-        return await (await self._get_store()).objects()
+        return await (await self._open()).store.objects()
 
     async def objects_after(self, name: str, limit: int) -> ObjectPage:
-        """
-        List a page of objects after ``name``; all of them if a plugin has no paging.
-        """
-        store = await self._get_store()
-        if hasattr(store, "objects_after"):
-            return await store.objects_after(name, limit)
-        # All at once, since each further page would cost a whole listing.
-        found = (stored for stored in await store.objects() if stored.name > name)
-        return ObjectPage(tuple(sorted(found, key=lambda stored: stored.name)))
+        """List a page of objects after ``name``."""
+        return await (await self._open()).objects_after(name, limit)
 
     async def original(self) -> StoredObject | None:
         """Return the snapshot that Go e2d wrote to the store, if any."""
-        return await (await self._get_store()).original()
+        return await (await self._open()).store.original()
 
     async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
         """Read an object, by calling ``consume`` with a reader in a thread."""
-        return await (await self._get_store()).read(name, consume)
+        return await (await self._open()).store.read(name, consume)
 
     async def write(self, name: str, content: bytes) -> None:
         """Write a small object, replacing any of the same name."""
-        await (await self._get_store()).write(name, content)
+        await (await self._open()).store.write(name, content)
 
     async def create(self, name: str, content: bytes) -> bool:
-        """
-        Write an object unless it exists, and return whether it was written.
-
-        If a plugin's store lacks ``create``, this reads first and then writes.
-        """
-        store = await self._get_store()
-        if hasattr(store, "create"):
-            return await store.create(name, content)
-        if await exists(store, name):
-            return False
-        await store.write(name, content)
-        return True
+        """Write an object unless it exists, and return whether it was written."""
+        return await (await self._open()).create(name, content)
 
     async def upload(self, name: str, expected_bytes: int) -> IUpload:
         """Begin to upload a large object to the store in pieces."""
-        return await (await self._get_store()).upload(name, expected_bytes)
+        return await (await self._open()).store.upload(name, expected_bytes)
 
     async def remove(self, name: str) -> None:
         """Delete an object from the store."""
-        await (await self._get_store()).remove(name)
+        await (await self._open()).store.remove(name)
 
     async def versions(self) -> IOldVersions | None:
         """Return an interface to the store's old object versions, if it keeps any."""
-        return await versions_of(await self._get_store())
+        return await (await self._open()).versions()
 
     async def objects_below(self, prefix: str, name: str, limit: int) -> ObjectPage:
         """List a page of objects after ``name``, only below ``prefix`` if supported."""
-        store = await self._get_store()
-        if hasattr(store, "objects_below"):
-            return await objects_below(store, prefix, name, limit)
-        return await self.objects_after(name, limit)
+        return await (await self._open()).objects_below(prefix, name, limit)
 
     async def landmarks(self) -> AsyncIterator[ClusterFolder | StoredObject]:
-        """
-        Yield each cluster's folder in the snapshot store, and the marker objects that
-        announce bootstraps and restores. Yield nothing if the store has no cheap way to
-        find them.
-
-        See Note [Delete markers] in `e2d.snapshots.stores.listing`.
-        """
-        if hasattr(store := await self._get_store(), "landmarks"):
-            async for landmark in store.landmarks():
-                yield landmark
+        """Yield folders and claims, if the store can do so cheaply."""
+        async for landmark in (await self._open()).landmarks():
+            yield landmark
 
     def reconnect(self) -> None:
         """Have the store read its credentials again, if it is open and has any."""
-        if self._store is not None and hasattr(self._store, "reconnect"):
+        if self._store is not None:
             self._store.reconnect()
 
 

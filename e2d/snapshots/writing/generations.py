@@ -29,7 +29,6 @@ from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import Histories, LiveState
 from e2d.archive.manifest import (
     ClusterHeartbeat,
-    decode_heartbeat,
     encode_heartbeat,
     heartbeat_path,
 )
@@ -46,11 +45,11 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model.changes import MAX_BACKLOG, Change
-from e2d.snapshots.reading.change_log import LogReader, any_object, list_log
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.stores.listing import catalogue_in, heartbeat_in
-from e2d.snapshots.stores.objects import read_document
+from e2d.snapshots.reading.outline import catalogue_in
 
 _REVISIONS_BEFORE_END = 5
 """
@@ -182,9 +181,8 @@ class GenerationCheck:
         keys = await self._keys()
         path = heartbeat_path(folder)
         try:
-            content = await read_document(self._store, path)
-            heartbeat = decode_heartbeat(content, folder, keys.required)
-            heartbeat = evolve(heartbeat, is_shared=True)
+            stored = await BackupStore(self._store).heartbeat_file(folder)
+            heartbeat = evolve(stored.decode(keys.required), is_shared=True)
             await self._store.write(path, encode_heartbeat(heartbeat, keys.signing_key))
         except (ArchiveError, StoreError) as error:
             self._log.warn(
@@ -276,7 +274,7 @@ class GenerationCheck:
         Backups must continue in a store that can be listed and written, but not read.
         """
         with suppress(StoreError):
-            return await heartbeat_in(self._store, folder)
+            return await BackupStore(self._store).heartbeat(folder)
         return None
 
     async def _must_move(self, histories: Histories, folder: ClusterFolder) -> bool:
@@ -310,7 +308,7 @@ class GenerationCheck:
         if source is None or after >= self._until:
             return False
         try:
-            listed = await list_log(self._store, folder, after, any_object)
+            listed = await BackupStore(self._store).log(folder, after, enough=bool)
             stored = await self._changes_in(part.name for part in listed)
         except StoreError as error:
             self._log_unchecked(str(error))

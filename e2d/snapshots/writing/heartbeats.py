@@ -22,9 +22,9 @@ from e2d.interfaces import (
     SnapshotFailed,
     StoreError,
 )
-from e2d.snapshots.reading.claims import mark_as_used
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.stalls import StallWatch
+from e2d.snapshots.writing.claiming import mark_as_used
 from e2d.snapshots.writing.taking import NotReady, SnapshotTaker, as_failure
 from e2d.support.files import RunInPool
 from e2d.support.repeats import RepeatFilter

@@ -20,12 +20,12 @@ from attrs import define, evolve, field
 
 from e2d import fields as check
 from e2d.archive.catalogue import StoredSnapshot
-from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import MAX_MANIFEST_BYTES, Manifest, decode_manifest
+from e2d.archive.manifest import MAX_MANIFEST_BYTES
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
-from e2d.snapshots.stores.listing import backups_after, named_by_heartbeat
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.stores.listing import backups_after
 from e2d.snapshots.stores.objects import exists, read_document
 
 _MAX_FAILURES = 3
@@ -338,7 +338,9 @@ class _Spared:
         :param pruning: collects the error if the store fails.
         """
         try:
-            self._named = await named_by_heartbeat(self._store, self._newest.folder)
+            self._named = await BackupStore(self._store).named_by_heartbeat(
+                self._newest.folder
+            )
         except StoreError as error:
             pruning.errors.append(error)
 
@@ -357,16 +359,11 @@ class _Spared:
         return name in self.names
 
     async def _is_for_drills(self, name: SnapshotName) -> bool:
-        manifest = None if self._has_verified else await self._manifest(name)
+        backups = BackupStore(self._store)
+        manifest = None if self._has_verified else await backups.manifest(name)
         if manifest is None:
             return False
         self._has_verified = manifest.verified_at is not None
         is_first_hashed = manifest.key_hash is not None and not self._has_hashed
         self._has_hashed |= is_first_hashed
         return self._has_verified or is_first_hashed
-
-    async def _manifest(self, name: SnapshotName) -> Manifest | None:
-        try:
-            return decode_manifest(await read_document(self._store, name.manifest), ())
-        except (ObjectMissing, ArchiveError):
-            return None

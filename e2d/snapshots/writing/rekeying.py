@@ -34,10 +34,12 @@ from e2d.archive.sealing import KEY_BYTES, ByteReader, Sealer, unseal
 from e2d.archive.segments import Segment
 from e2d.cluster.recovery.watching import LONG_INTERVAL
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
-from e2d.snapshots.reading.change_log import LogReader, list_log
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.change_log import LogReader
+from e2d.snapshots.reading.choosing import BackupChooser
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import SnapshotFetcher
-from e2d.snapshots.stores.listing import all_catalogues, outline_of
+from e2d.snapshots.reading.outline import outline_of
+from e2d.snapshots.stores.listing import all_catalogues
 from e2d.snapshots.stores.objects import completing, keys_in, pieces_of, read_document
 from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL
 from e2d.snapshots.writing.heartbeats import STALL_SECONDS
@@ -58,7 +60,7 @@ class Rekeyer:
     """
 
     _store: ISnapshotStore
-    _fetcher: SnapshotFetcher
+    _fetcher: BackupChooser
     _keys: SnapshotKeys
     _allow_unsigned: bool = False
     _data_directory: str = ""
@@ -101,7 +103,7 @@ class Rekeyer:
                 if done == len(listed):
                     # The writer may have merged objects that were not changed yet.
                     for folder in sorted({known.folder for known in listed}):
-                        log = await list_log(self._store, folder)
+                        log = await BackupStore(self._store).log(folder)
                         due += [part.name for part in log if part.name not in listed]
         return changed[::-1], problems[::-1]
 

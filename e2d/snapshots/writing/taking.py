@@ -65,6 +65,7 @@ from e2d.interfaces import (
 )
 from e2d.model import Alarm, format_id
 from e2d.model.etcd import MinorVersion
+from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.cluster_state import (
     ClusterState,
     UsersWatch,
@@ -73,8 +74,8 @@ from e2d.snapshots.reading.cluster_state import (
 )
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.key_hash import final_hash, hash_keys
-from e2d.snapshots.stores.listing import catalogue_in, listed_as
-from e2d.snapshots.stores.objects import read_document
+from e2d.snapshots.reading.outline import catalogue_in
+from e2d.snapshots.stores.listing import listed_as
 from e2d.snapshots.stores.stalls import StallWatch, WatchedUpload
 from e2d.snapshots.stores.wrappers import RateLimitedUpload
 from e2d.snapshots.writing.generations import GenerationCheck
@@ -470,7 +471,7 @@ class SnapshotTaker:
         path = heartbeat_path(state.folder)
         with as_failure(StoreError, ArchiveError):
             with suppress(ObjectMissing):
-                await read_document(self._store, path)
+                await BackupStore(self._store).heartbeat_file(state.folder)
                 return
             heartbeat = ClusterHeartbeat(
                 folder=state.folder,

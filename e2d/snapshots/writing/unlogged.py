@@ -26,8 +26,8 @@ from twisted.logger import Logger
 from e2d.advice import Advice
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.manifest import decode_manifest
-from e2d.archive.names import MANIFEST_SUFFIX, ClusterFolder, SnapshotName
+from e2d.archive.manifest import Manifest
+from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.recipients import Passphrase, unwrap_key
 from e2d.archive.segments import Header, Segment
 from e2d.cluster.etcd_keys import LastSnapshot, read_keys
@@ -38,11 +38,11 @@ from e2d.interfaces import (
     SnapshotFailed,
     StoreError,
 )
-from e2d.snapshots.reading.change_log import LogReader, list_log
+from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
+from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.cluster_state import ClusterState, UsersWatch, read_own_keys
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.listing import snapshots_in
-from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.stores.read_ahead import NARROW
 from e2d.support.files import RunInPool
 
@@ -315,11 +315,9 @@ class UnloggedChanges:
 
     async def _auth_in(self, snapshot: str) -> AuthState | None:
         keys = await self._run_in_pool(self._keys)
-        content = await read_document(self._store, snapshot + MANIFEST_SUFFIX)
-        try:
-            return decode_manifest(content, keys.required).auth
-        except ArchiveError:
-            return None
+        stored = await BackupStore(self._store).manifest_file(snapshot)
+        manifest = stored.if_valid(keys.required)
+        return None if manifest is None else manifest.auth
 
     async def compare_keys(self, snapshot: str) -> None:
         """
@@ -338,12 +336,10 @@ class UnloggedChanges:
             if self.sealed.name == snapshot:  # known even if the store does not answer
                 self.keys_differ = True
                 self.unrestorable = _OTHER_KEYS
-            content = await read_document(self._store, snapshot + MANIFEST_SUFFIX)
-            if not await self._run_in_pool(lambda: _has_exactly_keys(content, keys)):
+            stored = await BackupStore(self._store).manifest_file(snapshot)
+            if not await self._run_in_pool(lambda: _has_exactly_keys(stored, keys)):
                 differ = True
-                problem = await self._run_in_pool(
-                    lambda: _why_not_opened(content, keys)
-                )
+                problem = await self._run_in_pool(lambda: _why_not_opened(stored, keys))
         are_new = self.keys_differ or self._compared.identity != keys.identity
         if are_new and pair == self.sealed and (keys.recipients or keys.signing_keys):
             now = self._clock.seconds()
@@ -389,7 +385,7 @@ class UnloggedChanges:
             if not keys.only_seals:
                 reader.data_key(segment)
 
-        listed = await list_log(self._store, folder, last.revision)
+        listed = await BackupStore(self._store).log(folder, last.revision)
         with reader.ahead(listed, NARROW):
             for stored in listed:
                 try:
@@ -402,15 +398,13 @@ class UnloggedChanges:
                     break  # that is left to the next check, and to the log's upkeep
 
 
-def _has_exactly_keys(content: bytes, keys: SnapshotKeys) -> bool:
+def _has_exactly_keys(stored: StoredFile[Manifest], keys: SnapshotKeys) -> bool:
     """
     Whether a snapshot's manifest shows that it was signed and encrypted with exactly
     these keys. Blocks.
-
-    :param content: the manifest, which is the JSON file stored beside the snapshot.
     """
     try:
-        wrapped = decode_manifest(content, keys.signing_keys[:1]).keys
+        wrapped = stored.decode(keys.signing_keys[:1]).keys
         for recipient in keys.recipients:
             if isinstance(recipient, Passphrase):  # all have the same name
                 unwrap_key(wrapped, [recipient])
@@ -419,9 +413,9 @@ def _has_exactly_keys(content: bytes, keys: SnapshotKeys) -> bool:
     return [key.name for key in keys.recipients] == [key.get("for") for key in wrapped]
 
 
-def _why_not_opened(content: bytes, keys: SnapshotKeys) -> str | None:
+def _why_not_opened(stored: StoredFile[Manifest], keys: SnapshotKeys) -> str | None:
     try:
-        wrapped = decode_manifest(content, keys.required).keys
+        wrapped = stored.decode(keys.required).keys
         if wrapped and not keys.only_seals:
             keys.opening_keys.unwrap(wrapped)
     except KeyMissing:

@@ -18,7 +18,7 @@ from e2d.interfaces import (
 )
 from e2d.model import NewestBackup, StoreState
 from e2d.snapshots.reading.polling import StoreCheck
-from e2d.snapshots.stores.objects import try_upload
+from e2d.snapshots.stores.adapters import try_upload
 from e2d.snapshots.writing.duties import SnapshotDuties
 from e2d.snapshots.writing.taking import SnapshotTaker
 from e2d.status.document import BackupGoal, WaitAnswer

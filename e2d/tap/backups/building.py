@@ -29,7 +29,6 @@ from e2d.interfaces import (
     ISnapshotStore,
 )
 from e2d.snapshots.reading.change_log import LogWait
-from e2d.snapshots.reading.claims import StoreClaims
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.reading.status_page import TimelineReader
@@ -43,6 +42,7 @@ from e2d.snapshots.writing.changes.last_writes import UPLOAD_SECONDS, LastWrites
 from e2d.snapshots.writing.changes.recording import BacklogLimit, Recorder
 from e2d.snapshots.writing.changes.spool import Spool, Uploader
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep
+from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.duties import SnapshotDuties
 from e2d.snapshots.writing.heartbeats import (
     HeartbeatService,

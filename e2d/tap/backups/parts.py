@@ -28,12 +28,12 @@ from e2d.interfaces import Command, ILoop
 from e2d.model import ChangeLogState, StoreState
 from e2d.model.warning_codes import WarningCode
 from e2d.snapshots.reading.change_log import LogWait
-from e2d.snapshots.reading.claims import StoreClaims
 from e2d.snapshots.reading.lost import copy_back, undelete
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.reading.status_page import TimelineReader
 from e2d.snapshots.restoring.drill.service import DrillService
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep
+from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.duties import SnapshotDuties
 from e2d.snapshots.writing.heartbeats import HeartbeatService
 from e2d.snapshots.writing.scheduler import SnapshotService

@@ -13,7 +13,8 @@ from twisted.internet.defer import Deferred
 
 from e2d.interfaces import RemovalDenied, StoredObject, StoreError
 from e2d.snapshots.plugins import open_plugin
-from e2d.snapshots.stores.objects import read_document, try_upload
+from e2d.snapshots.stores.adapters import try_upload
+from e2d.snapshots.stores.objects import read_document
 from e2d.tap.threads import SnapshotThreads
 from simulation.contracts.driving import driven
 from tests.harness.azurite import (

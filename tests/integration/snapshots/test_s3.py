@@ -13,6 +13,7 @@ from twisted.trial.unittest import SkipTest
 
 from e2d.config import HostFacts, load
 from e2d.interfaces import ORIGINAL, ISnapshotStore, StoredObject, StoreError
+from e2d.snapshots.reading import outline
 from e2d.snapshots.stores import listing
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from e2d.snapshots.stores.s3.store import open_s3_store
@@ -116,7 +117,8 @@ class S3StoreTests(S3TestCase, StoreContract):
     async def test_search(self) -> None:
         """The search that skips finds the claims and each cluster's newest backup."""
         self.patch(listing, "PAGE", 6)
-        self.patch(listing, "_SHORT_PAGE", 6)
+        self.patch(outline, "PAGE", 6)
+        self.patch(outline, "_SHORT_PAGE", 6)
         folders = [evolve(FOLDER, generation=each) for each in (1, 2)]
         for folder in folders:
             await self.store.write(f"{FOLDER.lineage}/{folder.generation:06}.json", b"")

@@ -19,10 +19,10 @@ from e2d.snapshots.reading import lost
 from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.lost import look_elsewhere
+from e2d.snapshots.reading.outline import outline_of
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.stores import as_of, versions
 from e2d.snapshots.stores.as_of import store_as_of_time
-from e2d.snapshots.stores.listing import outline_of
 from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.stores.s3 import versions as s3_versions
 from simulation.contracts.driving import driven

@@ -10,20 +10,17 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.archive.manifest import encode_heartbeat, heartbeat_path
+from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.names import SnapshotName
 from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Situation
 from e2d.interfaces import JobFailed, StoredObject, StoreError
 from e2d.model import FoundingClaim, RestoreClaim, StoreState
-from e2d.snapshots.reading.before_start import unverified
-from e2d.snapshots.reading.claims import (
-    StoreClaims,
-    decode_founding_claim,
-    decode_restore_claim,
-)
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.claims import decode_restore_claim
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.polling import StoreCheck
+from e2d.snapshots.writing.claiming import StoreClaims
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.cluster.builders import LINEAGE
 from tests.cluster.recovery.test_two_clusters import POLICY, newer
@@ -82,7 +79,7 @@ class SurveyTests(SynchronousTestCase):
         self.assertFalse(stored.is_logged)
         for ahead, seconds, is_logged in ((0, 99, True), (1, 5, True), (1, 6, False)):
             beat = evolve(
-                unverified(folder, self.content[path]),
+                decode_heartbeat(self.content[path], folder, ()),
                 logged=stored.backup_revision,
                 revision=stored.backup_revision + ahead,
                 written_at=stored.backup_at + timedelta(seconds=seconds),
@@ -199,7 +196,7 @@ class SurveyTests(SynchronousTestCase):
             self.saving.pass_seconds(30)
             content = given
             if isinstance(given, int):
-                beat = unverified(own, self.content[heartbeat_path(own)])
+                beat = decode_heartbeat(self.content[heartbeat_path(own)], own, ())
                 at = self.saving.wall_clock() - timedelta(seconds=given)
                 beat = evolve(beat, folder=other, snapshot=None, written_at=at)
                 content = encode_heartbeat(beat, None)
@@ -270,7 +267,10 @@ class ClaimTests(SynchronousTestCase):
         restore = (RELEASED / "restore-claim-1.json").read_bytes()
         self.assertEqual(decode_restore_claim(CLAIM_NAME, restore, KEYS), CLAIM)
         first = (RELEASED / "founding-claim-1.json").read_bytes()
-        self.assertEqual(decode_founding_claim(FIRST.name, first), FIRST)
+        backups = BackupStore(MemorySnapshotStore(content={FIRST.name: first}))
+        self.assertEqual(
+            self.successResultOf(backups.founding_claim(FIRST.name)), FIRST
+        )
 
     def test_edited(self):
         """

@@ -20,9 +20,10 @@ from e2d.archive.recipients import (
 )
 from e2d.archive.signatures import sign_replacement
 from e2d.model import GIVEN_FILE, RestoreClaim, SnapshotSource
-from e2d.snapshots.reading.claims import StoreClaims, decode_restore_claim
+from e2d.snapshots.reading.claims import decode_restore_claim
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.restoring.work_directory import WorkDirectory
+from e2d.snapshots.writing.claiming import StoreClaims
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.cluster.builders import LINEAGE
 from tests.cluster.restores import PROPOSAL

@@ -1,4 +1,4 @@
-"""Tests of `e2d.snapshots.reading.fetching`."""
+"""Tests of `e2d.snapshots.restoring.fetching`, and of the choice of a backup."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from e2d.archive.names import SnapshotName
 from e2d.config import HostFacts, load
 from e2d.interfaces import ORIGINAL, StoreError
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.reading.outline import catalogue_in
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.directory import DirectoryStore
-from e2d.snapshots.stores.listing import catalogue_in
 from e2d.snapshots.writing.rekeying import Rekeyer
 from tests.archive.samples import DATABASE, SNAPSHOT
 from tests.snapshots.released import REVISIONS, unpack

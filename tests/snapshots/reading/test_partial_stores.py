@@ -13,7 +13,7 @@ from e2d.archive.refusals import NotRestorable
 from e2d.archive.rows import Selection
 from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.key_history import KeyHistory
 from e2d.undo.sources import Backups

@@ -28,9 +28,9 @@ from e2d.config import HostFacts, load
 from e2d.config.sections.certificates import NEXT_DIRECTORY
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.reading.encryption_keys import _other_ca_keys, load_keys
-from e2d.snapshots.reading.fetching import SnapshotFetcher
 from e2d.snapshots.reading.protection import Weakness
 from e2d.snapshots.restoring.drill.trial import Drill
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.writing.rekeying import Rekeyer
 from tests.archive.test_sealing import CURVE

@@ -22,10 +22,12 @@ from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.interfaces import RemovalDenied
 from e2d.snapshots.reading.before_start import StoreSurvey
+from e2d.snapshots.reading.choosing import find_manifest
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import SnapshotFetcher, find_manifest
+from e2d.snapshots.reading.outline import catalogue_in
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.directory import DirectoryStore
-from e2d.snapshots.stores.listing import all_catalogues, catalogue_in
+from e2d.snapshots.stores.listing import all_catalogues
 from e2d.snapshots.writing.pruning import Pruner
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.test_retention import FOLDER

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.archive.change_log import LogName, LogObject
 from e2d.archive.refusals import LogBroken
 from e2d.interfaces import StoreError
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.objects import read_in_pool
 from e2d.snapshots.stores.read_ahead import WIDE, CallsAhead
 from tests.snapshots.writing.changes.logged import Logging, result

@@ -17,7 +17,7 @@ from e2d.archive.names import ClusterFolder
 from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import Passphrase, _scrypt
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.rekeying import Rekeyer
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.snapshots.writing.changes.logged import Logging, result

@@ -17,7 +17,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import EtcdVersion
-from e2d.snapshots.stores.listing import named_by_heartbeat
+from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.writing.scheduler import WATCH_SECONDS
 from tests.options import thorough
 from tests.snapshots.saved import INTERVAL, OURS, Saving
@@ -389,7 +389,9 @@ class ListingTests(SavingCase):
         self.saving.pass_seconds(2 * INTERVAL)
         first, *_, last = self.saving.names()
         self.assertEqual(self.recorded(), str(first))
-        named = self.successResultOf(named_by_heartbeat(self.store, last.folder))
+        named = self.successResultOf(
+            BackupStore(self.store).named_by_heartbeat(last.folder)
+        )
         self.assertEqual(named, str(last))
         self.hiding.restore()
         self.saving.pass_seconds(INTERVAL)

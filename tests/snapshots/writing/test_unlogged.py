@@ -4,7 +4,7 @@ from twisted.internet.defer import succeed
 from twisted.logger import capturedLogs, formatEvent
 
 from e2d.interfaces import EtcdDenied, EtcdUnavailable, StoreError
-from e2d.snapshots.writing import unlogged
+from e2d.snapshots.reading.backup_store import BackupStore
 from tests.snapshots.saved import SavedEtcd
 from tests.snapshots.writing.test_scheduler import SavingCase
 
@@ -51,7 +51,7 @@ class FailureTests(SavingCase):
             attempts.append(arguments)
             raise StoreError("denied")
 
-        self.patch(unlogged, "list_log", fail)
+        self.patch(BackupStore, "log", fail)
         changes = self.service._taker.unlogged
         changes._log_checks = [0.0]
         with capturedLogs() as events:

@@ -17,7 +17,7 @@ from twisted.logger import Logger
 
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import decode_manifest, mark_drilled
+from e2d.archive.manifest import mark_drilled
 from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
 from e2d.cluster.wording import duration_text
 from e2d.interfaces import (
@@ -31,10 +31,10 @@ from e2d.interfaces import (
 from e2d.model import JobProgress, Revision, SnapshotSource
 from e2d.model.etcd import parse_line
 from e2d.operations.compacting import shrink
-from e2d.snapshots.reading.change_log import list_log
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.cluster_state import ClusterState
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.reading.key_hash import compare_keys, compare_replayed
 from e2d.snapshots.restoring.drill.room import (
     RESERVE,
@@ -45,8 +45,9 @@ from e2d.snapshots.restoring.drill.room import (
     room_to_restore,
 )
 from e2d.snapshots.restoring.drill.workspace import Workspace
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.restoring.page_checking import check_pages
-from e2d.snapshots.stores.objects import keys_in, read_document
+from e2d.snapshots.stores.objects import keys_in
 from e2d.support.files import RunInPool, explain_error
 from e2d.support.services import Repeater
 
@@ -178,7 +179,9 @@ class Drill:
             compare = partial(compare_replayed, expected=expected, version=version)
             source = SnapshotSource.up_to(str(name), expected.revision)
             backup = await fetcher.named(source.name)
-            objects = len(await list_log(self._store, name.folder, name.revision))
+            objects = len(
+                await BackupStore(self._store).log(name.folder, name.revision)
+            )
             result = await self._restore_and_compare(fetcher, backup, report, compare)
             return evolve(result, objects=objects)
 
@@ -225,11 +228,12 @@ class Drill:
                     " first",
                 )
             # Read it again: it may have been removed or rekeyed during the drill.
-            content = await read_document(self._store, name)
-            stored = decode_manifest(content, ()).settled(header)
+            file = await BackupStore(self._store).manifest_file(backup.manifest.name)
+            stored = file.decode().settled(header)
             if stored.stored_sha256 != backup.manifest.stored_sha256:
                 return "the snapshot was replaced during the drill"
-            await self._store.write(name, mark_drilled(content, at, keys.trusted_keys))
+            marked = mark_drilled(file.content, at, keys.trusted_keys)
+            await self._store.write(name, marked)
         except (ArchiveError, StoreError) as error:
             return str(error)
         return None

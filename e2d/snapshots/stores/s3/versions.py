@@ -72,7 +72,7 @@ class BucketVersions:
         record bootstraps and restores. They are found by listing object versions.
 
         Yields nothing if an ordinary listing will do. See Note [Delete markers] in
-        `e2d.snapshots.stores.listing`.
+        `e2d.snapshots.reading.outline`.
         """
         self._plain_searches -= 1
         if self._plain_searches >= 0:

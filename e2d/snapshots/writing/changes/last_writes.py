@@ -42,9 +42,9 @@ from e2d.cluster.backups.change_log import NEWS_SECONDS
 from e2d.cluster.etcd_keys import PREFIX
 from e2d.interfaces import IChangeSource, ISnapshotStore, StoreError
 from e2d.model.changes import MAX_BACKLOG, Changes
-from e2d.snapshots.reading.change_log import list_log
+from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.contents import answer, contents_of
-from e2d.snapshots.stores.listing import catalogue_in
+from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.writing.changes.database import DatabaseChanges
 from e2d.snapshots.writing.changes.recording import FAILURES, Diverged, Gap, Recorder
 from e2d.snapshots.writing.changes.spool import Spool, Spooled, Uploader
@@ -470,7 +470,9 @@ class LastWrites(InterruptibleService):
         :return: the revision that is reached, and the name of the change log's last
             file up to there, if any.
         """
-        listed = await list_log(self._store, folder, max(0, snapshot - MAX_BACKLOG))
+        listed = await BackupStore(self._store).log(
+            folder, max(0, snapshot - MAX_BACKLOG)
+        )
         stored = snapshot
         for part in chain_from(listed, snapshot):
             if await self._upkeep.damage_of(part.name):

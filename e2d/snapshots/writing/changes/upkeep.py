@@ -38,11 +38,13 @@ from e2d.archive.retention import (
 )
 from e2d.archive.segments import Position, Segment
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
-from e2d.snapshots.reading.change_log import LogReader, list_log, reaching
+from e2d.snapshots.reading.backup_store import BackupStore, reaching
+from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.contents import answer
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.stores.listing import catalogue_in, snapshots_in
-from e2d.snapshots.stores.objects import completing, exists, revision_of
+from e2d.snapshots.reading.outline import catalogue_in
+from e2d.snapshots.stores.listing import snapshots_in
+from e2d.snapshots.stores.objects import completing, exists
 from e2d.snapshots.stores.read_ahead import NARROW
 from e2d.support.files import RunInPool
 
@@ -91,7 +93,7 @@ class LogUpkeep:
         The position at which the continuous backup in a store folder ends; None if it
         has no revision above ``after``, or its end is unreadable.
         """
-        listed = await list_log(self._store, folder, max(0, after))
+        listed = await BackupStore(self._store).log(folder, max(0, after))
         return await self.end_of_object(max(listed).name) if listed else None
 
     async def end_of_object(self, name: LogName) -> Position | None:
@@ -132,7 +134,7 @@ class LogUpkeep:
         :param snapshot: the snapshot's revision.
         """
         reader = await self._reader()
-        listed = await list_log(self._store, folder, snapshot)
+        listed = await BackupStore(self._store).log(folder, snapshot)
         newest_first = chain_from(listed, snapshot)[::-1]
         with reader.ahead(newest_first, NARROW):
             for part in newest_first:
@@ -192,7 +194,7 @@ class LogUpkeep:
         """
         Why the change log after a snapshot's revision cannot be restored, or None.
         """
-        listed = await list_log(self._store, folder, snapshot)
+        listed = await BackupStore(self._store).log(folder, snapshot)
         chain = chain_from(listed, snapshot)
         self.weight = snapshot, sum(part.bytes_after(snapshot) for part in chain)
         end = chain[-1].name.last if chain else snapshot
@@ -235,8 +237,8 @@ class LogUpkeep:
         The file stays in the store if another node has removed any of the parts
         already.
         """
-        listed = await list_log(
-            self._store, name.folder, name.first - 1, reaching(name.last)
+        listed = await BackupStore(self._store).log(
+            name.folder, name.first - 1, reaching(name.last)
         )
         if name in self.damaged and set(parts) <= set(listed):
             await self._store.remove(str(name))
@@ -346,7 +348,7 @@ async def log_bases(store: ISnapshotStore, folder: ClusterFolder) -> set[Snapsho
     """
     log = await _oldest(store, folder)
     snapshots = await snapshots_in(store, folder) if log else []
-    revisions = Table(partial(revision_of, store, ignored=ObjectMissing))
+    revisions = Table(BackupStore(store).revision_of)
     return await answer(partial(needed_by_log, log, snapshots, revisions))
 
 
@@ -357,8 +359,8 @@ async def _oldest(store: ISnapshotStore, folder: ClusterFolder) -> list[LogObjec
     e2d regularly merges small files into larger ones, so there are that many only if
     merging has failed for hours.
     """
-    return await list_log(
-        store, folder, 0, lambda found: len(found) >= _MAX_OBJECTS_PER_PASS
+    return await BackupStore(store).log(
+        folder, 0, lambda found: len(found) >= _MAX_OBJECTS_PER_PASS
     )
 
 

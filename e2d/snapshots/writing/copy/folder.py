@@ -37,7 +37,7 @@ from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
 from e2d.model.changes import MAX_BACKLOG
-from e2d.snapshots.reading.change_log import MAX_LISTED, list_log
+from e2d.snapshots.reading.backup_store import MAX_LISTED, BackupStore
 from e2d.snapshots.stores.listing import backups_after
 from e2d.snapshots.writing.copy.transfers import (
     HELD_BYTES,
@@ -107,17 +107,17 @@ class Holdings:
                 stored.name: stored.stored_bytes for stored in page.snapshots
             }
             self.halves.update(page.unfinished, page.missing)
-        log = found = await list_log(self.store, folder, after, _is_too_long)
+        log = found = await BackupStore(self.store).log(folder, after, _is_too_long)
         while _is_too_long(found):  # old versions include the parts of each merge
             whole = (part for part in log if part.name not in self.damaged)
             log = [part for span in spans_of(whole) for part in span]
             if _is_too_long(log):
                 self.is_cut = True
                 newest = max((name.revision for name in self.snapshots), default=0)
-                log = await list_log(self.store, folder, max(0, newest - 1))
+                log = await BackupStore(self.store).log(folder, max(0, newest - 1))
                 break
             after = max(after + 1, found[-1].name.last - 1)
-            found = await list_log(self.store, folder, after, _is_too_long)
+            found = await BackupStore(self.store).log(folder, after, _is_too_long)
             log += found
         self.sizes |= {part.name: part.stored_bytes for part in log}
         for name in self.damaged:
@@ -241,7 +241,7 @@ class FolderCopy:
             return 0
         before = max(0, since.revision - 1)
         for after in (before, max(0, before - MAX_BACKLOG)):
-            log = await list_log(self.target.store, self.folder, after)
+            log = await BackupStore(self.target.store).log(self.folder, after)
             if ends := [part.name.last for part in log if part.name.first <= before]:
                 return min(before, max(ends))
         return after

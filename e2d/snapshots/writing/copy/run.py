@@ -16,13 +16,13 @@ from e2d.advice import Advice, Command, filled
 from e2d.archive.errors import ArchiveError, LaterFormat
 from e2d.archive.manifest import (
     ClusterHeartbeat,
-    decode_heartbeat,
     heartbeat_path,
     parse_document,
 )
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
-from e2d.snapshots.stores.listing import heartbeat_in, outline_of
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.outline import outline_of
 from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.writing.copy.folder import FolderCopy, Holdings, ProgressBar
 from e2d.snapshots.writing.copy.transfers import Transfers
@@ -73,10 +73,10 @@ class _Side:
 
     async def read_heartbeat(self, folder: ClusterFolder) -> None:
         with suppress(ObjectMissing, ArchiveError):
-            content = await read_document(self.store, heartbeat_path(folder))
-            self.documents[folder] = content
+            stored = await BackupStore(self.store).heartbeat_file(folder)
+            self.documents[folder] = stored.content
             try:
-                self.beats[folder] = decode_heartbeat(content, folder, ())
+                self.beats[folder] = stored.decode()
             except LaterFormat as error:
                 raise StoreError(f"{self.store.url}: {folder}: {error}") from None
 
@@ -254,7 +254,11 @@ class CopyRun:
             self.problems.append(f"{url}: {path} is damaged, and was not copied")
         elif copy.beat is not None and self._is_behind(folder):
             replace = folder in self._target.documents
-            held = await heartbeat_in(self._target.store, folder) if replace else None
+            held = (
+                await BackupStore(self._target.store).heartbeat(folder)
+                if replace
+                else None
+            )
             if _is_later(copy.beat, held):
                 content = self._source.documents[folder]
                 await self.transfers.write(path, content, replace=replace)

@@ -21,7 +21,7 @@ from twisted.logger import Logger
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.wording import duration_text
 from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.snapshots.stores.listing import heartbeat_in
+from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.writing.copy.run import CopyRun
 from e2d.status.report import CopyReport
 from e2d.support.services import InterruptibleService
@@ -141,7 +141,7 @@ class CopyService(InterruptibleService):
         pause = self._interval if copies else min(self._interval, _LOOK_SECONDS)
         self._due = self._clock.seconds() + pause
         run = await self._make_run()
-        heartbeat = await heartbeat_in(self._target, folder)
+        heartbeat = await BackupStore(self._target).heartbeat(folder)
         if heartbeat is None and self._copied_at is not None:
             self._loss = _LOST
         # The node that copies counts only its own heartbeats. Otherwise the source

@@ -17,13 +17,15 @@ from twisted.internet.threads import blockingCallFromThread
 
 from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import Manifest, decode_manifest
+from e2d.archive.manifest import Manifest
 from e2d.archive.names import SnapshotName
 from e2d.archive.packing import check_stored
 from e2d.interfaces import BlockingReader, ISnapshotStore, IUpload, StoreError
+from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.stores.objects import exists, keys_in, pieces_of, read_document
+from e2d.snapshots.stores.adapters import AdaptedUpload
+from e2d.snapshots.stores.objects import exists, keys_in, pieces_of
 
 HELD_BYTES = 8 * 1024 * 1024
 """
@@ -48,13 +50,13 @@ async def read_manifest(
     store: ISnapshotStore, name: SnapshotName
 ) -> tuple[bytes, Manifest]:
     """A snapshot's manifest, as stored and decoded. Raises `ArchiveError`."""
-    content = await read_document(store, name.manifest)
-    manifest = decode_manifest(content, ())
+    stored = await BackupStore(store).manifest_file(name)
+    manifest = stored.decode()
     if manifest.name != str(name):
         raise ArchiveError("its manifest belongs to another snapshot")
     if manifest.replacement is not None:
         manifest = manifest.settled(await keys_in(store, name.snapshot))
-    return content, manifest
+    return stored.content, manifest
 
 
 def snapshot_check(manifest: Manifest) -> Check:
@@ -162,8 +164,8 @@ class Transfers:
 
     async def _stream(self, name: str, size: int, check: Check) -> None:
         upload = await self.target.upload(name, size)
-        if self._streams.limit > 1 and hasattr(upload, "widen"):
-            upload.widen()
+        if self._streams.limit > 1:
+            AdaptedUpload(upload).widen()
         try:
             await self._fill(self.limit(upload), name, check)
             await upload.complete()

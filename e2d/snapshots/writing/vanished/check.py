@@ -18,7 +18,6 @@ from twisted.logger import Logger
 from e2d.advice import Command
 from e2d.archive.change_log import LogObject
 from e2d.archive.errors import ArchiveError, LaterFormat
-from e2d.archive.manifest import decode_manifest
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.retention import KEPT_SPANS
 from e2d.cluster.backups.inventory import Inventory, Rules
@@ -31,10 +30,9 @@ from e2d.interfaces import (
     Put,
     StoreError,
 )
-from e2d.snapshots.reading.change_log import list_log
+from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.cluster_state import ClusterState
 from e2d.snapshots.stores.listing import backups_after
-from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.writing.pruning import Pruner, is_whole, pruned_by_command
 from e2d.snapshots.writing.vanished.comparison import Listing, kept
 
@@ -246,7 +244,7 @@ class InventoryCheck:
         while after is not None and len(names) < _MAX_SNAPSHOTS:
             page, after = await backups_after(self._store, folder, after)
             names += [snapshot.name for snapshot in page.snapshots]
-        log = await list_log(self._store, folder, 0, _is_too_long)
+        log = await BackupStore(self._store).log(folder, 0, _is_too_long)
         if after is not None or _is_too_long(log):
             self._log_unchecked(f"{self._store.url} has too many objects to list")
         return Listing(
@@ -292,7 +290,7 @@ class InventoryCheck:
                 continue
             try:
                 with suppress(LaterFormat):
-                    decode_manifest(await read_document(self._store, name.manifest), ())
+                    (await BackupStore(self._store).manifest_file(name)).decode()
             except ArchiveError:
                 invalid.add(name)
             except StoreError:  # just pruned, or a store that denies reading

@@ -13,7 +13,7 @@ from e2d.interfaces import EtcdRefused
 from e2d.model.changes import Change, Changes
 from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.changes import service
 from e2d.snapshots.writing.changes.last_writes import LastWrites
 from e2d.snapshots.writing.changes.recording import Recorder

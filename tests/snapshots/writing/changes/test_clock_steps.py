@@ -9,7 +9,7 @@ from e2d.archive.refusals import NotRestorable
 from e2d.archive.retention import RetentionPolicy
 from e2d.archive.rows import Selection
 from e2d.cli.keys.history_output import print_history
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.pruning import Pruner
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.key_history import KeyHistory

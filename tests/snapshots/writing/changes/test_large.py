@@ -14,7 +14,7 @@ from e2d.archive.rows import split_row
 from e2d.cluster.etcd_keys import LastSnapshot, encode_snapshot
 from e2d.interfaces import EtcdRefused, StoreError
 from e2d.snapshots.reading.change_log import LogReader
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.changes import service
 from e2d.snapshots.writing.changes.recording import BacklogLimit
 from e2d.snapshots.writing.rekeying import Rekeyer

@@ -17,12 +17,12 @@ from e2d.interfaces import EtcdUnavailable
 from e2d.model import RestoreClaim, SnapshotSource
 from e2d.model.changes import Changes
 from e2d.snapshots.reading.change_log import LogReader
-from e2d.snapshots.reading.claims import StoreClaims
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import SnapshotFetcher
-from e2d.snapshots.stores.listing import catalogue_in
+from e2d.snapshots.reading.outline import catalogue_in
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.changes.upkeep import log_bases
+from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.pruning import Pruner
 from tests.cluster.restores import PROPOSAL
 from tests.options import thorough

@@ -5,7 +5,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.database import SnapshotChecksum
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.directory import DirectoryStore
 from tests.archive.bbolt.test_writer import rows_of
 from tests.snapshots.saved import at_once

@@ -15,7 +15,7 @@ from e2d.archive.recipients import Secret
 from e2d.archive.retention import RetentionPolicy
 from e2d.interfaces import RemovalDenied, StoreError
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.changes.upkeep import log_bases
 from e2d.snapshots.writing.pruning import Pruner
 from e2d.snapshots.writing.rekeying import Rekeyer

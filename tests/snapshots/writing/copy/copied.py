@@ -7,7 +7,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from e2d.archive.change_log import LogName
-from e2d.snapshots.reading.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.copy.run import CopyRun
 from e2d.snapshots.writing.copy.transfers import Transfers
 from simulation.snapshot_store import MemorySnapshotStore

@@ -10,7 +10,7 @@ from e2d.advice import commands_of
 from e2d.archive.change_log import LogObject, spans_of
 from e2d.archive.manifest import mark_drilled
 from e2d.interfaces import RemovalDenied, StoreError
-from e2d.snapshots.reading import change_log
+from e2d.snapshots.reading import backup_store
 from e2d.snapshots.writing.copy import folder, transfers
 from e2d.tap.backups import retention
 from e2d.tap.backups.retention import make_copy_retention
@@ -317,7 +317,7 @@ class WayBackTests(Case):
             self.world.saving.pass_seconds(pause)
         self.world.save()
         self.patch(folder, "MAX_LISTED", 40)
-        self.patch(change_log, "PAGE", 7)
+        self.patch(backup_store, "PAGE", 7)
         past = evolve(self.source, content=ever | self.source.content)
         return self.world.copy(past, is_way_back=True)
 

@@ -1,19 +1,16 @@
-"""Reads backups from a store, and turns them into what ``etcdctl`` would have saved."""
+"""Chooses one backup by name, revision or time, and checks that our keys open it."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from functools import cache, partial
-from typing import BinaryIO, TypeVar
+from typing import TypeVar
 
 from attrs import evolve, field, frozen
 
 from e2d.advice import Advice, Command, filled
-from e2d.archive.bbolt.reader import BboltError
-from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogObject
 from e2d.archive.contents import Contents
@@ -23,12 +20,8 @@ from e2d.archive.histories import Histories
 from e2d.archive.history import Point
 from e2d.archive.manifest import (
     Manifest,
-    decode_heartbeat,
-    decode_manifest,
-    heartbeat_path,
 )
 from e2d.archive.names import (
-    MANIFEST_SUFFIX,
     SNAPSHOT_SUFFIX,
     ClusterFolder,
     SnapshotName,
@@ -37,7 +30,6 @@ from e2d.archive.names import (
 from e2d.archive.packing import OpenedSnapshot, check_stored
 from e2d.archive.refusals import LogBroken, NotRestorable
 from e2d.archive.remains import Remains
-from e2d.archive.replay import Replay
 from e2d.interfaces import (
     ORIGINAL,
     BlockingReader,
@@ -45,16 +37,17 @@ from e2d.interfaces import (
     ObjectMissing,
     StoreError,
 )
-from e2d.model import Revision, SnapshotSource
+from e2d.model import SnapshotSource
 from e2d.model.store import SHARED_LOG
-from e2d.snapshots.reading.change_log import LogReader, append_checksum
+from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
+from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.outline import catalogue_in, outline_of
 from e2d.snapshots.reading.protection import Warn, Weakness, examine, log_weakness
-from e2d.snapshots.stores.listing import all_catalogues, catalogue_in, outline_of
-from e2d.snapshots.stores.objects import keys_in, pieces_of, read_document, revision_of
-from e2d.support.files import RunInPool, explain_error
-from e2d.support.temporary import new_file
+from e2d.snapshots.stores.listing import all_catalogues
+from e2d.snapshots.stores.objects import keys_in, pieces_of
+from e2d.support.files import RunInPool
 
 _T = TypeVar("_T")
 
@@ -104,7 +97,7 @@ async def find_manifest(
 
     async def matching(names: list[SnapshotName]) -> Manifest | None:
         for name in names:
-            manifest = decode_manifest(await read_document(store, name.manifest), ())
+            manifest = (await BackupStore(store).manifest_file(name)).decode()
             if (manifest.revision, manifest.snapshot_bytes) == (
                 revision,
                 snapshot_bytes,
@@ -171,9 +164,9 @@ async def _run_here(function: Callable[[], _T]) -> _T:
 
 
 @frozen
-class SnapshotFetcher:
+class BackupChooser:
     """
-    Chooses, checks and fetches backups of a store.
+    Chooses and checks backups of a store.
 
     :param keys: open the backups, and check the signatures of their manifests.
     :param allow_unsigned: whether manifests need no signature by one of our keys. One
@@ -269,7 +262,10 @@ class SnapshotFetcher:
         if name is not None:
             with suppress(StoreError):
                 contents = self.contents(await catalogue_in(self.store))
-                until = source.revision or await revision_of(self.store, name)
+                until = source.revision or name.revision
+                if not source.revision:
+                    with suppress(StoreError):
+                        until = await BackupStore(self.store).revision_of(name)
                 remains = Remains(contents, name.folder.generation, until, name.version)
                 if isinstance(error, LogBroken):
                     remains = Remains(contents, name.folder.generation, error.reached)
@@ -281,9 +277,8 @@ class SnapshotFetcher:
         source = SnapshotSource.up_to(str(point.base), point.revision)
         backup = await self.named(source.name)
         try:
-            content = await read_document(self.store, heartbeat_path(point.base.folder))
-            heartbeat = decode_heartbeat(content, point.base.folder, ())
-            warning = SHARED_LOG if heartbeat.is_shared else None
+            stored = await BackupStore(self.store).heartbeat_file(point.base.folder)
+            warning = SHARED_LOG if stored.decode().is_shared else None
         except ObjectMissing:
             warning = _NO_HEARTBEAT
         except (ArchiveError, StoreError):
@@ -385,8 +380,7 @@ class SnapshotFetcher:
         if is_snapshot_file(name):
             base = name.removesuffix(SNAPSHOT_SUFFIX)
             with suppress(ObjectMissing):
-                manifest = await self._manifest(f"{base}{MANIFEST_SUFFIX}", base)
-                backup = evolve(backup, manifest=manifest)
+                backup = evolve(backup, manifest=await self.manifest(base))
         return await self._examined(backup)
 
     async def _examined(self, backup: Backup) -> Backup:
@@ -414,26 +408,18 @@ class SnapshotFetcher:
             raise error.about(backup.title) from None
         return evolve(backup, signed=signed)
 
-    async def manifest(self, name: SnapshotName) -> Manifest:
+    async def manifest(self, name: SnapshotName | str) -> Manifest:
         """
-        Read the manifest of a backup.
+        Read the manifest of a backup, and check its signature.
 
+        :param name: the name that the manifest must state, or the end of that name.
         :raises ArchiveError: the manifest is not valid.
         :raises StoreError: it could not be read.
         """
-        return await self._manifest(name.manifest, str(name))
-
-    async def _manifest(self, object_name: str, name: str) -> Manifest:
-        """
-        Read a snapshot's manifest, and check its signature against our signing keys.
-
-        :param object_name: the manifest.
-        :param name: the name that the manifest must state, or the end of that name.
-        """
-        content = await read_document(self.store, object_name)
-        version = name.rpartition("-")[2]
+        stored = await BackupStore(self.store).manifest_file(name)
+        version = str(name).rpartition("-")[2]
         try:
-            manifest = self._decode(content)
+            manifest = self._decode(stored)
         except ArchiveError as error:
             raise error.about(version) from None
         if not f"/{manifest.name}".endswith(f"/{name}"):
@@ -443,16 +429,18 @@ class SnapshotFetcher:
             )
         return manifest
 
-    def _decode(self, content: bytes) -> Manifest:
+    def _decode(self, stored: StoredFile[Manifest]) -> Manifest:
         if self.keys.trusted_keys:
             try:
-                return decode_manifest(content, self.keys.trusted_keys)
+                return stored.decode(self.keys.trusted_keys)
             except KeyMissing as error:
                 if self.keys.signing_keys and not self._allow_unsigned:
-                    raise self._all_missing(error, content) from None
-        return decode_manifest(content, ())
+                    raise self._all_missing(error, stored) from None
+        return stored.decode()
 
-    def _all_missing(self, to_check: KeyMissing, content: bytes) -> KeyMissing:
+    def _all_missing(
+        self, to_check: KeyMissing, stored: StoredFile[Manifest]
+    ) -> KeyMissing:
         """
         Extend the error about a backup's missing signing key if its decryption key is
         missing too.
@@ -460,10 +448,9 @@ class SnapshotFetcher:
         The operator can then supply both in one attempt.
 
         :param to_check: the error about the signing key.
-        :param content: the backup's manifest.
         """
         try:
-            self._require_key(decode_manifest(content, ()))
+            self._require_key(stored.decode())
         except KeyMissing as to_open:
             reason = f"{to_open.reason}; {to_check.reason}"
             return KeyMissing(reason, to_open=True, to_check=True)
@@ -486,103 +473,6 @@ class SnapshotFetcher:
             self._require_key(None if self.keys.missing else backup.manifest)
         except ArchiveError as error:
             raise error.about(backup.title) from None
-
-    async def verify(self, backup: Backup, progress: Callable[[int], None]) -> Revision:
-        """
-        Read a whole backup, and check everything that can be checked.
-
-        :param progress: called in a thread with the number of bytes read so far.
-        :return: the revision of the newest write in the backup.
-        :raises ArchiveError: the backup is damaged, or can't be opened.
-        :raises StoreError: it could not be read.
-        """
-        revision = (await self._unpack(backup, progress=progress)).revision
-        if backup.up_to is None or backup.folder is None:
-            return revision
-        await self.log.replay(Replay(None, revision, backup.up_to), backup.folder)
-        return Revision(backup.up_to)
-
-    async def fetch(
-        self, backup: Backup, output: str, progress: Callable[[int], None]
-    ) -> Revision:
-        """
-        Write the snapshot of a backup to a file, and check it as `verify` does.
-
-        The file only appears once it is complete. It has the time of the snapshot.
-
-        :param progress: also counts the bytes that the change log adds.
-        :raises StoreError: the backup could not be read, or the file not be written.
-        """
-        if os.path.lexists(output):
-            raise StoreError(
-                f"{output}: the file already exists: choose another output file"
-            )
-        directory, base = os.path.split(output)
-        if not base:
-            raise StoreError(
-                f"{output!a} is not a file name: give the path of the file to write"
-            )
-        if not os.path.isdir(directory or os.curdir):
-            raise StoreError(
-                f"{directory}: there is no such directory: create it first"
-            )
-        try:
-            with new_file(output) as file:
-                revision = await self.write(backup, file, progress)
-                if backup.up_to is not None:
-                    await self._run_in_pool(partial(append_checksum, file))
-                file.flush()
-                if backup.manifest is not None and backup.up_to is None:
-                    with suppress(OSError):  # not every file system allows it
-                        taken = backup.manifest.taken_at.timestamp()
-                        os.utime(file.fileno(), (taken, taken))
-        except OSError as error:
-            # Do not mention the temporary file in the message.
-            without_path = OSError(error.errno, error.strerror)
-            raise StoreError(explain_error(without_path, output, "write")) from None
-        return revision
-
-    async def fetch_unsynced(
-        self, backup: Backup, output: str, progress: Callable[[int], None]
-    ) -> Revision:
-        """
-        Write a backup's database to a scratch file, without syncing it to disk.
-
-        The caller deletes the file, also after a failure. If the change log was
-        replayed, the file lacks etcd's checksum, which would cost another pass.
-
-        :raises StoreError: the backup could not be read, or the file not be written.
-        """
-        try:
-            with create_private_file(output) as file:
-                return await self.write(backup, file, progress)
-        except OSError as error:
-            raise StoreError(explain_error(error, output, "write")) from None
-
-    async def write(
-        self, backup: Backup, file: BinaryIO, progress: Callable[[int], None]
-    ) -> Revision:
-        """
-        Write a backup's snapshot to an open file, and replay its change log onto it.
-
-        :return: the revision that the database has reached.
-        :raises OSError: the file could not be written.
-        """
-        revision = (await self._unpack(backup, file.write, progress)).revision
-        if backup.up_to is None or backup.folder is None:
-            return revision
-        try:
-            writer = await self._run_in_pool(partial(open_for_writing, file, progress))
-            replay = await self._run_in_pool(
-                partial(Replay, writer, revision, backup.up_to)
-            )
-            await self.log.replay(replay, backup.folder)
-            await self._run_in_pool(lambda: file.truncate(replay.finish()))
-        except BboltError as error:
-            raise ArchiveError(
-                f"{backup.title}: the snapshot is damaged: {error}; use another one"
-            ) from None
-        return Revision(backup.up_to)
 
     async def _unpack(
         self,
@@ -617,12 +507,6 @@ class SnapshotFetcher:
             return await self.store.read(backup.object_name, consume)
         except ArchiveError as error:
             raise error.about(backup.title) from None
-
-
-def create_private_file(path: str) -> BinaryIO:
-    """Create a file with mode 0600. Closing it stops any thread that writes to it."""
-    flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-    return open(os.open(path, flags, 0o600), "r+b")
 
 
 def _manifest_mismatch(content: str) -> ArchiveError:

@@ -1,0 +1,135 @@
+"""Turns a chosen backup into a database: fetches its snapshot, and replays its log."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import BinaryIO
+
+from e2d.archive.bbolt.reader import BboltError
+from e2d.archive.bbolt.writer import open_for_writing
+from e2d.archive.errors import ArchiveError
+from e2d.archive.replay import Replay
+from e2d.interfaces import (
+    StoreError,
+)
+from e2d.model import Revision
+from e2d.snapshots.reading.choosing import Backup, BackupChooser
+from e2d.support.files import explain_error
+from e2d.support.temporary import new_file
+
+
+class SnapshotFetcher(BackupChooser):
+    """Verifies and fetches the backups that it has chosen."""
+
+    async def verify(self, backup: Backup, progress: Callable[[int], None]) -> Revision:
+        """
+        Read a whole backup, and check everything that can be checked.
+
+        :param progress: called in a thread with the number of bytes read so far.
+        :return: the revision of the newest write in the backup.
+        :raises ArchiveError: the backup is damaged, or can't be opened.
+        :raises StoreError: it could not be read.
+        """
+        revision = (await self._unpack(backup, progress=progress)).revision
+        if backup.up_to is None or backup.folder is None:
+            return revision
+        await self.log.replay(Replay(None, revision, backup.up_to), backup.folder)
+        return Revision(backup.up_to)
+
+    async def fetch(
+        self, backup: Backup, output: str, progress: Callable[[int], None]
+    ) -> Revision:
+        """
+        Write the snapshot of a backup to a file, and check it as `verify` does.
+
+        The file only appears once it is complete. It has the time of the snapshot.
+
+        :param progress: also counts the bytes that the change log adds.
+        :raises StoreError: the backup could not be read, or the file not be written.
+        """
+        if os.path.lexists(output):
+            raise StoreError(
+                f"{output}: the file already exists: choose another output file"
+            )
+        directory, base = os.path.split(output)
+        if not base:
+            raise StoreError(
+                f"{output!a} is not a file name: give the path of the file to write"
+            )
+        if not os.path.isdir(directory or os.curdir):
+            raise StoreError(
+                f"{directory}: there is no such directory: create it first"
+            )
+        try:
+            with new_file(output) as file:
+                revision = await self.write(backup, file, progress)
+                if backup.up_to is not None:
+                    await self._run_in_pool(partial(append_checksum, file))
+                file.flush()
+                if backup.manifest is not None and backup.up_to is None:
+                    with suppress(OSError):  # not every file system allows it
+                        taken = backup.manifest.taken_at.timestamp()
+                        os.utime(file.fileno(), (taken, taken))
+        except OSError as error:
+            # Do not mention the temporary file in the message.
+            without_path = OSError(error.errno, error.strerror)
+            raise StoreError(explain_error(without_path, output, "write")) from None
+        return revision
+
+    async def fetch_unsynced(
+        self, backup: Backup, output: str, progress: Callable[[int], None]
+    ) -> Revision:
+        """
+        Write a backup's database to a scratch file, without syncing it to disk.
+
+        The caller deletes the file, also after a failure. If the change log was
+        replayed, the file lacks etcd's checksum, which would cost another pass.
+
+        :raises StoreError: the backup could not be read, or the file not be written.
+        """
+        try:
+            with create_private_file(output) as file:
+                return await self.write(backup, file, progress)
+        except OSError as error:
+            raise StoreError(explain_error(error, output, "write")) from None
+
+    async def write(
+        self, backup: Backup, file: BinaryIO, progress: Callable[[int], None]
+    ) -> Revision:
+        """
+        Write a backup's snapshot to an open file, and replay its change log onto it.
+
+        :return: the revision that the database has reached.
+        :raises OSError: the file could not be written.
+        """
+        revision = (await self._unpack(backup, file.write, progress)).revision
+        if backup.up_to is None or backup.folder is None:
+            return revision
+        try:
+            writer = await self._run_in_pool(partial(open_for_writing, file, progress))
+            replay = await self._run_in_pool(
+                partial(Replay, writer, revision, backup.up_to)
+            )
+            await self.log.replay(replay, backup.folder)
+            await self._run_in_pool(lambda: file.truncate(replay.finish()))
+        except BboltError as error:
+            raise ArchiveError(
+                f"{backup.title}: the snapshot is damaged: {error}; use another one"
+            ) from None
+        return Revision(backup.up_to)
+
+
+def create_private_file(path: str) -> BinaryIO:
+    """Create a file with mode 0600. Closing it stops any thread that writes to it."""
+    flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+    return open(os.open(path, flags, 0o600), "r+b")
+
+
+def append_checksum(file: BinaryIO) -> None:
+    """Append the SHA-256 that turns a database file into an etcd snapshot. Blocks."""
+    file.seek(0)
+    file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
