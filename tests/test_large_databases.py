@@ -19,6 +19,7 @@ from e2d.cli.daemon.following import NoProgress
 from e2d.cli.defrag import _defragment
 from e2d.cli.rolling_restart import restart_all
 from e2d.cluster.backups.drills import drill_view
+from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.recovery.steps import CompareKeys, StartJob
 from e2d.cluster.steps import RemovalReason
 from e2d.convergence.recovery_steps import RecoveryRunner
@@ -149,7 +150,7 @@ class HashedSnapshotTests(test_scheduler.SavingCase):
         """The store is not reported to hang while etcd hashes its keys."""
         self.start()
         slow_down_hashes(self, self.saving.clock, 700)
-        saving = Deferred.fromCoroutine(self.service.save_with_hash())
+        saving = Deferred.fromCoroutine(self.service.request(Reason.HASHED_DRILL))
         self.saving.pass_seconds(1500)
         self.successResultOf(saving)
         self.assertEqual(self.said(LogLevel.error), [])

@@ -199,7 +199,7 @@ class EtcdMonitor(PeriodicService):
             and last
             and observation.child is not last.observation.child
         ):
-            self._generations.checked = None  # etcd may have been restored meanwhile
+            self._generations.doubt()  # etcd may have been restored meanwhile
         before = {} if last is None else last.observation.since
         since = {
             condition: before.get(condition, observation.now)

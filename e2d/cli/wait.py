@@ -7,6 +7,7 @@ import signal
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
+from functools import cache
 
 import click
 
@@ -52,17 +53,11 @@ class _Reservation:
     def __init__(self) -> None:
         self._body: Document = {"caller": secrets.randbits(48)}
         self._path: str | None = None
-        self._has_warned = False
 
     def ask(self, path: str) -> Document:
         """Ask the daemon at a socket once."""
         self._path = path
-        sent = exchange.post(path, "wait/reserve", self._body)
-        warning = understood(WaitAnswer, sent).warning
-        if warning and not self._has_warned:
-            echo("warning: " + warning, err=True)
-            self._has_warned = True
-        return sent
+        return exchange.post(path, "wait/reserve", self._body)
 
     def __enter__(self) -> None:
         pass
@@ -112,7 +107,7 @@ def wait(
     be removed or replaced. With --reserve, other nodes then wait until this machine has
     rebooted and caught up, or the unused turn has expired.
 
-    backed-up: the snapshot store has all keys that were written before this command.
+    backed-up: a restore would have all keys, users and roles from before this command.
 
     At the time limit, the command prints the reason and exits with 1.
     """
@@ -145,6 +140,7 @@ def _reasons(
     began = time.monotonic()  # noqa: TID251 - no reactor
     answer = WaitAnswer("")
     has_printed = False
+    warn_once = cache(_warn)
     while True:
         waited = time.monotonic() - began  # noqa: TID251 - no reactor
         sockets = socket_candidates(where)
@@ -163,6 +159,7 @@ def _reasons(
                 else exchange.post(path, f"wait/{condition}", body)
             )
             answer = understood(WaitAnswer, sent)
+            warn_once(answer.warning)
         except exchange.NoAnswer as error:
             answer = WaitAnswer(f"e2d does not answer: {error}", answer.goal)
         except Unreachable as error:
@@ -178,6 +175,11 @@ def _reasons(
             echo("still waiting: " + answer.reason, err=True)
             has_printed = True
         time.sleep(min(_LEAST_PAUSE_SECONDS + waited / 20, _MOST_PAUSE_SECONDS))
+
+
+def _warn(warning: str | None) -> None:
+    if warning:
+        echo("warning: " + warning, err=True)
 
 
 @contextmanager

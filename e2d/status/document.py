@@ -249,10 +249,16 @@ class Decisions:
 
 @frozen
 class BackupGoal:
-    """A revision whose backup ``e2d wait`` awaits, and its cluster's store folder."""
+    """
+    The state whose backup ``e2d wait`` awaits, and its cluster's store folder.
+
+    :param auth_revision: None if etcd has not told it.
+    """
 
     folder: str
     revision: int
+    auth_revision: int | None = None
+    auth_enabled: bool = False
 
 
 @frozen

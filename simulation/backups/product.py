@@ -289,8 +289,8 @@ class Daemon:
         )
 
     def _make_snapshots(self, taker: SnapshotTaker) -> SnapshotService:
-        def logged_interval(last: LastSnapshot) -> float:
-            return LOGGED_INTERVAL_SECONDS * self._changes.replaces_snapshots(last)
+        def log_bytes(last: LastSnapshot) -> int | None:
+            return self._changes.bytes_since(last)
 
         given = self._given
         return given.parts.snapshots(
@@ -303,7 +303,8 @@ class Daemon:
             on_taken=self._heartbeats.beat,
             url=given.store.url,
             interval=INTERVAL_SECONDS,
-            logged_interval=logged_interval,
+            logged_interval=lambda: LOGGED_INTERVAL_SECONDS,
+            log_bytes=log_bytes,
         )
 
     def _make_changes(self, taker: SnapshotTaker) -> ChangeLogService:

@@ -12,7 +12,6 @@ from twisted.application.service import IService
 from twisted.logger import Logger
 
 from e2d.archive.retention import RetentionPolicy
-from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.policy import Policy
 from e2d.config.quantities import DAY
 from e2d.config.sections.snapshot import Compression
@@ -130,11 +129,6 @@ def make_backups(
         content=duties.heartbeat_content,
         log=log,
     )
-
-    def logged_interval(last: LastSnapshot) -> float:
-        is_logged = changes is not None and changes.replaces_snapshots(last)
-        return duties.snapshot_interval() if is_logged else 0.0
-
     snapshots = SnapshotService(
         clock=clock,
         wall_clock=daemon.wall_clock,
@@ -147,7 +141,8 @@ def make_backups(
         on_taken=heartbeats.beat,
         url=store.url,
         interval=policy.snapshot_interval,
-        logged_interval=logged_interval,
+        logged_interval=duties.snapshot_interval,
+        log_bytes=lambda last: changes.bytes_since(last) if changes else None,
         log=log,
     )
     changes = _change_log(context, store, taker, snapshots, log) if logs else None

@@ -154,7 +154,7 @@ MUTANTS = (
     _mutant(
         "a stop gives a slow store four seconds",
         ("stop gives up", "stop", 2),
-        (_LAST_WRITES, "work.addTimeout(seconds,", "work.addTimeout(4,"),
+        (_LAST_WRITES, "seconds, work)", "4, work)"),
     ),
     # -- the wrong history
     _mutant(

@@ -17,6 +17,7 @@ from zope.interface import implementer
 
 from e2d.archive.names import SnapshotName
 from e2d.archive.retention import RetentionPolicy
+from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import EtcdUnavailable, IByteSource
@@ -133,7 +134,7 @@ class Saving:
     :ivar may_prune: whether nobody has paused it.
     :ivar seen: what the loop knows of the heartbeat's content.
     :ivar off: seconds that the wall clock is wrong by.
-    :ivar is_logged: whether a change log has all since a snapshot.
+    :ivar log_bytes: the size of the change log since a snapshot; None without one.
     """
 
     clock: MemoryDaemonReactor = field(factory=MemoryDaemonReactor)
@@ -152,7 +153,7 @@ class Saving:
     may_prune: bool = True
     off: float = 0.0
     keys: SnapshotKeys = SnapshotKeys()
-    is_logged: Callable[[object], bool] = lambda _last: False
+    log_bytes: Callable[[object], int | None] = lambda _last: None
 
     def __attrs_post_init__(self) -> None:
         self.world = EtcdWorld(self.clock, Random(1))
@@ -209,8 +210,13 @@ class Saving:
             on_taken=self.heartbeats.beat,
             url="memory://",
             interval=self.interval,
-            logged_interval=lambda last: 3600.0 * self.is_logged(last),
+            logged_interval=lambda: 3600.0,
+            log_bytes=lambda last: self.log_bytes(last),  # noqa: PLW0108 - set later
         )
+
+    async def save(self) -> SnapshotName:
+        """Take a snapshot, even if nothing has changed."""
+        return SnapshotName.parse((await self.service.request(Reason.DRILL)).name)
 
     def wall_clock(self) -> datetime:
         """The time, which is noon when a test begins."""

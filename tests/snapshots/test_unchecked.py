@@ -30,7 +30,7 @@ class AuthenticationTests(PointCase):
         self.log.write(3)
         self.wanted = self.revision
         self.log.write(3)
-        result(self.saving.service.save())
+        result(self.saving.save())
         self.later = self.saving.names()[-1]
 
     def preview(self):
@@ -47,7 +47,7 @@ class AuthenticationTests(PointCase):
         """The warning ends with a further snapshot, which knows the same."""
         self.assert_damage_is_reported(self.later.manifest)
         self.log.write(3)
-        result(self.saving.service.save())
+        result(self.saving.save())
         self.assertNotIn("authentication", self.preview())
 
     def test_damaged_old_snapshot(self) -> None:

@@ -10,6 +10,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import LogLevel
 
 from e2d.archive.retention import RetentionPolicy
+from e2d.cluster.backups import scheduling
 from e2d.interfaces import StoreError
 from e2d.snapshots.restoring.drill import service as drills
 from e2d.snapshots.restoring.drill.room import Room
@@ -39,7 +40,7 @@ class YearsTests(DrillCase):
         """Snapshots are hourly, and polls and retries rare, to save processor time."""
         self.patch(heartbeats, "POLL_SECONDS", INTERVAL)
         self.patch(heartbeats, "RETRY_SECONDS", INTERVAL)
-        self.patch(service, "RETRY_SECONDS", INTERVAL / 2)
+        self.patch(scheduling, "RETRY_SECONDS", INTERVAL / 2)
         self.patch(service, "WATCH_SECONDS", INTERVAL / 6)
         self.patch(drills, "POLL_SECONDS", INTERVAL / 2)
         return Saving(interval=INTERVAL, retention=RETENTION)

@@ -92,7 +92,7 @@ class GenerationCheck:
     :ivar checked: the folder that is known to be this cluster's.
     :ivar heartbeat: the status object that the cluster keeps rewriting in that folder,
         as last read.
-    :ivar store_went_back: set when the heartbeat was gone, or older than before.
+    :ivar setbacks: how often the heartbeat was gone, or older than before.
     """
 
     _client: IEtcdClient
@@ -103,12 +103,16 @@ class GenerationCheck:
     _log: Logger = field(factory=Logger)
     checked: ClusterFolder | None = field(default=None, init=False)
     heartbeat: ClusterHeartbeat | None = field(default=None, init=False)
-    store_went_back: bool = field(default=False, init=False)
+    setbacks: int = field(default=0, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
     _compared: int = field(default=0, init=False)
     _quiet: int = field(default=0, init=False)
     _until: int = field(default=0, init=False)
     _logged_levels: set[object] = field(factory=set, init=False)
+
+    def doubt(self) -> None:
+        """Make the next `check` a full one: etcd may have been restored by hand."""
+        self.checked = None
 
     async def check(self, folder: ClusterFolder) -> None:
         """
@@ -153,7 +157,7 @@ class GenerationCheck:
             if self.heartbeat and (
                 not heartbeat or heartbeat.revision < self.heartbeat.revision
             ):
-                self.store_went_back = True
+                self.setbacks += 1
             live = await self._live_state()
             is_quiet = (
                 heartbeat

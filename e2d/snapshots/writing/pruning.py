@@ -76,42 +76,6 @@ class Pruning:
 
 
 @define(eq=False, repr=False)
-class PruningTrouble:
-    """
-    Tracks whether the removal of old backups keeps failing.
-
-    Each attempt covers only some backups, so only a whole pass without errors clears
-    the problem.
-
-    :ivar problem: the last error; None if it has been cleared.
-    :ivar warning: the same, but None if the store has denied all removals, as an
-        append-only store does.
-    """
-
-    problem: str | None = None
-    warning: str | None = None
-    _has_removed: bool = field(default=False, init=False)
-    _pass_has_failed: bool = field(default=False, init=False)
-
-    def note(self, pruning: Pruning) -> None:
-        """
-        Update the reported problem with removing old backups, given an attempt's
-        result.
-        """
-        self._has_removed |= bool(pruning.removed)
-        if pruning.errors:
-            self.problem = pruning.problem
-            self._pass_has_failed = True
-            keeps_all = pruning.is_forbidden and not self._has_removed
-            self.warning = None if keeps_all else self.problem
-        if pruning.is_finished:
-            if not self._pass_has_failed:
-                self.problem = self.warning = None
-                self._has_removed = False
-            self._pass_has_failed = False
-
-
-@define(eq=False, repr=False)
 class _Sweep:
     """
     The position of a pruning pass in the listing of a cluster's backups.

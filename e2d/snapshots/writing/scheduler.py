@@ -1,27 +1,39 @@
-"""Takes snapshots at intervals, while this node is the one that is responsible."""
+"""
+Takes all of a daemon's snapshots, one at a time, when `decide` says so.
+
+A request is decided only when its turn has come, on facts that are read then. So two
+services that need the same snapshot get one.
+"""
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from datetime import datetime
 from math import inf
 from typing import Any, TypeVar
 
-from attrs import define, field
+from attrs import define, evolve, field
 
 from twisted.internet.defer import CancelledError, Deferred, DeferredLock
-from twisted.internet.defer import TimeoutError as DeferredTimeout
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from e2d.archive.names import SnapshotName
+from e2d.cluster.backups.scheduling import (
+    RETRY_SECONDS,
+    Facts,
+    Later,
+    Pace,
+    Reason,
+    decide,
+    is_early,
+)
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.interfaces import EtcdError, ISnapshotControl, SnapshotFailed
 from e2d.snapshots.reading.cluster_state import ClusterState
-from e2d.snapshots.writing.pruning import Pruner, PruningTrouble
+from e2d.snapshots.writing.pruning import Pruner
+from e2d.snapshots.writing.pruning_rounds import PruningRounds
 from e2d.snapshots.writing.taking import (
     NotFound,
     NotReady,
@@ -30,6 +42,7 @@ from e2d.snapshots.writing.taking import (
     as_failure,
 )
 from e2d.status.report import SnapshotReport
+from e2d.support.deadlines import cancel_timer, finishes_within
 from e2d.support.repeats import RepeatFilter
 from e2d.support.services import PeriodicService, Repeater
 
@@ -45,29 +58,11 @@ Seconds between checks for changes that the change log cannot hold, such as user
 See `e2d.snapshots.writing.unlogged`.
 """
 
-_MAX_EARLY_SNAPSHOTS = 10
-"""
-The maximum number of snapshots that are taken ahead of schedule within
-`_EARLY_WINDOW_SECONDS`.
-
-Such snapshots save what the continuous backup of keys cannot, such as a change of
-etcd's users. They are limited because users may change all the time.
-"""
-
-_EARLY_WINDOW_SECONDS = 600.0
-"""The window, in seconds, in which snapshots ahead of schedule are counted."""
-
 REVIEW_SECONDS = 600.0
 """
 Seconds between checks for backups that have vanished from the store. If ten snapshot
 intervals are shorter, that time is used instead.
 """
-
-MAX_AGE_SECONDS = 24 * 3600.0
-"""Seconds after which even an unchanged cluster is saved: stores may lose data."""
-
-RETRY_SECONDS = 60.0
-"""Seconds to wait after a failed snapshot, unless the interval is shorter."""
 
 START_GRACE_SECONDS = 60.0
 """
@@ -103,8 +98,7 @@ class SnapshotService(PeriodicService):
     :param on_taken: writes a heartbeat; awaited before old snapshots are removed.
     :param url: the store's URL, for the status.
     :param interval: seconds between two snapshots.
-    :param logged_interval: returns a longer interval if the change log has all that has
-        happened since a snapshot; else 0.
+    :param logged_interval: see `Facts`, also for ``log_bytes``.
     :param has_loss: whether the cluster warns that backups have vanished.
     """
 
@@ -117,18 +111,16 @@ class SnapshotService(PeriodicService):
     _on_taken: Callable[[], Awaitable[object]]
     _url: str
     _interval: float
-    _logged_interval: Callable[[LastSnapshot], float] = lambda _last: 0.0
+    _logged_interval: Callable[[], float] = lambda: 0.0
+    _log_bytes: Callable[[LastSnapshot], int | None] = lambda _last: None
     _has_loss: Callable[[], bool] = lambda: False
     _log: Logger = field(factory=Logger)
     _watcher: Repeater = field(init=False)
-    _early: deque[float] = field(
-        factory=lambda: deque(maxlen=_MAX_EARLY_SNAPSHOTS), init=False
-    )
+    _pace: Pace = field(init=False)
+    _pruning: PruningRounds = field(init=False)
     _reviewed_at: float = field(default=-inf, init=False)
     _store_differs: bool = field(default=False, init=False)
-    _denied_until: float = field(default=0.0, init=False)
-    _rests_until: float = field(default=0.0, init=False)
-    _next_retry: float = field(default=0.0, init=False)
+    _reviewed_setbacks: int = field(default=0, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
     _work: Deferred[Any] | None = field(default=None, init=False)
     _hang_timer: IDelayedCall | None = field(default=None, init=False)
@@ -136,15 +128,16 @@ class SnapshotService(PeriodicService):
     _unready_since: float | None = field(default=None, init=False)
     _taking: bool = field(default=False, init=False)
     _problem: str | None = field(default=None, init=False)
-    _trouble: PruningTrouble = field(factory=PruningTrouble, init=False)
-    _unpruned: SnapshotName | None = field(default=None, init=False)
     _taken: int = field(default=0, init=False)
     _failures: int = field(default=0, init=False)
     _last_seconds: float | None = field(default=None, init=False)
-    _rest_seconds: float = field(default=0.0, init=False)
     _repeats: RepeatFilter = field(init=False)
 
     def __attrs_post_init__(self) -> None:
+        self._pace = Pace(self._interval)
+        self._pruning = PruningRounds(
+            self._clock, self._pruner, self._may_prune, self._log
+        )
         self._repeats = RepeatFilter(self._clock)
         self._watcher = Repeater(
             clock=self._clock, turn=self._watch, retry_seconds=RETRY_SECONDS
@@ -158,7 +151,8 @@ class SnapshotService(PeriodicService):
     def stopService(self) -> Deferred[None]:
         """Abort a running snapshot; fires when it is cleaned up."""
         idle = super().stopService()
-        return stop_within(self._clock, STOP_SECONDS, self._stop(idle))
+        stopping = finishes_within(self._clock, STOP_SECONDS, self._stop(idle))
+        return Deferred.fromCoroutine(stopping).addCallback(lambda _finished: None)
 
     async def _stop(self, idle: Deferred[None]) -> None:
         self._watcher.stop()  # type: ignore[unused-awaitable]
@@ -178,7 +172,7 @@ class SnapshotService(PeriodicService):
             failures=self._failures,
             problem=self._taker.stalls.problem or self._problem,
             last_seconds=self._last_seconds,
-            prune_problem=self._trouble.warning,
+            prune_problem=self._pruning.warning,
             blind=self._taker.only_seals,
             users_unsaved_seconds=self._taker.unlogged.users_unsaved_seconds,
             unrestorable=self._taker.unlogged.unrestorable,
@@ -190,29 +184,38 @@ class SnapshotService(PeriodicService):
         Retry a failed snapshot now, since the cause may be gone; at most once a minute.
         """
         now = self._clock.seconds()
-        if self._problem is not None and now >= self._next_retry:
-            self._next_retry = now + max(RETRY_SECONDS, 2 * self._rest_seconds)
+        if self._problem is not None and now >= self._pace.hurry_at:
+            self._pace = self._pace.after_hurry(now)
             self._repeater.wake()
 
     @property
     def removal_denied(self) -> str | None:
         """The error of a store that has denied all removals of snapshots."""
-        return None if self._trouble.warning else self._trouble.problem
+        return None if self._pruning.warning else self._pruning.problem
 
     @property
     def stalled_seconds(self) -> float:
         """The total seconds for which calls to the snapshot store have hung."""
         return self._taker.stalls.stalled_seconds
 
+    async def request(self, reason: Reason, revision: int = 0) -> LastSnapshot | None:
+        """
+        Return a snapshot that meets a need, and take one unless the last does.
+
+        :param revision: for a gap, the revision that the snapshot must have.
+        :return: None if a rate limit applies; ask again later.
+        :raises SnapshotFailed: none was taken.
+        """
+        snapshot, _ = await self._run_exclusively(lambda: self._serve(reason, revision))
+        return snapshot
+
     async def save_changes(self) -> tuple[LastSnapshot, bool]:
-        """
-        Take a snapshot, unless the last one is up to date and still in the store.
-
-        See `ISnapshotControl.save_changes`.
-
-        :return: the newest snapshot, and whether it was taken just now.
-        """
-        return await self._run_exclusively(self._save_changes)
+        """See `ISnapshotControl.save_changes`."""
+        snapshot, is_new = await self._run_exclusively(
+            lambda: self._serve(Reason.OPERATOR)
+        )
+        assert snapshot is not None
+        return snapshot, is_new
 
     def record_last(self) -> None:
         """
@@ -224,66 +227,53 @@ class SnapshotService(PeriodicService):
         reading = Deferred.fromCoroutine(self._run_exclusively(self._taker.read_state))
         reading.addErrback(lambda failure: failure.trap(SnapshotFailed))  # type: ignore[unused-awaitable]
 
-    async def _save_changes(self) -> tuple[LastSnapshot, bool]:
+    async def _serve(
+        self, request: Reason, revision: int = 0
+    ) -> tuple[LastSnapshot | None, bool]:
+        if request is Reason.KEYS:
+            await self._taker.unlogged.look()
         state = await self._taker.read_state()
+        decision = await self._decide(request, state, revision)
+        if not isinstance(decision, Reason):
+            return (state.last_snapshot if decision is None else None), False
+        if decision is Reason.HASHED_DRILL:
+            state = await self._taker.with_hash(state)
+        taken = await self._take(request, decision, state)
+        if decision is Reason.HASHED_DRILL:
+            await self._pruning.run()  # an idle cluster may take no other snapshots
+        else:
+            self._repeater.wake()  # to prune: there may be many within one interval
+        return taken.record, True
+
+    async def _decide(
+        self, request: Reason, state: ClusterState, revision: int = 0
+    ) -> Reason | Later | None:
+        facts = self._facts(state, revision)
+        decision = decide(request, facts, self._pace, self._clock.seconds())
         last = state.last_snapshot
-        if (
-            last is None
-            or state.changed
-            or state.unfound is not None
-            or not await self._is_stored(last, state)
-        ):
-            return (await self._take(state)).record, True
-        return last, False
+        if decision is None and last and not await self._is_stored(last, state):
+            facts = evolve(facts, is_missing=True)
+            return decide(request, facts, self._pace, self._clock.seconds())
+        return decision
 
-    async def save(self) -> TakenSnapshot:
-        """
-        Take a snapshot, even if nothing changed.
-
-        :raises SnapshotFailed: none was taken.
-        """
-        return await self._run_exclusively(self._save_out_of_turn)
-
-    async def _save_out_of_turn(self) -> TakenSnapshot:
-        taken = await self._take(await self._taker.read_state())
-        self._repeater.wake()  # to prune: the log may ask for many within one interval
-        return taken
-
-    async def save_first(self) -> None:
-        """Take the cluster's first snapshot, unless one exists or is being taken."""
-
-        async def save() -> None:
-            if (state := await self._taker.read_state()).last_snapshot is None:
-                await self._take(state)
-
-        await self._run_exclusively(save)
-
-    async def save_keys(self) -> None:
-        """
-        Take a snapshot, unless the last one uses the configured encryption and signing
-        keys.
-        """
-
-        async def save() -> None:
-            if not await self._taker.unlogged.look():
-                await self._save_out_of_turn()
-
-        await self._run_exclusively(save)
-
-    async def save_with_hash(self) -> TakenSnapshot:
-        """
-        Take a snapshot, and record with it a hash of etcd's keys that a test restore
-        can check. Then remove expired backups.
-        """
-
-        async def save() -> TakenSnapshot:
-            state = await self._taker.with_hash(await self._taker.read_state())
-            taken = await self._take(state)
-            # An idle cluster may take no other snapshots than those for drills.
-            await self._prune()
-            return taken
-
-        return await self._run_exclusively(save)
+    def _facts(self, state: ClusterState, revision: int = 0) -> Facts:
+        unlogged = self._taker.unlogged.reason
+        if (last := state.last_snapshot) is None:
+            return Facts(age=None, unlogged=unlogged)
+        return Facts(
+            age=(self._wall_clock() - last.taken_at).total_seconds(),
+            changed=state.changed,
+            has_members=state.has_members_of(last),
+            has_line=state.has_line_of(last),
+            has_revision=last.revision >= revision,
+            is_found=state.unfound is None,
+            is_missing=self._store_differs and state.unfound is None,
+            has_failed=self._problem is not None,
+            unlogged=unlogged,
+            logged_interval=self._logged_interval(),
+            stored_bytes=last.stored_bytes,
+            log_bytes=self._log_bytes(last),
+        )
 
     async def hashed_state(self, log: Callable[[int], Awaitable[bool]]) -> ClusterState:
         """
@@ -334,8 +324,7 @@ class SnapshotService(PeriodicService):
                 raise SnapshotFailed(_STOPPED) from None
             finally:
                 self._work = None
-                if self._hang_timer.active():
-                    self._hang_timer.cancel()
+                cancel_timer(self._hang_timer)
 
     async def _watch(self) -> float:
         unlogged = self._taker.unlogged
@@ -346,7 +335,8 @@ class SnapshotService(PeriodicService):
                 self._repeater.wake()  # to drop the failure, which is outdated now
             return WATCH_SECONDS
         await unlogged.look()
-        if (self._is_review_due() or self._is_due_early()) and not self._taking:
+        is_urgent = unlogged.reason and self._pace.allows_early(self._clock.seconds())
+        if (is_urgent or self._is_review_due()) and not self._taking:
             self._repeater.wake()
         return WATCH_SECONDS
 
@@ -363,7 +353,7 @@ class SnapshotService(PeriodicService):
         if self._has_loss() or inventory.hole:
             pause /= 10
         is_time = self._clock.seconds() >= self._reviewed_at + pause
-        return is_time or self._taker.generations.store_went_back
+        return is_time or self._taker.generations.setbacks > self._reviewed_setbacks
 
     async def _review(self, state: ClusterState) -> None:
         """
@@ -371,8 +361,9 @@ class SnapshotService(PeriodicService):
         """
         taker = self._taker
         assert taker.inventory is not None
-        is_suspect = taker.generations.store_went_back or self._reviewed_at == -inf
-        taker.generations.store_went_back = False
+        setbacks = taker.generations.setbacks
+        is_suspect = setbacks > self._reviewed_setbacks or self._reviewed_at == -inf
+        self._reviewed_setbacks = setbacks
         self._reviewed_at = self._clock.seconds()
         if (last := state.last_snapshot) is None:
             return
@@ -382,32 +373,23 @@ class SnapshotService(PeriodicService):
         if is_suspect and not state.unfound and not await self._is_stored(last, state):
             self._store_differs = True
 
-    def _is_due_early(self) -> bool:
-        now = self._clock.seconds()
-        recent = sum(now - taken_at < _EARLY_WINDOW_SECONDS for taken_at in self._early)
-        is_allowed = now >= self._rests_until and recent < _MAX_EARLY_SNAPSHOTS
-        return is_allowed and self._taker.unlogged.needs_snapshot
-
     async def _turn(self) -> float:
         if not self._is_responsible():
             self._problem = self._unready_since = None
-            self._trouble = PruningTrouble()
-            self._unpruned = None
+            self._pruning = evolve(self._pruning)
             self._store_differs = False
             return POLL_SECONDS
-        self._rest_seconds = 0.0
         try:
             wait = await self._run_exclusively(self._save_when_due)
         except SnapshotFailed as error:
             if not self.running or self._is_still_starting(error):
                 return POLL_SECONDS
             self._failed(str(error))
-            pause = max(min(RETRY_SECONDS, self._interval), self._rest_seconds)
-            retry_at = self._rests_until = self._clock.seconds() + pause
+            self._pace = self._pace.after_failure(self._clock.seconds())
             if not isinstance(error, NotReady):
                 with suppress(SnapshotFailed):  # the status has a failure already
                     await self._run_exclusively(self._prune_from_last_good)
-            return max(0.0, retry_at - self._clock.seconds())
+            return max(0.0, self._pace.retry_at - self._clock.seconds())
         except Exception:
             self._failures += 1
             self._problem = "a bug in e2d or in a store plugin: see e2d's log"
@@ -434,45 +416,24 @@ class SnapshotService(PeriodicService):
 
         :return: seconds until the next check.
         """
+        if self._taker.unlogged.reason:  # it may date from before the last snapshot
+            await self._taker.unlogged.look()
         state = await self._taker.read_state()
         if self._is_review_due():
             await self._review(state)
             state = await self._taker.observe()
-        wait = await self._seconds_until_due(state)
-        if self._is_due_early():
-            self._early.append(self._clock.seconds())
-            await self._on_taken()  # the heartbeat tells at once that auth is on
-            wait = 0.0
-        if wait > 0:
-            if state.unfound is not None:
-                raise SnapshotFailed(state.unfound)
+        decision = await self._decide(Reason.INTERVAL, state)
+        if isinstance(decision, Reason):
+            await self._take(Reason.INTERVAL, decision, state)
+            wait = self._pace.pause_after(self._last_seconds or 0.0)
+        elif state.unfound is not None:
+            raise SnapshotFailed(state.unfound)
+        else:
             self._problem = None
-            await self._prune()
-            return wait
-        began = self._clock.seconds()
-        await self._take(state)
-        lasted = self._clock.seconds() - began
-        await self._prune()
-        return max(min(self._interval, MAX_AGE_SECONDS) - lasted, self._rest_seconds)
-
-    async def _seconds_until_due(self, state: ClusterState) -> float:
-        """Seconds until a snapshot may be due; 0 if one is due now."""
-        last = state.last_snapshot
-        if last is None or (self._store_differs and not state.unfound):
-            return 0.0
-        age = (self._wall_clock() - last.taken_at).total_seconds()
-        if not 0 <= age < MAX_AGE_SECONDS:
-            return 0.0
-        if age < self._interval:
-            return min(self._interval, MAX_AGE_SECONDS) - age
-        # The log has neither users nor members. Alerts wait for a success to follow.
-        is_due = not state.fits(last) or self._problem is not None
-        if self._taker.unlogged.needs_snapshot:
-            return 0.0
-        is_logged = not is_due and age < self._logged_interval(last)
-        if (state.changed and not is_logged) or not await self._is_stored(last, state):
-            return 0.0
-        return min(self._interval, MAX_AGE_SECONDS - age)
+            age = self._facts(state).age or 0.0
+            wait = decision.seconds if decision else self._pace.next_look(age)
+        await self._pruning.run()
+        return wait
 
     async def _is_stored(self, last: LastSnapshot, state: ClusterState) -> bool:
         """Whether the store still has the last snapshot. Warns once if it is gone."""
@@ -486,9 +447,13 @@ class SnapshotService(PeriodicService):
             )
         return is_stored
 
-    async def _take(self, state: ClusterState) -> TakenSnapshot:
-        if state.last_snapshot is None:
-            await self._on_taken()  # without a heartbeat, it looks like half a copy
+    async def _take(
+        self, request: Reason, reason: Reason, state: ClusterState
+    ) -> TakenSnapshot:
+        # Without a heartbeat, a first snapshot looks like half a copy. A heartbeat also
+        # tells at once that authentication is on.
+        if state.last_snapshot is None or is_early(request, reason):
+            await self._on_taken()
         stalls = self._taker.stalls
         began = self._clock.seconds()
         stalled = stalls.stalled_seconds
@@ -500,17 +465,15 @@ class SnapshotService(PeriodicService):
             raise
         finally:
             self._taking = False
-            lasted = self._clock.seconds() - began
-            # etcd gets as much rest as it had work. It had none while the store hung.
-            self._rest_seconds = max(0.0, lasted - (stalls.stalled_seconds - stalled))
-            self._rests_until = self._clock.seconds() + self._rest_seconds
+            ended = self._clock.seconds()
+            hung = stalls.stalled_seconds - stalled
+            self._pace = self._pace.after_attempt(request, reason, began, ended, hung)
         await self._on_taken()
-        if self._taker.unlogged.needs_snapshot:
+        if self._taker.unlogged.reason:
             await self._taker.unlogged.look()
-        self._unpruned = taken.name if taken.is_newest else None
+        self._pruning.begin(taken.name if taken.is_newest else None)
         self._store_differs = False
-        self._denied_until = 0.0
-        self._succeeded(taken, lasted)
+        self._succeeded(taken, reason, ended - began)
         return taken
 
     def _on_progress(self, _done: int) -> None:
@@ -532,30 +495,10 @@ class SnapshotService(PeriodicService):
     async def _prune_from_last_good(self) -> None:
         """Remove old snapshots although new ones fail, since the store may be full."""
         if self._may_prune():
-            self._unpruned = await self._taker.last_good(await self._taker.observe())
-            await self._prune()
+            last = await self._taker.last_good(await self._taker.observe())
+            await self._pruning.run_from(last)
 
-    async def _prune(self) -> None:
-        """
-        Remove some expired snapshots, unless pruning has finished since the last
-        snapshot was taken.
-        """
-        now = self._clock.seconds()
-        if self._unpruned is None or not self._may_prune() or now < self._denied_until:
-            return
-        pruning = await self._pruner.prune(self._unpruned)
-        trouble = self._trouble
-        if pruning.problem is not None and trouble.problem is None:
-            self._log.warn(
-                "Could not remove old snapshots: {problem}", problem=pruning.problem
-            )
-        trouble.note(pruning)
-        if trouble.warning is None and pruning.is_forbidden:
-            self._denied_until = now + REVIEW_SECONDS
-        elif trouble.problem is None and pruning.is_finished:
-            self._unpruned = None
-
-    def _succeeded(self, taken: TakenSnapshot, lasted: float) -> None:
+    def _succeeded(self, taken: TakenSnapshot, reason: Reason, lasted: float) -> None:
         if self._problem is not None:
             self._log.info("Snapshots are succeeding again")
         self._repeats.clear()
@@ -563,7 +506,9 @@ class SnapshotService(PeriodicService):
         self._problem = None
         self._last_seconds = lasted
         self._log.debug(
-            "Took snapshot {version} of revision {revision} in {seconds} s",
+            "Took snapshot {version} of revision {revision} in {seconds} s,"
+            " because {reason}",
+            reason=reason.value,
             version=taken.name.version,
             revision=taken.manifest.revision,
             seconds=round(lasted, 1),
@@ -581,11 +526,3 @@ class SnapshotService(PeriodicService):
         self._problem = problem
         if self._repeats.is_new(problem):
             self._log.error("No snapshot was taken: {problem}", problem=problem)
-
-
-def stop_within(
-    clock: IReactorTime, seconds: float, stop: Coroutine[Any, Any, Any]
-) -> Deferred[None]:
-    """Run a service's shutdown work, and cancel it on timeout: a store may hang."""
-    stopping = Deferred.fromCoroutine(stop).addTimeout(seconds, clock)
-    return stopping.addErrback(lambda failure: failure.trap(DeferredTimeout) and None)

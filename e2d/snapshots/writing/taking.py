@@ -81,7 +81,7 @@ from e2d.snapshots.stores.wrappers import RateLimitedUpload
 from e2d.snapshots.writing.generations import GenerationCheck
 from e2d.snapshots.writing.pruning import remove_unfinished
 from e2d.snapshots.writing.streaming import StreamCopy
-from e2d.snapshots.writing.unlogged import SnapshotWithKeys, UnloggedChanges
+from e2d.snapshots.writing.unlogged import UnloggedChanges
 from e2d.snapshots.writing.vanished.check import InventoryCheck
 from e2d.support.files import RunInPool
 
@@ -310,6 +310,7 @@ class SnapshotTaker:
 
         See Note [What a snapshot holds at least].
         """
+        pending = self._unrecorded  # it may be recorded just after the page is read
         status = await self._client.status()
         page = await read_own_keys(self._client)
         # Read these after the linearizable read, when this member is up to date.
@@ -318,9 +319,8 @@ class SnapshotTaker:
         keys = read_keys((item.key, item.value) for item in page.items)
         recorded_at = recorded[0].mod_revision if recorded else 0
         unfound = None
-        if (
-            pending := self._unrecorded
-        ) is not None and recorded_at <= pending.recorded_at:
+        pending = self._unrecorded or pending
+        if pending is not None and recorded_at <= pending.recorded_at:
             inventory = pending.inventory or keys.inventory
             keys = evolve(keys, snapshot=pending.taken.record, inventory=inventory)
             unfound = pending.unfound
@@ -426,7 +426,7 @@ class SnapshotTaker:
                 " it, so a restore would not find it: check snapshot.file and the store"
             )
         if newest != name:
-            self.generations.checked = None
+            self.generations.doubt()
         return newest == name
 
     async def take(
@@ -538,8 +538,7 @@ class SnapshotTaker:
         )
         encode = partial(encode_manifest, manifest, keys.signing_key, keys.passphrase)
         await self._finish(name, await self._run_in_pool(encode))
-        self.unlogged.sealed = SnapshotWithKeys(str(name), keys.identity)
-        self.unlogged.snapshot_auth = str(name), auth
+        self.unlogged.note_snapshot(str(name), keys, auth)
         record = LastSnapshot(
             name=str(name),
             revision=manifest.revision,

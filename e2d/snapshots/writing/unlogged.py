@@ -30,6 +30,7 @@ from e2d.archive.manifest import Manifest
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.recipients import Passphrase, unwrap_key
 from e2d.archive.segments import Header, Segment
+from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import LastSnapshot, read_keys
 from e2d.interfaces import (
     EtcdError,
@@ -76,7 +77,7 @@ _log = Logger()
 
 
 @frozen
-class SnapshotWithKeys:
+class _SnapshotWithKeys:
     """
     The name of a snapshot, paired with a set of encryption and signing keys.
 
@@ -110,12 +111,10 @@ class UnloggedChanges:
     These are changes of users, authentication, encryption or signing keys, and etcd's
     minor version.
 
-    :ivar sealed: the last snapshot that this node took, and the identity of its keys.
     :ivar keys_differ: whether the last snapshot was encrypted or signed with other
         keys.
     :ivar unrestorable: why the configured keys cannot even read that snapshot.
     :ivar users_unknown: whether the last `look` could not tell if users have changed.
-    :ivar snapshot_auth: the name of a snapshot, and the state of the users in it.
     """
 
     _clock: IReactorTime
@@ -126,14 +125,15 @@ class UnloggedChanges:
     _run_in_pool: RunInPool
     _observe: Callable[[], Awaitable[ClusterState]]
     _users: UsersWatch
-    sealed: SnapshotWithKeys = field(factory=SnapshotWithKeys, init=False)
+    _sealed: _SnapshotWithKeys = field(factory=_SnapshotWithKeys, init=False)
     keys_differ: bool = field(default=False, init=False)
     unrestorable: str | None = field(default=None, init=False)
     users_unknown: bool = field(default=False, init=False)
-    snapshot_auth: tuple[str, AuthState | None] = field(default=("", None), init=False)
+    _snapshot_auth: tuple[str, AuthState | None] = field(default=("", None), init=False)
     _auth_was_on: dict[ClusterFolder, int] = field(factory=dict, init=False)
-    _compared: SnapshotWithKeys = field(factory=SnapshotWithKeys, init=False)
+    _compared: _SnapshotWithKeys = field(factory=_SnapshotWithKeys, init=False)
     _log_checks: list[float] = field(factory=list, init=False)
+    _keys_have_changed: bool = field(default=False, init=False)
     _log_pause: float = field(default=0.0, init=False)
     _excused_until: float = field(default=-inf, init=False)
     _raft_index: int | None = field(default=None, init=False)
@@ -163,12 +163,20 @@ class UnloggedChanges:
         return self.users_unknown and self._clock.seconds() >= self._excused_until
 
     @property
-    def needs_snapshot(self) -> bool:
-        """
-        Whether the last check found a change that the continuous backup of puts and
-        deletes cannot save, such as one to etcd's users. Only a new snapshot saves it.
-        """
-        return self._users_differ or self.keys_differ or self._is_unusable
+    def reason(self) -> Reason | None:
+        """The change that the last `look` found; None if it found none."""
+        if self.keys_differ:
+            return Reason.KEYS
+        if self._users_differ:
+            return Reason.USERS
+        return Reason.UNUSABLE if self._is_unusable else None
+
+    def note_snapshot(
+        self, name: str, keys: SnapshotKeys, auth: AuthState | None
+    ) -> None:
+        """Remember the keys and the users of a snapshot that this node has taken."""
+        self._sealed = _SnapshotWithKeys(name, keys.identity)
+        self._snapshot_auth = name, auth
 
     def auth_was_on(self, folder: ClusterFolder) -> int:
         """
@@ -190,7 +198,7 @@ class UnloggedChanges:
         self._users_differ = self.keys_differ = self._is_unusable = False
         self.users_unknown = False
         self._raft_index = self._saved_at = self.unrestorable = self._observed = None
-        self._compared = SnapshotWithKeys()
+        self._compared = _SnapshotWithKeys()
         self._log_checks = []
 
     async def look(self, folder: ClusterFolder | None = None) -> bool:
@@ -226,10 +234,10 @@ class UnloggedChanges:
             self._saved_at = began
             return
         self._observed = None
-        own_snapshot = self.sealed.name
+        own_snapshot = self._sealed.name
         # Each change of users is an entry in Raft's log, so an idle etcd costs little.
         index = (await self._client.status()).raft_index
-        if index != self._raft_index or self.needs_snapshot or self.users_unknown:
+        if index != self._raft_index or self.reason or self.users_unknown:
             state = await self._observe()
             if state.revision != self._revision and not state.is_upgrading:
                 self._observed = _CachedState(
@@ -260,11 +268,11 @@ class UnloggedChanges:
         """
         Whether etcd has new writes, but its users and e2d's own keys are unchanged.
         """
-        if self._observed is None or self.needs_snapshot or self.users_unknown:
+        if self._observed is None or self.reason or self.users_unknown:
             return False
         cached = self._observed
         has_expired = self._clock.seconds() >= cached.valid_until
-        if has_expired or cached.own_snapshot != self.sealed.name:
+        if has_expired or cached.own_snapshot != self._sealed.name:
             return False
         state = cached.state
         page = await read_own_keys(self._client)  # so the member is up to date
@@ -299,21 +307,22 @@ class UnloggedChanges:
 
         See Note [Users that etcd does not tell].
         """
-        name, saved = self.snapshot_auth
+        name, saved = self._snapshot_auth
         is_saved = name == last.name and saved is not None and saved.enabled
         if is_saved or not await self._client.auth_enabled():
             return
         differed = self._users_differ
         self._users_differ = True  # also while the store does not answer
         if name != last.name:
-            saved = await self._auth_in(last.name)
-            self.snapshot_auth = last.name, saved
+            saved = await self.auth_in(last.name)
+            self._snapshot_auth = last.name, saved
         if saved is not None and saved.enabled:
             self._users_differ = differed
         elif saved is not None:
             self._auth_was_on = {folder: max(1, saved.revision)}
 
-    async def _auth_in(self, snapshot: str) -> AuthState | None:
+    async def auth_in(self, snapshot: str) -> AuthState | None:
+        """Read the state of the users from a manifest; None if it does not tell."""
         keys = await self._run_in_pool(self._keys)
         stored = await BackupStore(self._store).manifest_file(snapshot)
         manifest = stored.if_valid(keys.required)
@@ -326,14 +335,14 @@ class UnloggedChanges:
         The result is stored in `keys_differ` and `unrestorable`.
         """
         keys = await self._run_in_pool(self._keys)
-        pair = SnapshotWithKeys(snapshot, keys.identity)
+        pair = _SnapshotWithKeys(snapshot, keys.identity)
         if pair == self._compared:
             return
         # Keys that were changed and changed back may have sealed waiting segments.
         differ = self._compared.name == snapshot
         problem = None
-        if pair != self.sealed:
-            if self.sealed.name == snapshot:  # known even if the store does not answer
+        if pair != self._sealed:
+            if self._sealed.name == snapshot:  # known even if the store does not answer
                 self.keys_differ = True
                 self.unrestorable = _OTHER_KEYS
             stored = await BackupStore(self._store).manifest_file(snapshot)
@@ -341,9 +350,11 @@ class UnloggedChanges:
                 differ = True
                 problem = await self._run_in_pool(lambda: _why_not_opened(stored, keys))
         are_new = self.keys_differ or self._compared.identity != keys.identity
-        if are_new and pair == self.sealed and (keys.recipients or keys.signing_keys):
+        if are_new and pair == self._sealed and (keys.recipients or keys.signing_keys):
             now = self._clock.seconds()
             self._log_checks = [now + delay for delay in _LOG_CHECK_SECONDS]
+            # A node's first comparison checks the log only as a precaution.
+            self._keys_have_changed = self.keys_differ or bool(self._compared.name)
         self.keys_differ = differ
         self.unrestorable = problem
         self._compared = pair
@@ -363,7 +374,7 @@ class UnloggedChanges:
             await self._open_log(name.folder, last)
             self._log_pause = 0.0
         except StoreError as error:
-            if not self._log_pause:
+            if self._keys_have_changed and not self._log_pause:
                 _log.warn(
                     "Cannot check whether the new keys open the change log, so keep the"
                     " old ones; e2d retries: {reason}",

@@ -5,7 +5,7 @@ wait.
 
 from __future__ import annotations
 
-from attrs import frozen
+from attrs import astuple, evolve, frozen
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -17,6 +17,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import NewestBackup, StoreState
+from e2d.snapshots.reading.cluster_state import ClusterState
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.stores.adapters import try_upload
 from e2d.snapshots.writing.duties import SnapshotDuties
@@ -28,6 +29,11 @@ _RECENT_SECONDS = 30.0
 The maximum age, in seconds, of a read of the snapshot store that ``e2d wait`` accepts
 as proof that this node can read the backups.
 """
+
+_USERS_UNKNOWN = (
+    "could not check that the backups have the last changes of users and roles, since"
+    " etcd does not report them; to be sure, run "
+)
 
 
 @frozen
@@ -46,11 +52,9 @@ class BackupChecks:
 
     async def backed_up(self, goal: BackupGoal | None, waited: float) -> WaitAnswer:
         """
-        Check once, for ``e2d wait``, whether a restore from the backups would reach an
-        etcd revision.
+        Check once whether a restore would have all that etcd had when the wait began.
 
-        :param goal: the awaited revision, as the previous check returned it; None for
-            etcd's present revision.
+        :param goal: as the previous check returned it; None for the present state.
         :param waited: seconds since the command began.
         :raises ClusterChangeRefused: the cluster's backups moved to another folder
             during the wait, as after a restore.
@@ -66,20 +70,51 @@ class BackupChecks:
             # The record of a snapshot raises the revision, but needs no backup.
             last = None if state.changed else state.last_snapshot
             goal = BackupGoal(str(state.folder), (last or state).revision)
+        if goal.auth_revision is None and (auth := state.auth):
+            goal = evolve(goal, auth_revision=auth.revision, auth_enabled=auth.enabled)
         if goal.folder != str(state.folder):
             raise ClusterChangeRefused(
                 "the cluster was restored during the wait, and may have lost revision"
                 f" {goal.revision}: check the latest writes"
             )
+        try:
+            reason = await self._lack(goal, state, waited)
+        except StoreError as error:
+            reason = "cannot read the snapshot store: " + str(error)
+        if goal.auth_revision is None:
+            return WaitAnswer(reason, goal, _USERS_UNKNOWN + quoted("snapshot", "save"))
+        return WaitAnswer(reason, goal)
+
+    async def _lack(
+        self, goal: BackupGoal, state: ClusterState, waited: float
+    ) -> str | None:
+        """What a restore would lose of the goal; None if nothing."""
         newest = self._newest(waited)
         if isinstance(newest, str):
-            return WaitAnswer(newest, goal)
+            return newest
         if not newest.source.name.startswith(f"{goal.folder}/"):
-            return WaitAnswer("the newest backup is of another generation", goal)
+            return "the newest backup is of another generation"
         if (newest.revision or 0) < goal.revision:
-            reason = f"the store has revision {newest.revision} of {goal.revision}"
-            return WaitAnswer(reason, goal)
-        return WaitAnswer(None, goal)
+            return f"the store has revision {newest.revision} of {goal.revision}"
+        if (last := state.last_snapshot) and not state.has_line_of(last):
+            return "no snapshot has the present line of etcd yet"
+        snapshot = newest.source.snapshot
+        if not await self._has_users(snapshot, goal, state):
+            return "no snapshot has the last changes of users and roles yet"
+        keys = evolve(self._taker.unlogged)  # a copy, which the scheduler does not read
+        await keys.compare_keys(snapshot)
+        return keys.unrestorable
+
+    async def _has_users(
+        self, snapshot: str, goal: BackupGoal, state: ClusterState
+    ) -> bool:
+        last = state.last_snapshot
+        is_current = last and last.name == snapshot and state.has_members_of(last)
+        wanted = (goal.auth_revision or 0, goal.auth_enabled)
+        if wanted <= (1, False) or (is_current and state.auth):  # 1: never had users
+            return True
+        saved = await self._taker.unlogged.auth_in(snapshot)
+        return saved is not None and astuple(saved) >= wanted
 
     async def store_problem(self) -> str | None:
         """Why this node cannot read the newest backup, or begin an upload."""

@@ -16,7 +16,6 @@ from attrs import evolve
 from e2d import __version__
 from e2d.archive.retention import kept_hours
 from e2d.cluster.backups.drills import DrillSchedule
-from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.config.configuration import Configuration
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.line import cluster_line
@@ -123,11 +122,6 @@ def backup_parts(
         # A heartbeat that fails makes another node take over, so the log asks for one.
         content=lambda: (duties.heartbeat_content(), changes and changes.upload_fails),
     )
-
-    def logged_interval(last: LastSnapshot) -> float:
-        is_logged = changes is not None and changes.replaces_snapshots(last)
-        return duties.snapshot_interval() if is_logged else 0.0
-
     snapshots = SnapshotService(
         clock=reactor,
         wall_clock=wall_clock,
@@ -138,7 +132,8 @@ def backup_parts(
         on_taken=heartbeats.beat,
         url=url,
         interval=configuration.snapshot.shortest_interval,
-        logged_interval=logged_interval,
+        logged_interval=duties.snapshot_interval,
+        log_bytes=lambda last: changes.bytes_since(last) if changes else None,
         has_loss=lambda: duties.loss(taker.unrecorded_inventory) is not None,
     )
     log_wait = LogWait(

@@ -51,7 +51,7 @@ class ListTests(SynchronousTestCase):
         log = Logging(self.mktemp())
         log.saving.heartbeats.startService()
         log.write(3)
-        result(log.saving.service.save())
+        result(log.saving.save())
         log.write(3)
         self.first, self.last = log.saving.names()
         self.store = Bucket(content=log.store.content)

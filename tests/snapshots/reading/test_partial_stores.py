@@ -116,7 +116,7 @@ class TruncatedTests(SynchronousTestCase):
         """Log changes before and after it."""
         self.logging = log = Logging(self.mktemp())
         log.write(3)
-        result(log.saving.service.save())
+        result(log.saving.save())
         log.write(5)
         self.moment = log.saving.wall_clock() + timedelta(seconds=0.5)
         log.write(5)

@@ -9,6 +9,7 @@ from twisted.logger import LogLevel, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
+from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import PREFIX, RANGE_END, LastSnapshot, read_keys
 from e2d.interfaces import (
     ISnapshotControl,
@@ -402,7 +403,7 @@ class ListingTests(SavingCase):
         """Who asked for it is told so."""
         self.start()
         self.hide()
-        self.failureResultOf(self.service.save(), SnapshotFailed)
+        self.failureResultOf(self.saving.save(), SnapshotFailed)
 
 
 class RestoredTests(SavingCase):
@@ -524,6 +525,19 @@ class OnDemandTests(SavingCase):
         self.saving.pass_seconds(10)
         self.assertEqual(self.successResultOf(saving)[1], True)
         self.assertEqual(self.saving.etcd.sent, 2)
+
+    def test_met_by_the_running_one(self) -> None:
+        """Requests that the first snapshot meets do not cause a second."""
+        self.saving.etcd.lasts = 10.0
+        self.start()
+        reasons = (Reason.FIRST, Reason.GAP, Reason.KEYS, Reason.MEMBERS)
+        waiting = [
+            Deferred.fromCoroutine(self.service.request(why, 1)) for why in reasons
+        ]
+        self.saving.pass_seconds(50)
+        names = {self.successResultOf(request).name for request in waiting}
+        self.assertEqual(names, {str(self.saving.names()[0])})
+        self.assertEqual(self.saving.etcd.sent, 1)
 
     def test_failure(self) -> None:
         """Who asked is told."""

@@ -1,10 +1,11 @@
 """Tests of `e2d.snapshots.writing.unlogged`: looks that fail, and at a busy etcd."""
 
 from twisted.internet.defer import succeed
-from twisted.logger import capturedLogs, formatEvent
+from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from e2d.interfaces import EtcdDenied, EtcdUnavailable, StoreError
 from e2d.snapshots.reading.backup_store import BackupStore
+from simulation.backups.stores import keys_of
 from tests.snapshots.saved import SavedEtcd
 from tests.snapshots.writing.test_scheduler import SavingCase
 
@@ -53,12 +54,31 @@ class FailureTests(SavingCase):
 
         self.patch(BackupStore, "log", fail)
         changes = self.service._taker.unlogged
-        changes._log_checks = [0.0]
+        self.saving.keys = keys_of(["secret"])
         with capturedLogs() as events:
             self.saving.pass_seconds(100)
         self.assertIn(len(attempts), range(4, 8))
         self.assertEqual("".join(map(formatEvent, events)).count("denied"), 1)
         self.assertTrue(self.successResultOf(changes.look()))
+
+
+class UnchangedKeysTests(SavingCase):
+    """A new cluster has keys from its start."""
+
+    def test_no_warning(self) -> None:
+        """A log that cannot be read is no reason to speak of new keys."""
+        attempts = []
+
+        async def fail(*arguments):
+            attempts.append(arguments)
+            raise StoreError("denied")
+
+        self.patch(BackupStore, "log", fail)
+        self.saving.keys = keys_of(["secret"])
+        self.start()
+        self.saving.pass_seconds(20)
+        self.assertTrue(attempts)
+        self.assertEqual(self.said(LogLevel.warn), [])
 
 
 class BusyTests(SavingCase):
@@ -90,20 +110,20 @@ class BusyTests(SavingCase):
     def test_users(self) -> None:
         """The very next look notices a change of users."""
         self.look()
-        self.assertEqual((self.whole_looks, self.changes.needs_snapshot), ([], False))
+        self.assertEqual((self.whole_looks, self.changes.reason), ([], None))
         self.saving.etcd.users += 1
         self.look()
-        self.assertTrue(self.changes.needs_snapshot)
+        self.assertTrue(self.changes.reason)
 
     def test_authentication(self) -> None:
         """So it does if authentication is switched on, which has no revision."""
         self.saving.etcd.users += 1
         self.saving.pass_seconds(5)
         self.look()
-        self.assertFalse(self.changes.needs_snapshot)
+        self.assertFalse(self.changes.reason)
         self.patch(SavedEtcd, "auth_enabled", lambda _client: succeed(True))
         self.look()
-        self.assertTrue(self.changes.needs_snapshot)
+        self.assertTrue(self.changes.reason)
 
     def test_users_unknown(self) -> None:
         """So it does if etcd no longer tells."""

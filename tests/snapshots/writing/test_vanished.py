@@ -67,7 +67,7 @@ class Case(SynchronousTestCase):
         for _ in range(count):
             self.saving.off += apart
             self.logging.write(2)
-            result(self.saving.service.save())
+            result(self.saving.save())
             self.saving.pass_seconds(61 if apart else 2)
 
     def loss(self):
@@ -95,8 +95,8 @@ class Case(SynchronousTestCase):
     def accept(self):
         """Do as ``save --accept-loss``, and return the loss."""
         state = result(self.saving.taker.observe())
-        taken = result(self.saving.service.save())
-        return result(self.saving.taker.inventory.accept_loss(state, taken.name))
+        taken = result(self.saving.save())
+        return result(self.saving.taker.inventory.accept_loss(state, taken))
 
     def warnings(self, url="file:///b/", copy_url=None):
         """The writer's warnings about the store."""

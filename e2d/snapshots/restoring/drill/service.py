@@ -30,6 +30,7 @@ from e2d.cluster.backups.change_log import (
     expected_restore_seconds,
 )
 from e2d.cluster.backups.drills import DrillSchedule, DrillView, drill_warnings
+from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import DRILL, DrillRecord, LastSnapshot, encode_drill
 from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import (
@@ -41,8 +42,8 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import JobKind, JobProgress
+from e2d.snapshots.restoring.drill.live import LiveSnapshots
 from e2d.snapshots.restoring.drill.room import DrillSkipped, NoEtcdToDrill
-from e2d.snapshots.writing.scheduler import SnapshotService
 from e2d.status.report import DrillReport
 from e2d.support.jobs import STOP_SECONDS, JobRunner
 from e2d.support.repeats import problem_kind
@@ -104,7 +105,7 @@ class DrillService(PeriodicService):
     _wall_clock: Callable[[], datetime]
     _jobs: JobRunner
     _client: IEtcdClient
-    _snapshots: SnapshotService
+    _snapshots: LiveSnapshots
     _schedule: DrillSchedule | None
     _make_drill: Callable[[], Drill]
     _clean_up: Callable[[], Awaitable[None]]
@@ -260,9 +261,8 @@ class DrillService(PeriodicService):
                 "The drill restores a new snapshot without comparing its keys: to hash"
                 " them would hold up all writes, since this member is the leader"
             )
-            taken = await self._snapshots.save()
-            self._newest = taken.record
-            result = await drill.run_stored(taken.name, None, report)
+            name = await self._new_snapshot(Reason.DRILL)
+            result = await drill.run_stored(name, None, report)
         backup = result.backup
         passed_at = self._wall_clock()
         with_log = f", with the change log up to revision {backup.up_to}"
@@ -341,15 +341,20 @@ class DrillService(PeriodicService):
         reason = None
         for _ in range(_MAX_SNAPSHOTS):
             report(JobProgress("taking a snapshot"))
-            taken = await self._snapshots.save_with_hash()
-            self._newest = taken.record
-            result = await drill.run_stored(taken.name, None, report)
+            name = await self._new_snapshot(Reason.HASHED_DRILL)
+            result = await drill.run_stored(name, None, report)
             if (reason := result.not_compared) is None:
                 return result
         raise DrillSkipped(
             f"{_MAX_SNAPSHOTS} snapshots were test-restored, but their keys could not"
             f" be compared with the cluster's: {reason}; e2d retries"
         )
+
+    async def _new_snapshot(self, reason: Reason) -> SnapshotName:
+        taken = self._newest = await self._snapshots.request(reason)
+        name = SnapshotName.parse(taken.name) if taken else None
+        assert name is not None, "no rate limit applies to drills"
+        return name
 
     def _is_recent_skip(self, before: DrillRecord, reason: str) -> bool:
         assert self._schedule is not None
@@ -369,7 +374,8 @@ class DrillService(PeriodicService):
         self._log.error("A restore drill failed: {problem}", problem=problem)
         await self._conclude(evolve(before, problem=problem, skipped=None))
         try:
-            await self._snapshots.save()  # a restore takes the newest backup
+            # A restore takes the newest backup.
+            await self._snapshots.request(Reason.FAILED_DRILL)
         except SnapshotFailed as error:
             self._log.error("No snapshot was taken: {problem}", problem=str(error))
 

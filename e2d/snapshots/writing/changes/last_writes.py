@@ -27,7 +27,6 @@ from typing import TYPE_CHECKING
 from attrs import astuple, define, evolve, field
 
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
@@ -39,6 +38,7 @@ from e2d.archive.names import ClusterFolder
 from e2d.archive.rows import key_in
 from e2d.archive.segments import Mark, Position
 from e2d.cluster.backups.change_log import NEWS_SECONDS
+from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import PREFIX
 from e2d.interfaces import IChangeSource, ISnapshotStore, StoreError
 from e2d.model.changes import MAX_BACKLOG, Changes
@@ -50,8 +50,9 @@ from e2d.snapshots.writing.changes.recording import FAILURES, Diverged, Gap, Rec
 from e2d.snapshots.writing.changes.spool import Spool, Spooled, Uploader
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep
 from e2d.snapshots.writing.duties import SnapshotDuties
-from e2d.snapshots.writing.scheduler import SnapshotService, stop_within
+from e2d.snapshots.writing.scheduler import SnapshotService
 from e2d.snapshots.writing.taking import SnapshotTaker
+from e2d.support.deadlines import calling_later, finishes_within
 from e2d.support.files import RunInPool
 from e2d.support.services import InterruptibleService
 
@@ -263,15 +264,12 @@ class LastWrites(InterruptibleService):
                 work.cancel()
 
         seconds = max(BRIEF_SECONDS, self._deadline - self._clock.seconds())
-        timers = (
-            self._clock.callLater(BRIEF_SECONDS, reconsider),
-            self._clock.callLater(self._seconds_to_wait(), give_up),
-        )
-        with suppress(CancelledError, TimedOut):
-            await work.addTimeout(seconds, self._clock)
-        for timer in timers:
-            if timer.active():
-                timer.cancel()
+        with (
+            calling_later(self._clock, BRIEF_SECONDS, reconsider),
+            calling_later(self._clock, self._seconds_to_wait(), give_up),
+            suppress(CancelledError),
+        ):
+            await finishes_within(self._clock, seconds, work)
 
     async def _turn(self) -> float:
         has_quorum = self._note_cluster()
@@ -343,14 +341,14 @@ class LastWrites(InterruptibleService):
         if not has_quorum or (self._is_checked() and self._duties.others_go_on()):
             return
         with suppress(*FAILURES):
-            await stop_within(self._clock, BRIEF_SECONDS, self._check_before_stop())
+            await finishes_within(self._clock, BRIEF_SECONDS, self._check_before_stop())
             if self._needs_snapshot and not self._duties.others_go_on():
                 left = self._deadline - _ETCD_STOP_SECONDS - self._clock.seconds()
                 seconds = min(max(0.0, left), self._seconds_to_wait())
-                await stop_within(self._clock, seconds, self._save())
+                await finishes_within(self._clock, seconds, self._save())
 
     async def _save(self) -> None:
-        await self._snapshots.save()
+        await self._snapshots.request(Reason.STOP)
         self._has_saved_users = True
 
     async def _check_before_stop(self) -> None:
@@ -367,7 +365,7 @@ class LastWrites(InterruptibleService):
             self._changes.has_gap or not state.last_snapshot
         )
         self._needs_snapshot = bool(
-            lacks_base or unlogged.needs_snapshot or unlogged.users_unknown
+            lacks_base or unlogged.reason or unlogged.users_unknown
         )
         # A clone may have written here, which the next heartbeat would have found.
         if not await self._taker.generations.confirm(state.folder):
@@ -416,7 +414,7 @@ class LastWrites(InterruptibleService):
         if not self._duties.others_go_on():
             with suppress(StoreError):
                 reading = self._upkeep.read_back(folder, snapshot)
-                await stop_within(self._clock, _READ_BACK_SECONDS, reading)
+                await finishes_within(self._clock, _READ_BACK_SECONDS, reading)
         return len(self._upkeep.damaged) > known
 
     async def _complete(self, folder: ClusterFolder, progress: _Progress) -> None:

@@ -27,7 +27,7 @@ on the log after that snapshot.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from math import ceil, inf
@@ -43,6 +43,7 @@ from twisted.logger import Logger
 
 from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import Mark, Position
+from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.interfaces import IEtcdClient, ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import ChangeLogState
@@ -100,24 +101,12 @@ Attempts are costly: each makes etcd read all changes that are not yet backed up
 """
 
 RETRY_SECONDS = 2.0
-SNAPSHOT_RETRY_SECONDS = 30.0
-"""
-The minimum number of seconds between two requests for a snapshot by the service that
-writes the change log.
-"""
 
 LATE_SECONDS = 30.0
 """
 Seconds that the change log may lag before a failure is reported.
 
 etcd may just be electing a leader.
-"""
-
-LIGHT_BYTES = 16 * 1024 * 1024
-"""
-The bytes up to which a change log's size is never a reason for a new snapshot.
-
-Such a log takes only seconds to replay.
 """
 
 _ROLLBACK_HINT = (
@@ -175,7 +164,6 @@ class ChangeLogService(Service):
     _steps: ClockWatch = field(init=False)
     _tidier: LogTidier = field(init=False)
     _uploader: Uploader = field(init=False)
-    _snapshot_due: float = field(default=0.0, init=False)
     _problems: dict[str, str] = field(factory=dict, init=False)
     _reported: bool = field(default=False, init=False)
     _work: dict[str, Deferred[float]] = field(factory=dict, init=False)
@@ -286,15 +274,12 @@ class ChangeLogService(Service):
             bound *= 2
         return ChangeLogState(bound)
 
-    def replaces_snapshots(self, last: LastSnapshot) -> bool:
-        """
-        Whether the change log allows a longer interval between snapshots.
-
-        The log must keep up, and must not have outgrown the last snapshot.
-        """
+    def bytes_since(self, last: LastSnapshot) -> int | None:
+        """The log's known size since a snapshot; None if the log does not keep up."""
+        if self.report().problem is not None:
+            return None
         since, size = self._upkeep.weight
-        is_heavy = since == last.revision and size > max(last.stored_bytes, LIGHT_BYTES)
-        return not is_heavy and self.report().problem is None
+        return size if since == last.revision else 0
 
     def stored_revision(self, folder: ClusterFolder) -> int | None:
         """The last revision of a cluster that this node knows to be in the store."""
@@ -516,7 +501,7 @@ class ChangeLogService(Service):
             return True
         # See Note [Other keys].
         if self._writing is not None:
-            await self._save_unless_recent(self._snapshots.save_keys)
+            await self._snapshots.request(Reason.KEYS)
         elif self._taker.unlogged.keys_differ:
             await self._discard()  # the next writer records it with its own keys
         return False
@@ -579,23 +564,10 @@ class ChangeLogService(Service):
             raise NotReady("the cluster has begun a new generation")
         if state.last_snapshot is not None:
             return state.last_snapshot
-        if folder.generation > 1 and self._clock.seconds() >= self._snapshot_due:
-            # Clients write already, and the interval may have hours to go.
-            self._snapshot_due = self._clock.seconds() + SNAPSHOT_RETRY_SECONDS
-            await self._snapshots.save_first()
+        # After a restore, clients write already, and the interval may have hours to go.
+        if folder.generation > 1 and await self._snapshots.request(Reason.FIRST):
             return await self._last_snapshot(folder)
         raise NotReady("the change log begins with the cluster's first snapshot")
-
-    async def _save_unless_recent(self, save: Callable[[], Awaitable[object]]) -> bool:
-        began = self._clock.seconds()
-        if began < self._snapshot_due:
-            return False
-        try:
-            await save()
-        finally:
-            now = self._clock.seconds()
-            self._snapshot_due = now + max(SNAPSHOT_RETRY_SECONDS, now - began)
-        return True
 
     async def _ensure_snapshot_at(self, folder: ClusterFolder, start: Position) -> bool:
         """
@@ -610,7 +582,9 @@ class ChangeLogService(Service):
             return False
         last = state.last_snapshot
         needs_snapshot = last is None or last.revision < start.revision or state.unfound
-        if needs_snapshot and not await self._save_unless_recent(self._snapshots.save):
+        if needs_snapshot and not await self._snapshots.request(
+            Reason.GAP, start.revision
+        ):
             return False
         if self._gap is not None and self._gap.revision <= start.revision:
             self._gap = None

@@ -11,8 +11,8 @@ from attrs import define, field
 
 from twisted.logger import Logger
 
-from e2d.advice import Advice
 from e2d.archive.names import ClusterFolder
+from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.interfaces import StoreError
 from e2d.snapshots.reading.cluster_state import ClusterState
@@ -83,7 +83,7 @@ class LogTidier:
             return UPKEEP_SECONDS
         # Members change without a revision, so only a snapshot has them.
         if not state.has_members_of(last):
-            await self._snapshots.save()
+            await self._snapshots.request(Reason.MEMBERS)
         elif self._tidyings_left:
             failure = None
             try:
@@ -91,9 +91,7 @@ class LogTidier:
             except StoreError as error:  # the log must be examined all the same
                 failure = error
             self._log_gaps()
-            if reason := await self._why_not_restorable(state, last):
-                self._log.warn("Taking a new snapshot, because {why}", why=reason)
-                await self._snapshots.save()
+            await self._keep_restorable(state, last)
             if failure is not None:
                 raise failure
             self._tidyings_left -= 1
@@ -112,10 +110,13 @@ class LogTidier:
                 reason=reason,
             )
 
-    async def _why_not_restorable(
-        self, state: ClusterState, last: LastSnapshot
-    ) -> str | None:
+    async def _keep_restorable(self, state: ClusterState, last: LastSnapshot) -> None:
         if state.unfound is None and not await self._taker.is_stored(last, state):
-            return "the last snapshot is missing from the store"
-        broken = await self._upkeep.examine(state.folder, last.revision)
-        return broken and Advice("the change log in the store is broken: ", broken)
+            await self._snapshots.request(Reason.MISSING)
+        elif broken := await self._upkeep.examine(state.folder, last.revision):
+            self._log.warn(
+                "Taking a new snapshot, because the change log in the store is broken:"
+                " {why}",
+                why=broken,
+            )
+            await self._snapshots.request(Reason.BROKEN_LOG)

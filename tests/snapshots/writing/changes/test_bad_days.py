@@ -55,7 +55,7 @@ class BadDayTests(LogCase):
         self.store.refused["remove"] = RemovalDenied("no")
         self.log.write(130)
         self.store.refused.clear()
-        result(self.saving.service.save())
+        result(self.saving.save())
         self.log.write(130)
         self.assertLess(len(self.log.names()), 100)
 

@@ -77,7 +77,7 @@ class SearchTests(StepCase):
         """A write and a snapshot are dated before the times that are asked for."""
         before = self.moment()
         self.saving.off = -2 * HOUR
-        result(self.saving.service.save())
+        result(self.saving.save())
         self.leap(-2 * HOUR)
         self.assert_found(before, self.moment())
 
@@ -170,7 +170,7 @@ class SearchTests(StepCase):
         """The log has not seen the leap that a snapshot is dated by."""
         before = self.moment()
         self.saving.off = -2 * HOUR
-        result(self.saving.service.save())
+        result(self.saving.save())
         self.saving.off = 0.0
         self.log.write(130)  # for a merge, so that the marks after it are read
         self.assert_found(before)
@@ -258,7 +258,7 @@ class RetentionTests(StepCase):
     def hours(self, count) -> None:
         """Each has a snapshot, and a minute of writes."""
         for _ in range(count):
-            result(self.saving.service.save())
+            result(self.saving.save())
             self.saving.off += HOUR
             self.log.write(61)
 
@@ -275,7 +275,7 @@ class RetentionTests(StepCase):
     def test_not_early(self) -> None:
         """Several wrong hours do not use up the time that is kept."""
         self.log.write(3)
-        result(self.saving.service.save())
+        result(self.saving.save())
         for days in (1, 2, 3, 4):
             self.log.write(3)
             self.leap(days * 24 * HOUR)

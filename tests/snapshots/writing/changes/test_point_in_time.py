@@ -94,7 +94,7 @@ class MomentTests(PointCase):
         self.log.write(3)
         lost, moment = self.log.names()[-1], self.saving.wall_clock()
         self.log.write(3)
-        result(self.saving.service.save())
+        result(self.saving.save())
         del self.store.content[str(lost)]
         self.assertRaisesRegex(NotRestorable, "in a hole", self.chosen, moment)
 
@@ -291,7 +291,7 @@ class GenerationTests(PointCase):
         self.next_generation()
         kept = []
         for _ in range(4):
-            result(self.saving.service.save())
+            result(self.saving.save())
             self.saving.pass_seconds(3600)
             kept.append(self.log.names()[0].folder.generation)
         self.assertEqual(kept, [1, 1, 2, 2])
@@ -363,7 +363,7 @@ class KeyTests(PointCase):
         self.assertGreaterEqual(self.newest(old), before)
         self.assertIn("have changed", self.saving.service.report().unrestorable)
         self.store.refused.clear()
-        result(self.saving.service.save())
+        result(self.saving.save())
         self.log.write(3)
         self.assertEqual(self.newest(new), self.revision)
         self.assertIsNone(self.saving.service.report().unrestorable)

@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.cluster.backups import scheduling
 from e2d.interfaces import EtcdUnavailable, StoreError
-from e2d.snapshots.writing.changes import service
 from tests.options import thorough
 from tests.snapshots.writing.changes.logged import Logging
 
@@ -15,11 +15,11 @@ class RareSnapshotTests(SynchronousTestCase):
         """The cluster has its first snapshot."""
         self.log = log = Logging(self.mktemp(), interval=60.0)
         self.saving = log.saving
-        log.saving.is_logged = self.is_logged
+        log.saving.log_bytes = self.log_bytes
 
-    def is_logged(self, last):
+    def log_bytes(self, last):
         """Ask the e2d that runs now."""
-        return self.log.nodes[0].replaces_snapshots(last)
+        return self.log.nodes[0].bytes_since(last)
 
     def after(self, minutes):
         """How many snapshots there were, after a write in each of these minutes."""
@@ -54,7 +54,7 @@ class RareSnapshotTests(SynchronousTestCase):
 
     def test_outweighed(self) -> None:
         """A log that is larger than the snapshot brings the next one early."""
-        self.patch(service, "LIGHT_BYTES", 100_000)
+        self.patch(scheduling, "LIGHT_BYTES", 100_000)
         self.begin()
         self.assertEqual(self.after(10), 1)
         self.log.write(300)

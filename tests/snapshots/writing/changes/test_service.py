@@ -195,13 +195,13 @@ class RecordingTests(LogCase):
         self.log.kill(0)
         self.store.content.update(old)
         self.saving.taker.generations.checked = None
-        self.assertEqual(result(self.saving.service.save()).name.folder.generation, 2)
+        self.assertEqual(result(self.saving.save()).folder.generation, 2)
 
     def test_time_during_snapshot(self) -> None:
         """A snapshot that had begun by then may hold later writes."""
         self.log.write(5)
         self.store.delays["upload"] = lambda: self.saving.after(4)
-        Deferred.fromCoroutine(self.saving.service.save())
+        Deferred.fromCoroutine(self.saving.save())
         self.log.write(2)
         moment, revision = self.saving.wall_clock(), self.revision
         self.log.write(6)
@@ -213,7 +213,7 @@ class RecordingTests(LogCase):
         self.log.write(3)
         self.log.keys = sealing(b"b")
         self.log.write(31)
-        result(self.saving.service.save())
+        result(self.saving.save())
         self.log.write(3)
         self.assertEqual(self.log.restorable(), self.revision)
 
@@ -272,7 +272,7 @@ class UpkeepTests(LogCase):
         for _ in range(11):
             self.log.write(3)
             revisions.append(self.revision - 1)
-            result(pruner.prune(result(self.saving.service.save()).name))
+            result(pruner.prune(result(self.saving.save())))
             self.saving.may_prune = True
             self.saving.pass_seconds(3600)
             self.saving.may_prune = False
@@ -285,7 +285,7 @@ class UpkeepTests(LogCase):
         """One that is days ahead for a minute removes nothing."""
         for _ in range(2):
             self.log.write(3)
-            result(self.saving.service.save())
+            result(self.saving.save())
         self.saving.off = 2 * 86400.0
         self.log.write(65)
         self.assertEqual(self.log.names()[0].first, 3)
@@ -297,7 +297,7 @@ class UpkeepTests(LogCase):
         self.saving.may_prune = False
         for _ in range(4):
             self.log.write(3)
-            result(pruner.prune(result(self.saving.service.save()).name))
+            result(pruner.prune(result(self.saving.save())))
         self.assertEqual(self.log.restorable(5), 5)
 
     def test_hole_is_closed(self) -> None:

@@ -53,7 +53,7 @@ class Copied(Logging):
 
     def save(self):
         """Take a snapshot, and write on."""
-        Deferred.fromCoroutine(self.saving.service.save())
+        Deferred.fromCoroutine(self.saving.save())
         self.write(3)
 
     def copied_revision(self, wanted=None):
