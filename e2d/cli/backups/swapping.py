@@ -23,7 +23,7 @@ from e2d.cli.backups.applications import (
     STOP_REPLICAS,
     Applications,
 )
-from e2d.cli.init.distributions import KUBEADM, PLAIN, Distribution
+from e2d.cli.init.distributions import KUBEADM, PLAIN, STATIC_PODS, Distribution
 from e2d.cli.init.etcd_processes import EtcdProcesses, flags_in
 from e2d.cli.init.instructions import wrapped
 from e2d.cli.terminal import Failed, print_note
@@ -32,7 +32,6 @@ from e2d.model.etcd import MinorVersion, line_text, parse_line
 
 _PARKED = KUBEADM.root
 _MANIFESTS = f"{_PARKED}/manifests"
-_PODS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
 _DIRECTORIES = ("data-dir", "wal-dir")
 
 _VARIABLE = re.compile(r"@(ETCD_[A-Z]+_DIR)@")
@@ -265,7 +264,11 @@ class SetupFinder(EtcdProcesses):
 
 
 def _pods_in(directory: str) -> list[str]:
-    return [f"{pod}.yaml" for pod in _PODS if os.path.exists(f"{directory}/{pod}.yaml")]
+    return [
+        f"{pod}.yaml"
+        for pod in STATIC_PODS
+        if os.path.exists(f"{directory}/{pod}.yaml")
+    ]
 
 
 def _static_pod(directory: str) -> EtcdSetup | None:

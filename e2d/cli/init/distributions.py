@@ -16,8 +16,8 @@ from attrs import evolve, frozen
 from e2d.advice import quoted
 
 _RANCHER_CA = "/server/tls/etcd/server-ca.crt"
-_PODS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
-_PARK = quoted("mv", "-b", *(f"{pod}.yaml" for pod in _PODS), "..")
+STATIC_PODS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
+_PARK = quoted("mv", "-b", *(f"{pod}.yaml" for pod in STATIC_PODS), "..")
 _ENCRYPTION = (
     "any file of the API server's --encryption-provider-config, without which encrypted"
     " Secrets are lost"

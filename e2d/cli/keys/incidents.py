@@ -134,7 +134,7 @@ class IncidentReport:
             ]:
                 lines += wrapped(
                     f"Pods and endpoints that cannot be read are among them"
-                    f" ({len(unread):,}), although a person may have created those."
+                    f" ({len(unread):,}). Users may have created some of them."
                 )
         entries = sorted([*deleted, *steady, *changed], key=itemgetter("revision"))
         for entry in entries:
@@ -188,7 +188,7 @@ class IncidentReport:
         if commands > 1:
             yield "The newest incident is first. To undo several, keep this order."
         for entry in sorted(
-            deleted, key=lambda each: (each["undone"], -each["revision"])
+            deleted, key=lambda entry: (entry["undone"], -entry["revision"])
         ):
             yield from (*entry["lines"], "")
         shown = changed[:SHOWN] if commands and self.is_brief else changed

@@ -85,7 +85,9 @@ def is_deep(objects: Objects, key: bytes, keys: Collection[bytes]) -> bool:
 
     def returning_owners(below: bytes) -> list[bytes]:
         owners = objects.owners(below, objects.then.get(below))
-        return [each for each in owners if each in keys and not objects.is_same(each)]
+        return [
+            owner for owner in owners if owner in keys and not objects.is_same(owner)
+        ]
 
     return any(map(returning_owners, returning_owners(key)))
 

@@ -220,7 +220,7 @@ class Envelope(NamedTuple):
     @property
     def edits(self) -> tuple[FieldManager, ...]:
         """The field managers, except those of the status."""
-        return tuple(each for each in self.managers if each.subresource != "status")
+        return tuple(entry for entry in self.managers if entry.subresource != "status")
 
     @property
     def controlling(self) -> Reference | None:
@@ -346,7 +346,7 @@ def _from_document(document: Any) -> Envelope:  # noqa: ANN401 - JSON
         generation=str(metadata.get("generation", "")),
         has_generated_name=bool(metadata.get("generateName")),
         is_derived=_is_derived(kind, group, metadata),
-        outcome=next((_OUTCOMES[each] for each in states if each in _OUTCOMES), ""),
+        outcome=next((_OUTCOMES[state] for state in states if state in _OUTCOMES), ""),
         is_disrupted="DisruptionTarget" in states,
         expires="ttlSecondsAfterFinished" in spec,
         is_work=is_core
@@ -362,7 +362,9 @@ def _is_derived(kind: str, group: str, metadata: dict[str, Any]) -> bool:
         return any(owner.get("controller") for owner in owners)
     if kind in {"Endpoints", "EndpointSlice"}:
         labels = (metadata.get("labels") or {}).items()
-        managers = {each.get("manager") for each in metadata.get("managedFields") or ()}
+        managers = {
+            entry.get("manager") for entry in metadata.get("managedFields") or ()
+        }
         return bool(_MANAGED_BY & labels or _ENDPOINTS_MANAGERS & managers)
     return kind == "VolumeAttachment" and group in {"", "storage.k8s.io"}
 
@@ -371,7 +373,7 @@ def _states(document: dict[str, Any]) -> list[str]:
     """The phase of a pod or Job, and the conditions that hold."""
     status = document.get("status") or {}
     conditions = status.get("conditions") or ()
-    holding = (each["type"] for each in conditions if each["status"] == "True")
+    holding = (entry["type"] for entry in conditions if entry["status"] == "True")
     return [status.get("phase", ""), *holding]
 
 

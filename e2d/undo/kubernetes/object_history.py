@@ -129,7 +129,7 @@ class ObjectHistory(KeyHistory):
             )
         only = envelope.references[0] if len(envelope.owners) == 1 else None
         owner = envelope.erased_with or envelope.controlling or only
-        edits = [entry for entry in envelope.managers if entry.subresource != "status"]
+        edits = envelope.edits
         has_status = len(edits) < len(envelope.managers)
         return State(
             uid=envelope.uid,

@@ -144,7 +144,7 @@ class Order:
             if objects.place(key).resource not in {DEFINITIONS, NAMESPACES}
         }
         going = deleted_with(objects, objects.now, {UNKNOWN, *replaced})
-        self.abandoned = {each.uid for each in map(objects.now.get, going) if each}
+        self.abandoned = {new.uid for new in map(objects.now.get, going) if new}
         self._keys = self.written | self.guarded
         self.work = sorted(
             key
@@ -199,7 +199,7 @@ class Order:
         """The newer pods that stay, and have a claim of a workload that comes back."""
         objects = self.objects
         uses = {use for group in self.groups for use in group.uses}
-        known = {each.uid for each in objects.then.values() if each} | self.abandoned
+        known = {old.uid for old in objects.then.values() if old} | self.abandoned
         return sorted(
             key
             for key, pod in objects.now.items()
@@ -311,7 +311,7 @@ class Order:
         for key in objects.then.keys() | objects.now.keys():
             envelope = objects.either(key)
             if envelope and (key in workloads or envelope.claims):
-                above = [each for each in self._chain(key) if each in workloads]
+                above = [owner for owner in self._chain(key) if owner in workloads]
                 if above:
                     uses[above[-1]] |= uses_of(objects, key, envelope)
         in_use = {

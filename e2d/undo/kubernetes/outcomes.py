@@ -34,7 +34,7 @@ class Outcomes(KeyHistory):
         super().__init__(objects.cluster, values=False)
         self._uids = {found.uid for key in work if (found := objects.either(key))}
         self._prefixes = tuple(
-            objects.cluster.key + each + b"/" for each in (JOBS, PODS)
+            objects.cluster.key + resource + b"/" for resource in (JOBS, PODS)
         )
         self._ends: dict[str, tuple[int, str, bytes]] = {}
         self._marked = defaultdict[str, float](lambda: inf)

@@ -60,8 +60,8 @@ def _with_status(value: bytes, /, **status: str | int) -> bytes:
     if not value.startswith(PROTOBUF):
         return json.dumps(read_document(value) | {"status": status}).encode()
     fields = (
-        _encode(_NUMBERS[name], each.encode() if isinstance(each, str) else each)
-        for name, each in status.items()
+        _encode(_NUMBERS[name], value.encode() if isinstance(value, str) else value)
+        for name, value in status.items()
     )
     return _with_encoded(value, b"".join(fields))
 
@@ -82,7 +82,7 @@ def _field(message: bytes, number: int) -> bytes:
 def _replace(message: bytes, number: int, value: bytes) -> bytes:
     """Replace a field in a message that has no repeated ones."""
     fields = dict(fields_of(message)) | {number: value}
-    return b"".join(_encode(*each) for each in fields.items())
+    return b"".join(_encode(*pair) for pair in fields.items())
 
 
 def _encode(number: int, value: bytes | int) -> bytes:

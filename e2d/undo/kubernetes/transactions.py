@@ -157,7 +157,7 @@ class Transactions:
         for part in self._parts([group]):
             for _ in range(_ATTEMPTS):
                 now = {key: item async for key, item in self.read(part.keys)}
-                if not all(self._is_expected(*each) for each in now.items()):
+                if not all(self._is_expected(*pair) for pair in now.items()):
                     self.record(Fate.RACED, group.keys)
                     return
                 changes = [self._change(key, now[key]) for key in now if now[key]]
@@ -245,7 +245,7 @@ class Transactions:
         if item.value == planned.now or new is None:
             return item.value == planned.now
         known = objects.now.get(key), objects.then.get(key)
-        if any(each and each.uid == new.uid for each in known):
+        if any(seen and seen.uid == new.uid for seen in known):
             is_going = self._is_going(key, read_envelope(planned.now), new)
             return is_going or has_only_new_status(planned.now, item.value)
         is_automatic = objects.cluster.comes_with_namespace(key) and item.version == 1
@@ -290,14 +290,16 @@ class Transactions:
         if replaced:
             # A newer volume must not outlive its claim.
             first = [
-                each for each in changes if each.key in replaced or each.was is None
+                change
+                for change in changes
+                if change.key in replaced or change.was is None
             ]
             if failure := await self._delete_first(first, changes):
                 return failure
             changes = [
-                each._replace(revision=0) if each.key in replaced else each
-                for each in changes
-                if each.was is not None
+                change._replace(revision=0) if change.key in replaced else change
+                for change in changes
+                if change.was is not None
             ]
         return await self._send(changes)
 
@@ -316,16 +318,18 @@ class Transactions:
         """Delete keys, if etcd accepts the later puts; see Note [Deleted first]."""
         if not deleted:
             return None
-        trial = [each._replace(revision=_EMPTY_REVISION) for each in put]
+        trial = [change._replace(revision=_EMPTY_REVISION) for change in put]
         if await self._writer.attempt(trial) is Fate.TOO_LARGE:
             return Fate.TOO_LARGE
-        self._deleted.update(each.key for each in deleted)  # the answer may get lost
-        return await self._send([each._replace(was=None) for each in deleted])
+        self._deleted.update(
+            change.key for change in deleted
+        )  # the answer may get lost
+        return await self._send([change._replace(was=None) for change in deleted])
 
     async def _send(self, changes: list[Difference]) -> Fate | None:
         self.writes += len(changes)
         failure = await self._writer.attempt(changes) if changes else None
-        self.revisions.update((each.key, self._writer.revision) for each in changes)
+        self.revisions.update((change.key, self._writer.revision) for change in changes)
         return failure
 
 

@@ -75,6 +75,7 @@ class ObjectWriter:
         self._note = note
         self._objects = order.objects
         self._outcomes = Outcomes(order.objects, order.work)
+        self._outcomes_read: int = cluster.revision
         self._transactions = Transactions(writer, order, self._outcomes)
         self._late = [group for group in order.groups if group.is_late]
 
@@ -118,6 +119,7 @@ class ObjectWriter:
         # Work that is not known to have finished is announced as unfinished.
         with suppress(ArchiveError, EtcdRefused, StoreError, UndoError):
             await reader.read(after + 1)
+            self._outcomes_read = revision
 
     def finished(self) -> list[bytes]:
         """The Jobs and pods that have finished since the revision, as far as known."""
@@ -133,9 +135,8 @@ class ObjectWriter:
         for group in self.order.groups:
             if not self._transactions.fits(group):
                 others = len(group.keys) - 1
-                return group.keys[
-                    0
-                ], f"fits into no transaction with its {others:,} related objects"
+                why = f"fits into no transaction with its {others:,} related objects"
+                return group.keys[0], why
         return next(self.order.risks(), None)
 
     async def write(self, progress: Callable[[int], None]) -> None:
@@ -279,7 +280,7 @@ class ObjectWriter:
                     self._note("kube-controller-manager must run to delete them")
             await self._settle()  # a controller has to see that its workload is gone
             if ready:
-                await self._read_outcomes(self._cluster.revision, None)
+                await self._read_outcomes(self._outcomes_read, None)
                 again = set(self.order.work).difference(self.finished())
                 once = {
                     group
