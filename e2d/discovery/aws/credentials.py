@@ -16,31 +16,22 @@ from attrs import define, field
 from botocore.auth import SIGV4_TIMESTAMP, SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
-from botocore.credentials import ProcessProvider, ReadOnlyCredentials
+from botocore.credentials import ReadOnlyCredentials
 from botocore.exceptions import ClientError, NoCredentialsError, PartialCredentialsError
-from botocore.session import Session
 
 from twisted.internet.defer import Deferred
 
 from e2d.discovery.aws.answers import ERROR_CODE, is_transient
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
-from e2d.support.aws_cas import trust_host_cas
+from e2d.support.aws_sessions import ProcessHung, create_session
 from e2d.support.deadlines import within
-from e2d.support.processes import BlockingProcess
 
 WAIT_SECONDS = 15.0
 """
 Seconds to wait for AWS credentials: half of the time limit of a lookup.
 
 Credentials that arrive later are used for the next lookup.
-"""
-
-PROCESS_SECONDS = 60.0
-"""
-Seconds after which an AWS ``credential_process`` is killed.
-
-botocore would wait for ever.
 """
 
 
@@ -131,30 +122,15 @@ class CredentialChain:
             waiter.callback(result)
 
 
-class _LimitedProcess(BlockingProcess):
-    def communicate(self, *_args: object, **_kwargs: object) -> tuple[bytes, bytes]:
-        """
-        Read all output of an AWS ``credential_process``, or kill the process if it
-        takes too long.
-        """
-        return super().communicate(timeout=PROCESS_SECONDS)
-
-
 def _search(region: str) -> Any:  # noqa: ANN401 - botocore has no types
-    session = Session()
-    trust_host_cas(session)
+    session = create_session()
     session.set_config_variable("region", region)
     session.set_config_variable("sts_regional_endpoints", "regional")
     session.set_config_variable("ec2_metadata_v1_disabled", True)
     session.set_default_client_config(
         Config(connect_timeout=5, read_timeout=5, retries={"total_max_attempts": 2})
     )
-    chain = session.get_component("credential_provider")
-    index = chain.providers.index(chain.get_provider(ProcessProvider.METHOD))
-    chain.providers[index] = ProcessProvider(
-        session.profile or "default", lambda: session.full_config, _LimitedProcess
-    )
-    credentials = chain.load_credentials()
+    credentials = session.get_credentials()
     if credentials is None:
         raise NoCredentialsError
     return credentials
@@ -180,6 +156,8 @@ def _explain(error: Exception) -> DiscoveryFailed:
         )
     if isinstance(error, PartialCredentialsError):
         return DiscoveryRefused(str(error))
+    if isinstance(error, ProcessHung):
+        return DiscoveryFailed(str(error))
     if isinstance(error, ClientError):
         code = str(error.response.get("Error", {}).get("Code"))
         status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)

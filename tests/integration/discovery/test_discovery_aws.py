@@ -25,6 +25,7 @@ from e2d.discovery.providers import make_provider
 from e2d.discovery.testing import DiscoveryContract
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance
+from e2d.support import aws_sessions
 from e2d.support.services import Backoff
 from simulation.certificates import TestAuthority
 from tests.discovery.aws.test_answers import PAGE
@@ -474,6 +475,21 @@ class CredentialTests(CloudTestCase):
         self.assertEqual(await self.source(AWS_PROFILE="a"), "shared-credentials-file")
         self.assertEqual(await self.source(AWS_PROFILE="b"), "assume-role")
 
+    async def test_sources_of_role(self) -> None:
+        """A role is assumed with the keys of a program, or of a container."""
+        keys = self.cloud.issue()
+        printed = json.dumps({**keys, "Version": 1, "SessionToken": keys["Token"]})
+        url = self.cloud.serve(lambda _asked: (200, printed))
+        os.environ["AWS_CONTAINER_CREDENTIALS_FULL_URI"] = url
+        os.environ["AWS_SHARED_CREDENTIALS_FILE"] = self.file(
+            "keys",
+            f"[a]\ncredential_process=cat {self.file('printed', printed)}\n"
+            f"[b]\nrole_arn={self.cloud.role}\nsource_profile=a\n"
+            f"[c]\nrole_arn={self.cloud.role}\ncredential_source=EcsContainer",
+        )
+        self.assertEqual(await self.source(AWS_PROFILE="b"), "assume-role")
+        self.assertEqual(await self.source(AWS_PROFILE="c"), "assume-role")
+
     async def test_web_identity(self) -> None:
         """STS takes the token, or its refusal names the action."""
         source = await self.source(
@@ -501,9 +517,9 @@ class CredentialTests(CloudTestCase):
 
     async def test_process_hangs(self) -> None:
         """It is killed."""
-        self.patch(credentials, "PROCESS_SECONDS", 0.01)
+        self.patch(aws_sessions, "PROCESS_SECONDS", 0.01)
         reason = await self.failure(self.elsewhere(**self.program("sleep 600")))
-        self.assertIn("TimeoutExpired", reason)
+        self.assertIn("credential_process", reason)
 
     async def test_source_hangs(self) -> None:
         """Lookups end meanwhile, and do not ask it again."""

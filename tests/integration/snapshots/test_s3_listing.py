@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import islice, takewhile
+from pathlib import Path
 from threading import Thread
 from urllib.parse import parse_qsl, unquote
 
@@ -15,6 +16,7 @@ from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from e2d.snapshots.stores.s3.store import open_s3_store
 from e2d.snapshots.writing.pruning import Pruner
+from e2d.support import aws_sessions
 from tests.config.loading import loaded
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.s3_server import CREDENTIALS
@@ -132,6 +134,36 @@ class MillionTests(BucketCase, test_listing.CrowdedCase):
         pruning = self.successResultOf(self.pruner.prune(self.newest))
         self.assertFalse(pruning.is_forbidden)
         self.assertIn("check the credentials", pruning.problem)
+
+
+class HangingCredentialsTests(BucketCase):
+    """A ``credential_process`` that hangs is ended, and its arguments are not shown."""
+
+    def check(self, profiles: str) -> None:
+        """List the bucket with profiles of which the last has such a process."""
+        self.serve(CrowdedStore())
+        config = Path(self.mktemp()).absolute()
+        config.write_text(f"{profiles}\ncredential_process = sleep 20")
+        variables = {
+            "AWS_CONFIG_FILE": str(config),
+            "AWS_EC2_METADATA_DISABLED": "true",
+            "AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.bucket.server_port}",
+            "HOME": str(config.parent),
+        }
+        self.patch(os, "environ", variables)
+        self.patch(aws_sessions, "PROCESS_SECONDS", 0.01)
+        error = self.failureResultOf(self.open().objects(), StoreError).value
+        self.assertIn("credential_process", str(error))
+        self.assertNotIn("sleep", str(error))
+
+    def test_own_profile(self) -> None:
+        """The process is in the profile that e2d uses."""
+        self.check("[default]")
+
+    def test_source_profile(self) -> None:
+        """The process supplies the keys with which a role is assumed."""
+        role = "role_arn = arn:aws:iam::123456789012:role/e2d"
+        self.check(f"[default]\n{role}\nsource_profile = keys\n[profile keys]")
 
 
 class HabitTests(BucketCase):

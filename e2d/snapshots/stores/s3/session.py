@@ -12,22 +12,19 @@ from functools import cache, partial
 from typing import Any, TypeAlias
 
 import boto3
-import botocore.session
 from botocore.config import Config
 from botocore.credentials import (
     AssumeRoleCredentialFetcher,
     CredentialProvider,
     CredentialResolver,
     DeferredRefreshableCredentials,
-    ProcessProvider,
 )
 from botocore.exceptions import BotoCoreError, NoCredentialsError
 from botocore.loaders import JSONFileLoader, Loader
 from botocore.utils import BadIMDSRequestError, IMDSRegionProvider, parse_timestamp
 
 from e2d.config.sections.snapshot import Snapshots
-from e2d.support.aws_cas import trust_host_cas
-from e2d.support.processes import BlockingProcess
+from e2d.support.aws_sessions import create_session
 
 Session: TypeAlias = Any
 
@@ -95,16 +92,10 @@ def open_session(
     :return: the session, and the region; None for Amazon's global endpoint.
     :raises BotoCoreError: there are no credentials, or a file is damaged.
     """
-    # With a profile that is named here, botocore ignores keys in the environment.
-    core = botocore.session.Session(profile=options.s3.profile)
+    core = create_session(options.s3.profile)
     keys = {} if options.s3.profile else _spaces_keys(url)
     session = boto3.session.Session(botocore_session=core, **keys)
     _prepare(core, models)
-    chain = core.get_component("credential_provider")
-    place = chain.providers.index(chain.get_provider(ProcessProvider.METHOD))
-    chain.providers[place] = ProcessProvider(
-        core.profile or "default", lambda: core.full_config, BlockingProcess
-    )
     credentials = session.get_credentials()
     if credentials is None:
         raise NoCredentialsError
@@ -155,7 +146,7 @@ def _session_with(role: _Role, region: str | None, models: Loader) -> Session:
 
     :param models: botocore's loader of API descriptions.
     """
-    core = botocore.session.Session()
+    core = create_session()
     session = boto3.session.Session(botocore_session=core, region_name=region)
     core.register_component("credential_provider", CredentialResolver([role]))
     _prepare(core, models)
@@ -166,7 +157,6 @@ def _prepare(core: Session, models: Loader) -> None:
     core.register_component("data_loader", models)
     parsers = core.get_component("response_parser_factory")
     parsers.set_parser_defaults(timestamp_parser=_parse_timestamp)
-    trust_host_cas(core)
 
 
 def _parse_timestamp(value: object) -> object:

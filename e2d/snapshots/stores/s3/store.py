@@ -172,7 +172,7 @@ def as_store_error(url: str, action: str) -> Iterator[None]:
         BotoCoreError,
         ResponseParserError,
         ValueError,
-        OSError,  # a token's file or a credential_process is missing
+        OSError,  # a token's file is missing; a credential_process is missing or hangs
         RuntimeError,  # renewed credentials have expired already
     ) as error:
         remedies = [
