@@ -60,6 +60,7 @@ class Catalogue:
     :param log: the objects that hold the changes between snapshots.
     :param with_heartbeat: the clusters for which a heartbeat is listed: the object that
         a cluster rewrites to show that it is alive.
+    :param has_founding: whether the claim of a bootstrap is listed.
     """
 
     snapshots: tuple[StoredSnapshot, ...]
@@ -69,6 +70,7 @@ class Catalogue:
     claimed: frozenset[int] = frozenset()
     log: tuple[LogObject, ...] = ()
     with_heartbeat: frozenset[ClusterFolder] = frozenset()
+    has_founding: bool = False
 
     @property
     def folders(self) -> tuple[ClusterFolder, ...]:
@@ -174,6 +176,7 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
         missing=tuple(missing),
         log=tuple(log),
         with_heartbeat=frozenset(with_heartbeat),
+        has_founding=any(map(FOUNDING_CLAIM.fullmatch, sizes)),
         claimed=frozenset(int(claim["generation"]) for claim in claims if claim),
     )
 

@@ -26,8 +26,8 @@ manifest and the log, in this order. So a claim, heartbeat or snapshot with noth
 after it may be all that a dying cluster wrote, and only causes a warning. Any other
 trace of a later backup causes a refusal, for which `e2d.archive.remains` finds the
 offer. Without a heartbeat the end is unknown: commands warn, and empty nodes wait.
-That includes a store filled only by ``e2d snapshot save`` of 1.1 or older, which wrote
-the same snapshots and manifests as the daemon, and nothing else.
+But ``e2d snapshot save`` of 1.1 or older wrote no heartbeat. Its stores are restored
+with a warning, since half a copy of such a release's store may look the same.
 """
 
 from __future__ import annotations

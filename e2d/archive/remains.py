@@ -13,8 +13,39 @@ from e2d.archive.contents import Contents, LogPart
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import Histories
 from e2d.archive.history import COMPARED_SNAPSHOTS, History, Point
-from e2d.archive.names import SnapshotName
+from e2d.archive.manifest import Manifest
+from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.refusals import Alternative, NotRestorable
+from e2d.model.etcd import parse_line
+
+_ALWAYS_HEARTBEAT = (1, 2)
+"""The first release of e2d whose ``snapshot save`` leaves a heartbeat."""
+
+
+def is_saved_by_hand(contents: Contents, folder: ClusterFolder) -> bool:
+    """
+    Whether a folder has only what ``snapshot save`` of e2d 1.1 or older writes, and the
+    store shows no daemon of that cluster. See Note [Part of a store].
+    """
+    catalogue = contents.catalogue
+    if catalogue.claimed:  # a restore of this folder explains the other records
+        has_daemon = min(catalogue.claimed) <= folder.generation
+    else:
+        heartbeats = (contents.heartbeats[other] for other in catalogue.with_heartbeat)
+        has_daemon = catalogue.has_founding or any(heartbeats)
+    if has_daemon or History(folder, contents).last_object:
+        return False
+    last = reversed(catalogue.snapshots[-COMPARED_SNAPSHOTS:])
+    return evolve(catalogue, snapshots=()).is_stray(folder) and all(
+        _is_of_old_command(contents.manifests[stored.name]) for stored in last
+    )
+
+
+def _is_of_old_command(manifest: Manifest | ArchiveError) -> bool:
+    if isinstance(manifest, ArchiveError):
+        return isinstance(manifest, KeyMissing)  # earlier keys are no sign of a copy
+    release = parse_line(manifest.e2d_version) or _ALWAYS_HEARTBEAT
+    return release < _ALWAYS_HEARTBEAT and manifest.key_hash is None
 
 
 @frozen

@@ -28,7 +28,7 @@ from e2d.archive.history import History
 from e2d.archive.manifest import ClusterHeartbeat, heartbeat_path
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
 from e2d.archive.refusals import Incomplete, LogBroken, NotListed
-from e2d.archive.remains import Remains
+from e2d.archive.remains import Remains, is_saved_by_hand
 from e2d.cluster.etcd_keys import MAX_SIZE
 from e2d.interfaces import ORIGINAL, ISnapshotStore, ObjectMissing
 from e2d.model import (
@@ -53,6 +53,11 @@ _MAX_SNAPSHOTS_TO_LIST = 200
 The maximum number of snapshots in a cluster's folder for which e2d lists the whole
 folder, in order to suggest another backup to restore.
 """
+
+_SAVED_BY_HAND = (
+    "WARNING: these snapshots seem to be saved by hand with e2d 1.1 or older, which"
+    " wrote no heartbeat. If the store is a copy, later backups may be missing."
+)
 
 _LOG_LAG = timedelta(seconds=5)
 """The time by which a change log may lag and still count as up to date."""
@@ -273,9 +278,13 @@ class StoreSurvey:
         if point.revision > manifest.revision:
             source = SnapshotSource.up_to(manifest.name, point.revision)
         begun = [folder for folder in latest if not contents.catalogue.is_stray(folder)]
+        warning = point.warning
+        if heartbeat is None and is_saved_by_hand(contents, name.folder):
+            begun = [folder for folder in begun if folder != name.folder]
+            warning = f"{_SAVED_BY_HAND} {warning or ''}".strip()
         _require_heartbeats(begun, heartbeats, source)
         return NewestBackup(
-            warning=point.warning,
+            warning=warning,
             source=source,
             lineage=name.folder.lineage,
             cluster_id=name.folder.cluster_id,
@@ -319,9 +328,8 @@ def _require_heartbeats(
         if heartbeats[folder] is None:
             raise Incomplete(
                 f"the snapshot store lacks the heartbeat {heartbeat_path(folder)}, as"
-                " an unfinished copy does, so later backups may be missing (a whole"
-                " store looks the same if its snapshots were only saved by hand with"
-                " e2d 1.1 or older, or copied by hand: then do not wait)",
+                " an unfinished copy does, so later backups may be missing (if the"
+                " snapshots were copied by hand, do not wait)",
                 max(newest.name, f"{folder}/"),
             )
 

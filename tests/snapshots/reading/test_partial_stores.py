@@ -5,18 +5,29 @@ from datetime import timedelta
 
 from attrs import evolve
 
+from twisted.internet.defer import succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.change_log import LogName
-from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
+from e2d.archive.manifest import (
+    KeyHash,
+    decode_heartbeat,
+    decode_manifest,
+    encode_heartbeat,
+    encode_manifest,
+    heartbeat_path,
+)
 from e2d.archive.refusals import NotRestorable
 from e2d.archive.rows import Selection
+from e2d.model import RestoreClaim, SnapshotSource
 from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
+from e2d.snapshots.writing.claiming import StoreClaims, mark_as_used
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.key_history import KeyHistory
 from e2d.undo.sources import Backups
+from tests.snapshots.reading.test_before_start import CLAIM
 from tests.snapshots.saved import Saving
 from tests.snapshots.writing.changes.logged import Logging, result
 from tests.snapshots.writing.changes.test_point_in_time import PointCase
@@ -39,11 +50,12 @@ class SavedByHandTests(SynchronousTestCase):
         result(taker.ensure_heartbeat(state))
         return taken.name
 
-    def assert_restores(self, name) -> None:
+    def assert_restores(self, name):
         """Empty nodes choose this snapshot."""
         found, _ = result(StoreSurvey(self.saving.store, SnapshotKeys()).run())
         self.assertIsNone(found.doubt)
         self.assertEqual(found.newest.source.name, str(name))
+        return found.newest
 
     def test_restored(self) -> None:
         """The last save comes back by itself, and replaces no heartbeat."""
@@ -52,21 +64,78 @@ class SavedByHandTests(SynchronousTestCase):
         self.assert_restores(self.save())
         self.assertEqual(self.content[path], first)
 
-    def test_older_release(self) -> None:
-        """Without a heartbeat, the store equals half a copy of a daemon's."""
-        daemon = Saving()
-        daemon.founded()
-        daemon.service.startService()
-        daemon.pass_seconds(2)
-        self.saving.off = (
-            daemon.names()[0].taken_at - self.saving.wall_clock()
-        ).seconds
+    def save_as(self, release="1.1.0", **fields):
+        """Save without a heartbeat, and with this release in the manifest."""
+        self.saving.pass_seconds(2)
         name = self.save()
         del self.content[heartbeat_path(name.folder)]
-        self.assertLessEqual(self.content.items(), daemon.store.content.items())
+        manifest = decode_manifest(self.content[name.manifest], ())
+        changed = evolve(manifest, e2d_version=release, **fields)
+        self.content[name.manifest] = encode_manifest(changed, None)
+        return name
+
+    def assert_halts(self) -> None:
+        """Empty nodes take the store for half a copy, and offer what it has."""
         found, _ = result(StoreSurvey(self.saving.store, SnapshotKeys()).run())
-        self.assertIn("only saved by hand with e2d 1.1 or older", found.doubt)
-        self.assertEqual(found.choices[0].arguments[0], name.version)
+        self.assertIn("lacks the heartbeat", found.doubt or "")
+        self.assertTrue(found.choices)
+
+    def test_older_release(self) -> None:
+        """Its command wrote no heartbeat. The restore says what it cannot check."""
+        self.save_as("0.2.0")
+        name = self.save_as("1.1.0")
+        self.content[f"{name.folder}/.DS_Store"] = b"x"
+        self.assertIn("may be missing", self.assert_restores(name).warning)
+
+    def test_older_release_restored_again(self) -> None:
+        """The records of a restore that died before its first snapshot do not count."""
+        name = self.save_as()
+        proposal = evolve(
+            CLAIM.proposal,
+            lineage=name.folder.lineage,
+            generation=2,
+            source=SnapshotSource(str(name)),
+        )
+        claims = StoreClaims(self.saving.store, lambda: succeed(SnapshotKeys()))
+        result(claims.claim(RestoreClaim.of(proposal)))
+        result(mark_as_used(self.saving.store, SnapshotKeys()))
+        self.assert_restores(name)
+
+    def test_later_release(self) -> None:
+        """Since 1.2, each writer leaves a heartbeat."""
+        self.save_as("1.2.0")
+        self.assert_halts()
+        self.save_as("1.1.0")
+        self.assert_halts()
+
+    def test_taken_for_a_drill(self) -> None:
+        """Only a daemon hashes the keys."""
+        self.save_as(key_hash=KeyHash(value=1, revision=1, compact_revision=0))
+        self.save_as()
+        self.assert_halts()
+
+    def test_claimed(self) -> None:
+        """Only a daemon writes claims."""
+        self.save_as()
+        result(mark_as_used(self.saving.store, SnapshotKeys()))
+        self.assert_halts()
+
+    def test_half_a_snapshot(self) -> None:
+        """A snapshot without its manifest shows an unfinished copy."""
+        self.save_as()
+        del self.content[self.save_as().manifest]
+        self.assert_halts()
+
+    def test_logged(self) -> None:
+        """Only a daemon writes a change log."""
+        logging = Logging(self.mktemp())
+        logging.write(2)
+        self.content |= {
+            name: content
+            for name, content in logging.store.content.items()
+            if name.count("/") > 1 and not name.endswith("head.json")
+        }
+        self.assert_halts()
 
     def test_foreign_file(self) -> None:
         """A later folder without any backup needs no heartbeat."""
