@@ -83,6 +83,11 @@ class LogPart:
     after: int
     until: int | datetime | None = None
 
+    def among(self, log: Sequence[LogObject]) -> list[LogObject]:
+        """Pick this part from a listing of all change logs."""
+        own = (stored for stored in log if stored.name.folder == self.folder)
+        return [stored for stored in own if stored.name.last > self.after]
+
 
 @frozen(kw_only=True)
 class Contents:

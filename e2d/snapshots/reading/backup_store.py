@@ -46,12 +46,7 @@ from e2d.snapshots.stores.objects import (
 _T = TypeVar("_T")
 
 MAX_LISTED = 200_000
-"""
-The maximum number of change log files to list from the snapshot store at once.
-
-Continuous backup writes that many in two days, unless they are merged into larger
-files. Their list takes about 60 MB.
-"""
+"""The most log objects to list: those of two days without merging, in about 60 MB."""
 
 
 @frozen

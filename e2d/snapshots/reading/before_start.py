@@ -49,10 +49,7 @@ Heartbeats = Mapping[ClusterFolder, StoredFile[ClusterHeartbeat] | None]
 """Each cluster's heartbeat; None for a cluster that has none."""
 
 _MAX_SNAPSHOTS_TO_LIST = 200
-"""
-The maximum number of snapshots in a cluster's folder for which e2d lists the whole
-folder, in order to suggest another backup to restore.
-"""
+"""The most snapshots in a folder that is listed whole to offer another backup."""
 
 _SAVED_BY_HAND = (
     "WARNING: these snapshots seem to be saved by hand with e2d 1.1 or older, which"
@@ -68,9 +65,6 @@ class StoreSurvey:
     """
     Reads a snapshot store's backups, heartbeats and claims once.
 
-    A heartbeat is a file that a cluster keeps rewriting while it has quorum. A claim is
-    a file by which one bootstrap or restore excludes competing ones.
-
     :param on_claim: called as soon as the claim of a restore is read. Those claims are
         read first, starting with the latest.
     """
@@ -81,8 +75,7 @@ class StoreSurvey:
 
     async def run(self) -> tuple[StoreAnswer, Heartbeats]:
         """
-        Read the snapshot store, and return a summary of its contents and each cluster's
-        heartbeat: the object that a running cluster keeps rewriting.
+        Return a summary of the store, and each cluster's heartbeat.
 
         The summary does not say for how long heartbeats have been unchanged.
 
@@ -138,13 +131,7 @@ class StoreSurvey:
     def _with_newest(
         self, summary: StoreAnswer, contents: Contents, heartbeats: Heartbeats
     ) -> StoreAnswer:
-        """
-        Return the summary of a snapshot store, completed with the newest backup that
-        can be restored, or with the reason why there is none.
-
-        :param heartbeats: the status files that clusters keep rewriting in the store
-            while they have quorum.
-        """
+        """Add the newest restorable backup, or the reason why there is none."""
         try:
             newest = self._newest(contents, heartbeats, summary.claims)
         except KeyMissing as error:
@@ -200,17 +187,7 @@ class StoreSurvey:
     async def _heartbeats(
         self, names: Iterable[str], claims: Iterable[RestoreClaim]
     ) -> Heartbeats:
-        """
-        Read the heartbeats of the latest clusters in the snapshot store. A heartbeat is
-        a file that a cluster keeps rewriting while it has quorum.
-
-        Each is read by name, even if the store's listing omits it: see
-        Note [A listing may lie].
-
-        :param names: the listed file names, which show the clusters' folders.
-        :param claims: the records that restores left in the store, which may name
-            further clusters.
-        """
+        """Read the latest clusters' heartbeats. See Note [A listing may lie]."""
         directories = {name.rpartition("/")[0] for name in names}
         listed = set(filter(None, map(ClusterFolder.parse, directories)))
         claimed = {
@@ -239,12 +216,8 @@ class StoreSurvey:
         self, contents: Contents, heartbeats: Heartbeats, claims: Iterable[RestoreClaim]
     ) -> NewestBackup | None:
         """
-        The store's newest backup in e2d's own format; None if nothing shows that there
-        ever was one.
+        The newest backup in e2d's own format; None if nothing shows that there was one.
 
-        :param heartbeats: the files that clusters keep rewriting in the store while
-            they have quorum.
-        :param claims: the records that restores have left in the store.
         :raises ArchiveError: it is not certain which backup is the newest.
         """
         histories = Histories(contents)
@@ -306,24 +279,16 @@ class StoreSurvey:
 async def _log_part(
     outline: Outline, catalogue: Catalogue, contents: Contents, part: LogPart
 ) -> Sequence[LogObject]:
-    """
-    Return the objects in a range of the change log, reusing a listing if possible.
-    """
+    """List a part of the change log, unless the outline has it already."""
     if part.after < outline.log_after.get(part.folder, inf):
         return await contents.logs.read(part)
-    own = (stored for stored in catalogue.log if stored.name.folder == part.folder)
-    return [stored for stored in own if stored.name.last > part.after]
+    return part.among(catalogue.log)
 
 
 def _require_heartbeats(
     folders: Iterable[ClusterFolder], heartbeats: Heartbeats, newest: SnapshotSource
 ) -> None:
-    """
-    Raise `Incomplete` if a cluster's backup folder lacks its heartbeat, the file that a
-    running cluster keeps rewriting there. The store may then be only half copied.
-
-    See Note [Part of a store] in `e2d.archive.histories`.
-    """
+    """Refuse half a copy. See Note [Part of a store] in `e2d.archive.histories`."""
     for folder in folders:
         if heartbeats[folder] is None:
             raise Incomplete(
@@ -396,9 +361,6 @@ def _last_write_at(
     This is the time of the newest snapshot, unless the heartbeat shows later writes:
     then it is the heartbeat's time. One later revision does not count, since e2d
     records each snapshot in etcd.
-
-    :param heartbeat: the time and revision that the cluster regularly writes to the
-        snapshot store.
     """
     if newest is not None and (
         heartbeat is None or heartbeat.revision <= newest.revision + 1

@@ -40,13 +40,7 @@ from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL, WIDE, CallsAhead
 from e2d.support.files import RunInPool
 
 _ATTEMPTS = 3
-"""
-How many times to try reading the backed-up changes after one revision, when they are
-applied to a snapshot.
-
-A read can fail because a listed file of changes has since been merged into a larger
-file and deleted.
-"""
+"""Attempts to replay from one revision: a listed object may since have been merged."""
 
 _UNCHECKED = (
     "e2d could not check that the later changes belong to this snapshot, because etcd"
@@ -75,10 +69,7 @@ A database that is filling up cannot afford many such delays.
 
 
 def name_of(first: Header, last: Header) -> LogName:
-    """
-    The name for a backup file of etcd's changes, given the headers of its first and
-    last batch of revisions.
-    """
+    """The name of the log object that begins and ends with these segments."""
     return LogName(
         folder=last.folder,
         last=last.end.revision,
@@ -123,10 +114,7 @@ class LogReader:
         }
 
         async def download(name: LogName) -> bytes | None:
-            """
-            Download a file of the change log; None if it is longer than the store's
-            listing said, as can happen after a change of encryption keys.
-            """
+            """None if it is longer than listed, as after a change of keys."""
             read = partial(read_up_to, limit=sizes[name] + 1)
             content = await self._store.read(str(name), read)
             return content if len(content) <= sizes[name] else None
@@ -180,13 +168,7 @@ class LogReader:
     def segments(
         self, name: LogName, pieces: Iterator[bytes], wanted: Wanted = bool
     ) -> Iterator[Segment]:
-        """
-        Parse a file of the backed-up change log into its batches of changes (segments),
-        and check that they match the file's name.
-
-        :param pieces: the file's bytes.
-        :param wanted: given a segment's header, returns whether to yield the segment.
-        """
+        """Yield the wanted segments of an object, and check them against its name."""
         first = last = None
         try:
             for segment in read_segments(pieces, partial(self._trust, wanted)):
@@ -229,27 +211,26 @@ class LogReader:
         return key
 
     def open(self, segment: Segment) -> Iterator[Records]:
-        """
-        Decrypt and decode a change log segment. Blocks, and raises as `data_key` does.
-        """
+        """Decrypt and decode a segment. Blocks, and raises as `data_key` does."""
         return segment.open(self.data_key(segment))
 
     async def examine_at(self, folder: ClusterFolder, revision: int) -> None:
-        """
-        Warn if the backed-up batch of changes that contains a revision is not properly
-        encrypted or signed.
+        """Warn if a revision's segment is weakly protected. Raises as `read` does."""
+        await self._read_at(folder, revision, self.data_key)
 
-        Raises the same errors as `read`.
-        """
-        listed = await BackupStore(self._store).log(
-            folder, revision - 1, reaching(revision)
-        )
-        for part in chain_from(listed, revision - 1)[:1]:
+    async def _read_at(
+        self, folder: ClusterFolder, revision: int, take: Callable[[Segment], object]
+    ) -> bool:
+        """Read the segment that has a revision, and return whether there is one."""
+        backups = BackupStore(self._store)
+        listed = await backups.log(folder, revision - 1, reaching(revision))
+        if chain := chain_from(listed, revision - 1):
             await self.read(
-                part.name,
-                self.data_key,
+                chain[0].name,
+                take,
                 lambda header: header.start.revision < revision <= header.end.revision,
             )
+        return bool(chain)
 
     async def replay(self, replay: Replay, folder: ClusterFolder) -> None:
         """
@@ -319,12 +300,11 @@ class LogReader:
         The replay needs it to check that the log continues this snapshot. See Note [A
         put that its own revision deletes] in `e2d.archive.replay`.
         """
-        revision = replay.revision
-        listed = await BackupStore(self._store).log(
-            folder, revision - 1, reaching(revision)
-        )
-        chain = chain_from(listed, revision - 1)
-        if not chain:
+
+        def search(segment: Segment) -> None:
+            replay.find_lost_put(self.open(segment))
+
+        if not await self._read_at(folder, replay.revision, search):
             raise ArchiveError(
                 Advice(
                     "it is not in the store; use a later snapshot if ",
@@ -332,11 +312,6 @@ class LogReader:
                     " shows one",
                 )
             )
-        await self.read(
-            chain[0].name,
-            lambda segment: replay.find_lost_put(self.open(segment)),
-            lambda header: header.start.revision < revision <= header.end.revision,
-        )
 
     def _trust(
         self, wanted: Wanted, header: Header, signed: Mapping[str, object]
@@ -385,10 +360,7 @@ class LogWait:
     _rests_until: float = field(default=-inf, init=False)
 
     async def until_stored(self, revision: int) -> bool:
-        """
-        Wait some seconds for etcd's changes up to a revision to be backed up in the
-        snapshot store; return whether they were.
-        """
+        """Wait some seconds for a revision to be stored; return whether it was."""
         folder = self._folder()
         if folder is None or self._clock.seconds() < self._rests_until:
             return False
@@ -401,10 +373,9 @@ class LogWait:
         return True
 
     async def _poll(self, folder: ClusterFolder, revision: int) -> None:
+        backups = BackupStore(self._store)
         while True:
             with suppress(StoreError):
-                if await BackupStore(self._store).log(
-                    folder, revision - 1, enough=bool
-                ):
+                if await backups.log(folder, revision - 1, enough=bool):
                     return
             await deferLater(self._clock, _WAIT_POLL_SECONDS)

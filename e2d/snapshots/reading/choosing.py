@@ -70,10 +70,7 @@ _NO_HEARTBEAT = (
 _AFTER_ORIGINAL = "WARNING: the store also has parts of backups later than Go e2d's."
 
 _MAX_CANDIDATES = 8
-"""
-The maximum number of manifests to read in search of the one that describes a snapshot
-file.
-"""
+"""The most manifests to read in search of the one that describes a snapshot file."""
 
 
 async def find_manifest(
@@ -184,10 +181,7 @@ class BackupChooser:
     def contents(
         self, catalogue: Catalogue, log: Sequence[LogObject] | None = None
     ) -> Contents:
-        """
-        Return a view of the store's backups that reads objects on demand, with our
-        decryption and signing keys.
-        """
+        """Return a view of the backups that reads on demand, with our keys."""
         return contents_of(
             self.store,
             catalogue,
@@ -255,9 +249,7 @@ class BackupChooser:
     async def offered(
         self, error: ArchiveError, source: SnapshotSource
     ) -> ArchiveError:
-        """
-        Extend a damaged backup's error with the nearest state that can be restored.
-        """
+        """Add the nearest restorable state to a damaged backup's error."""
         name = SnapshotName.parse(source.snapshot)
         if name is not None:
             with suppress(StoreError):
@@ -288,9 +280,7 @@ class BackupChooser:
 
     @property
     def log(self) -> LogReader:
-        """
-        A reader for the store's change logs, with the same keys as for its snapshots.
-        """
+        """A reader for the change logs, with the same keys."""
         return LogReader(
             self.store, self.keys, self._allow_unsigned, self._warn, self._run_in_pool
         )
@@ -318,10 +308,7 @@ class BackupChooser:
         return await self.named(str(await answer(histories.newest_snapshot)))
 
     async def _find(self, version: str) -> SnapshotName:
-        """
-        Search the whole store for the one snapshot that matches an ID (version) given
-        by the operator.
-        """
+        """Search the whole store for the one snapshot that matches a version."""
         found: list[SnapshotName] = []
         async for catalogue in all_catalogues(self.store):
             found += catalogue.matching(version)
@@ -441,14 +428,7 @@ class BackupChooser:
     def _all_missing(
         self, to_check: KeyMissing, stored: StoredFile[Manifest]
     ) -> KeyMissing:
-        """
-        Extend the error about a backup's missing signing key if its decryption key is
-        missing too.
-
-        The operator can then supply both in one attempt.
-
-        :param to_check: the error about the signing key.
-        """
+        """Name a missing decryption key too, so that one more attempt is enough."""
         try:
             self._require_key(stored.decode())
         except KeyMissing as to_open:

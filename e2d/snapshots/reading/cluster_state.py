@@ -27,10 +27,7 @@ from e2d.model import EtcdMember, EtcdStatus, Revision
 from e2d.model.etcd import MinorVersion, parse_line
 
 _MAX_KEYS = 1000
-"""
-The maximum number of etcd keys to read under e2d's prefix. It is more than e2d itself
-ever writes.
-"""
+"""The most keys to read under e2d's prefix: more than e2d ever writes."""
 
 
 async def read_own_keys(client: IEtcdClient) -> Page:
@@ -101,10 +98,7 @@ class ClusterState:
 
     @property
     def inventory(self) -> Inventory | None:
-        """
-        The list, kept in etcd, of the backups that the snapshot store should hold; None
-        if no list is recorded.
-        """
+        """The backups that the store should hold; None if etcd has no such list."""
         return Inventory.decode(self.keys.inventory, self.folder)
 
     @property

@@ -122,27 +122,17 @@ def contents_of(
 async def _log_part(
     backups: BackupStore, log: Sequence[LogObject] | None, part: LogPart
 ) -> Sequence[LogObject]:
-    folder = part.folder
-    after = part.after
-    until = part.until
     if log is not None:
-        own = (stored for stored in log if stored.name.folder == folder)
-        return [stored for stored in own if stored.name.last > after]
-    if isinstance(until, datetime):
-        return await backups.log(folder, after, partial(_is_past, until))
-    if until is None:
-        return await backups.log(folder, after)
-    return await backups.log(folder, after, reaching(until))
+        return part.among(log)
+    if isinstance(part.until, datetime):
+        return await backups.log(part.folder, part.after, partial(_is_past, part.until))
+    if part.until is None:
+        return await backups.log(part.folder, part.after)
+    return await backups.log(part.folder, part.after, reaching(part.until))
 
 
 def _is_past(moment: datetime, found: Sequence[LogObject]) -> bool:
-    """
-    Whether a listing of the backed-up change log has reached files that end after
-    ``moment``.
-
-    All files in the last half page of the listing must do so, because a few may have
-    wrong times.
-    """
+    """Whether the last half page ends after ``moment``. A few times may be wrong."""
     return all(part.name.ended_at > moment for part in found[-PAGE // 2 :])
 
 
@@ -211,19 +201,13 @@ async def compared_catalogues(store: ISnapshotStore) -> AsyncIterator[Catalogue]
 
 @define
 class LogRuns:
-    """
-    Collects the unbroken ranges of revisions whose changes are backed up, from a sorted
-    listing of the snapshot store.
-    """
+    """Collects the unbroken ranges of the change logs from a sorted listing."""
 
     runs: list[LogName] = field(factory=list)
     snapshots: deque[SnapshotName] = field(factory=lambda: deque(maxlen=10_000))
 
     def add(self, catalogue: Catalogue) -> None:
-        """
-        Collect the snapshots and the change log's revision ranges from the next page of
-        a store's listing.
-        """
+        """Take in the next page of the listing."""
         self.snapshots += [snapshot.name for snapshot in catalogue.snapshots]
         for stored in catalogue.log:
             run = stored.name

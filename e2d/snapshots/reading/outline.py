@@ -44,12 +44,7 @@ _SHORT_PAGE = 100
 """The page size, in objects, for listing only the end of a folder."""
 
 _SEEN_BEFORE_SKIPPING = 20
-"""
-The minimum number of files to list from a cluster's folder in a large snapshot store
-before skipping to the next folder.
-
-These first files show when that cluster began.
-"""
+"""The fewest objects to list of a folder. They show when its cluster began."""
 
 _REVISION_LIMIT = 2**63
 """An exclusive upper bound for etcd's revisions."""
@@ -104,10 +99,7 @@ class Outline:
 
 async def outline_of(store: ISnapshotStore) -> Outline:
     """
-    List a snapshot store in outline: each cluster's folder of backups, and the marker
-    objects of bootstraps and restores. Most of each large folder is skipped.
-
-    See Note [Skipping].
+    List a store's claims and folders. See Note [Skipping].
 
     :raises StoreError: the store did not answer.
     """
@@ -135,13 +127,7 @@ async def outline_of(store: ISnapshotStore) -> Outline:
 
 
 async def _outline_by_landmarks(store: ISnapshotStore) -> Outline:
-    """
-    Make a partial listing of a versioned bucket, folder by folder, to avoid scanning
-    its delete markers.
-
-    Each folder is listed while the search for the next one runs. See
-    Note [Delete markers].
-    """
+    """List each folder while the next is searched for. See Note [Delete markers]."""
     outline = Outline(store, is_whole=False)
     listing = succeed(None)
     try:
@@ -169,10 +155,7 @@ async def catalogue_in(store: ISnapshotStore) -> Catalogue:
 async def _end_of(
     store: ISnapshotStore, folder: ClusterFolder
 ) -> Sequence[StoredObject]:
-    """
-    List the files whose names sort last in a cluster's folder of the snapshot store.
-    They include its newest snapshot.
-    """
+    """List the end of a cluster's folder, which includes its newest snapshot."""
     named = await BackupStore(store).named_by_heartbeat(folder)
     if named is not None:
         objects, following = await page_in(store, folder, named, _SHORT_PAGE)

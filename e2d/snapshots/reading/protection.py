@@ -1,7 +1,4 @@
-"""
-Finds out whether a backup lacks the encryption or signature that the configuration
-suggests.
-"""
+"""Finds out whether a backup is less encrypted or signed than configured."""
 
 from __future__ import annotations
 

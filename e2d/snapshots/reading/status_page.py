@@ -27,11 +27,7 @@ from e2d.status.timeline import RestorableSpan, StoredPoint, Timeline
 
 REST_SECONDS = 5.0
 REST_SECONDS_PER_OBJECT = 0.05
-"""
-Seconds added to the pause between two listings, for each object in the store.
-
-A large store is therefore listed less often.
-"""
+"""Seconds added to the pause between two listings, for each object in the store."""
 
 MAX_PAGES = 10
 """

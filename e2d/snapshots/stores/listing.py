@@ -14,9 +14,7 @@ from e2d.interfaces import ISnapshotStore, ObjectPage, StoredObject
 from e2d.snapshots.stores.adapters import AdaptedStore
 
 PAGE = 1000
-"""
-The maximum number of objects that S3 lists at once (``MaxKeys`` of ListObjectsV2).
-"""
+"""The most objects that S3 lists at once (``MaxKeys`` of ListObjectsV2)."""
 
 _FEW_OBJECTS = 10
 """The page size, in objects, for finding one snapshot and its manifest."""

@@ -42,12 +42,7 @@ from e2d.snapshots.reading.claims import FORMAT, restore_claim_name
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 
 LONGEST_GAP = 4
-"""
-The maximum number of consecutive restores of a cluster that may have left no marker
-file (claim) in the snapshot store, because the restoring node died first.
-
-See Note [Gaps].
-"""
+"""The most consecutive generations that may lack a claim. See Note [Gaps]."""
 
 
 @implementer(IClaims)
@@ -67,12 +62,7 @@ class StoreClaims:
     _given_signatures: Callable[[], Awaitable[list[object]]] = lambda: succeed([])
 
     async def claim(self, claim: FoundingClaim | RestoreClaim) -> bool:
-        """
-        Claim the right to bootstrap or restore a cluster, by creating an object in the
-        store; return False if a rival was first.
-
-        See `IClaims.claim`.
-        """
+        """Create a claim; return False if a rival was first. See `IClaims.claim`."""
         name, document = _encode(claim)
         try:
             keys = await self._keys()
@@ -113,12 +103,7 @@ class StoreClaims:
         return [*given, *own][:MAX_SIGNATURES]
 
     async def _has_later(self, claim: RestoreClaim) -> bool:
-        """
-        Whether the snapshot store shows a later restore of the cluster than ``claim``.
-
-        Each restore reserves its number by writing a small object, its claim, to the
-        store. Only the next few numbers are checked; see Note [Gaps].
-        """
+        """Whether one of the next few generations is claimed. See Note [Gaps]."""
         for ahead in range(1, LONGEST_GAP + 1):
             name = restore_claim_name(claim.lineage, claim.generation + ahead)
             with suppress(ObjectMissing):
