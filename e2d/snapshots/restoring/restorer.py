@@ -1,33 +1,13 @@
 """
 Builds the data of a new cluster from a backup, or from a surviving member's data.
 
-Either source first becomes a plain snapshot, which etcd's own tool restores. That
-snapshot is never synced to disk, and is deleted before the restored data is synced.
-
-Note [Old alarms]: alarms are stored in the database, and etcd's tool keeps them. The
-new cluster would refuse writes (NOSPACE), or reads as well (CORRUPT), for a member that
-it does not have. So a temporary etcd disarms them first.
-
-Note [Replayed history]: replaying the changes that were backed up after the snapshot
-adds all history since then, which the cluster had compacted as it went. If that nearly
-fills the quota, the same temporary etcd compacts and defragments it. A snapshot file
-that an operator supplies may hold replayed history too, and nothing in it shows that.
-
-Note [Trial start]: etcd is started on a copy of the restored data, because etcd writes
-to its data and lets leases expire. Checking each database page takes longer than the
-restore, so it is done only if a cluster still serves. If none does, a disk that has no
-room for the copy does not prevent the restore.
-
-Note [One of several]: where e2d is only a backup agent, each member restores by itself,
-and all must get the same data. So the data is always compacted, whatever the local
-quota, and no lease expires meanwhile. The member list is written after the trial start,
-whose etcd must have a quorum alone.
+Either source first becomes a plain snapshot, for `e2d.snapshots.restoring.steps`. The
+result is synced, and left where the node installs it from.
 """
 
 from __future__ import annotations
 
 import os
-import shutil
 from collections.abc import Callable
 from datetime import datetime
 from functools import partial
@@ -45,7 +25,6 @@ from e2d.archive.refusals import Alternative
 from e2d.archive.segments import Segment
 from e2d.interfaces import (
     FirstMember,
-    IEtcdClient,
     IEtcdTools,
     IRestorer,
     ISnapshotStore,
@@ -61,26 +40,16 @@ from e2d.model import (
     RestoreRequest,
     SnapshotSource,
     SurvivorSource,
-    format_id,
 )
-from e2d.operations.compacting import shrink
 from e2d.snapshots.reading.backup_store import BackupStore, reaching
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.restoring.fetching import SnapshotFetcher, create_private_file
-from e2d.snapshots.restoring.leases import prolong_leases, put_leases
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.restoring.page_checking import check_pages
+from e2d.snapshots.restoring.steps import RestoreSteps
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.support.files import remove_file
 from e2d.support.thread_calls import ThreadCalls
-
-_COMPACTION_QUOTA_FRACTION = 0.7
-"""
-The fraction of etcd's quota above which a restored database is compacted after the
-change log was replayed onto it.
-
-See Note [Replayed history].
-"""
 
 
 @implementer(IRestorer)
@@ -93,9 +62,7 @@ class Restorer:
     :param threads: runs blocking calls, also those of the tools and the store.
     :param store: the snapshot store; None if none is configured.
     :param keys: reads the keys that decrypt backups; blocks.
-    :param member: the etcd member to build the data for, in place of the one in the
-        restore request. It is given when each member restores by itself; see
-        Note [One of several].
+    :param member: see `RestoreSteps`.
     """
 
     _clock: IReactorTime
@@ -117,33 +84,27 @@ class Restorer:
         See `IRestorer.prepare`.
         """
         self._work.beside_etcd = request.old_serves
+        steps = RestoreSteps(
+            run_in_pool=self._threads.run,
+            tools=self._tools,
+            directory=self._work.path,
+            require_space=self._work.require_space,
+            progress=progress,
+            quota_bytes=self._quota_bytes,
+            member=self._member,
+        )
+        source = request.source
         with self._work.locked():
             try:
                 await self._empty()
                 await self._tools.check()
-                if isinstance(request.source, SurvivorSource):
-                    data = await self._from_survivor(request.source, request, progress)
+                if isinstance(source, SurvivorSource):
+                    version = await self._save_survivor(steps, source, progress)
+                    data = await steps.from_saved(request, version)
                 else:
-                    data = await self._from_snapshot(request.source, request, progress)
-                await self._threads.run(partial(remove_file, self._snapshot))
-                database = f"{self._restored}/member/snap/db"
-                size = await self._threads.run(partial(os.path.getsize, database))
-                too_large = await self._start_on_trial(request, progress)
-                data = evolve(data, database_bytes=size, too_large=too_large)
-                if self._member is not None:
-                    await self._threads.run(
-                        partial(os.rename, database, self._snapshot)
-                    )
-                    await self._threads.run(partial(shutil.rmtree, self._restored))
-                    own = await self._tools.restore(
-                        self._snapshot, self._restored, self._member, verified=True
-                    )
-                    await self._threads.run(partial(remove_file, self._snapshot))
-                    data = evolve(
-                        data, cluster_id=own.cluster_id, member_id=own.member_id
-                    )
+                    data = await self._from_snapshot(steps, source, request, progress)
                 progress(JobProgress("syncing"))
-                await self._threads.run(partial(self._work.keep, self._restored))
+                await self._threads.run(partial(self._work.keep, steps.restored))
             except BaseException:
                 await self._empty()
                 raise
@@ -173,18 +134,6 @@ class Restorer:
                 finally:
                     await self._empty()
 
-    @property
-    def _snapshot(self) -> str:
-        return os.path.join(self._work.path, "snapshot.db")
-
-    @property
-    def _scratch(self) -> str:
-        return os.path.join(self._work.path, "scratch")
-
-    @property
-    def _restored(self) -> str:
-        return os.path.join(self._work.path, "restored")
-
     async def _empty(self) -> None:
         await self._threads.all_ended()
         try:
@@ -193,58 +142,32 @@ class Restorer:
             await self._threads.all_ended()
 
     async def _from_snapshot(
-        self, source: SnapshotSource, request: RestoreRequest, progress: ReportProgress
+        self,
+        steps: RestoreSteps,
+        source: SnapshotSource,
+        request: RestoreRequest,
+        progress: ReportProgress,
     ) -> RestoredData:
         fetched = source.name != GIVEN_FILE
-        path = self._snapshot if fetched else self._work.given_snapshot
+        path = steps.snapshot if fetched else self._work.given_snapshot
         written_by = ""
         as_of = None
         if fetched:
-            written_by, as_of = await self._fetch(source, progress)
+            written_by, as_of = await self._fetch(source, path, progress)
         elif not os.path.isfile(path):
             raise JobFailed(
                 Advice(f"{path} is missing: run ", restore_command(), " again")
             )
         if request.old_serves:
             await self._check_pages(path, progress)
-        size = await self._threads.run(partial(os.path.getsize, path))
-        may_be_replayed = not fetched or source.revision is not None
-        shrinks = (
-            may_be_replayed and size > _COMPACTION_QUOTA_FRACTION * self._quota_bytes
-        )
-        shrinks = shrinks or self._member is not None
-        if not shrinks and not await self._tools.has_alarms(path):
-            data = await self._restore(
-                path, request, progress, written_by, verified=fetched
-            )
-            return evolve(data, as_of=as_of)
-        progress(JobProgress("compacting" if shrinks else "clearing old alarms"))
-        await self._require_space_for(path)
-        old = await self._tools.restore(
-            path, self._scratch, verified=fetched, written_by=written_by
-        )
-        if fetched or self._member is not None:  # a daemon may need a given file again
-            await self._threads.run(partial(remove_file, path))
-        database = f"{self._scratch}/member/snap/db"
-        if request.old_serves:
-            await self._require_space_for(database)
-        leases = await self._threads.run(partial(prolong_leases, database))
-        async with self._tools.boot(self._scratch) as client:
-            await self._disarm(client)
-            if shrinks:
-                await shrink(client)
-            written_by = await self._save(client, progress)
-        data = await self._restore_saved(request, progress, written_by)
-        database = f"{self._restored}/member/snap/db"
-        await self._threads.run(partial(put_leases, database, leases))
-        return evolve(data, old_members=old.old_members, as_of=as_of)
+        return evolve(await steps.from_snapshot(request, path, written_by), as_of=as_of)
 
-    async def _from_survivor(
-        self, source: SurvivorSource, request: RestoreRequest, progress: ReportProgress
-    ) -> RestoredData:
+    async def _save_survivor(
+        self, steps: RestoreSteps, source: SurvivorSource, progress: ReportProgress
+    ) -> str:
         member = os.path.join(self._work.data_directory, "member")
         await self._threads.run(lambda: self._work.require_space(_needed_for(member)))
-        copy = self._tools.boot_survivor(member, source, self._scratch, progress)
+        copy = self._tools.boot_survivor(member, source, steps.scratch, progress)
         async with copy as client:
             own = (await client.status()).member_id
             if Alarm.CORRUPT in (await client.alarms()).get(own, ()):
@@ -252,11 +175,8 @@ class Restorer:
                     f"{member}: etcd reports this member's data as corrupt: recover"
                     " the cluster without this node, or restore a snapshot"
                 )
-            await self._disarm(client)
-            written_by = await self._save(client, progress)
-        return evolve(
-            await self._restore_saved(request, progress, written_by), old_members=()
-        )
+            await steps.disarm(client)
+            return await steps.save(client)
 
     async def _check_pages(self, path: str, progress: ReportProgress) -> None:
         total = await self._threads.run(partial(os.path.getsize, path))
@@ -270,34 +190,8 @@ class Restorer:
         except ArchiveError as error:
             raise JobFailed(Advice(error, "; choose another snapshot")) from None
 
-    async def _start_on_trial(
-        self, request: RestoreRequest, progress: ReportProgress
-    ) -> str | None:
-        """
-        Start etcd on a copy of the restored data, to test it: see Note [Trial start].
-
-        :return: why the data is too large; None if it fits, or the test was skipped.
-        """
-        progress(JobProgress("starting etcd on trial"))
-        try:
-            await self._require_space_for(f"{self._restored}/member/snap/db")
-        except JobFailed as error:
-            if request.old_serves:
-                raise
-            self._log.warn(
-                "The restore continues. Only its trial start of etcd is skipped, for"
-                " lack of room for a second copy: {reason}",
-                reason=str(error),
-            )
-            return None
-        await self._threads.run(partial(shutil.copytree, self._restored, self._scratch))
-        async with self._tools.boot(self._scratch) as client:
-            too_large = await self._tools.try_out(client)
-        await self._threads.run(partial(shutil.rmtree, self._scratch))
-        return too_large
-
     async def _fetch(
-        self, source: SnapshotSource, progress: ReportProgress
+        self, source: SnapshotSource, path: str, progress: ReportProgress
     ) -> tuple[str, datetime | None]:
         """
         Fetch the backup to restore.
@@ -325,7 +219,7 @@ class Restorer:
 
             await self._threads.run(partial(on_fetched, 0))
             try:
-                await fetcher.fetch_unsynced(backup, self._snapshot, on_fetched)
+                await fetcher.fetch_unsynced(backup, path, on_fetched)
             except ArchiveError as error:
                 raise await fetcher.offered(error, source) from None
         except ArchiveError as error:
@@ -341,75 +235,6 @@ class Restorer:
             raise JobFailed(str(error)) from None
         self._log.info("Fetched {what}", what=source.title)
         return backup.etcd_version, await _as_of(backup, fetcher)
-
-    async def _disarm(self, client: IEtcdClient) -> None:
-        """
-        Clear the etcd alarms that restored data has inherited from the old cluster.
-
-        They would make the new cluster refuse writes, or even reads; see
-        Note [Old alarms].
-        """
-        for member_id, alarms in (await client.alarms()).items():
-            for alarm in alarms:
-                await client.disarm(member_id, alarm)
-                self._log.warn(
-                    "Cleared the alarm {alarm} of the old member {member} in the"
-                    " restored data",
-                    alarm=alarm,
-                    member=format_id(member_id),
-                )
-
-    async def _save(self, client: IEtcdClient, progress: ReportProgress) -> str:
-        """
-        Save a snapshot of the temporary etcd that a restore has started, and return the
-        version of that etcd.
-        """
-        # A snapshot is not linearizable by itself, but it is after this.
-        await client.members()
-        status = await client.status()
-        total = status.db_size_bytes
-        done = 0
-        stream = await client.snapshot()
-        try:
-            with create_private_file(self._snapshot) as file:
-                while piece := await stream.read():
-                    done += await self._threads.run(partial(file.write, piece))
-                    progress(JobProgress("taking a snapshot", done, max(done, total)))
-        finally:
-            await stream.close()
-        return status.version
-
-    async def _restore_saved(
-        self, request: RestoreRequest, progress: ReportProgress, written_by: str
-    ) -> RestoredData:
-        await self._threads.run(partial(shutil.rmtree, self._scratch))
-        return await self._restore(
-            self._snapshot, request, progress, written_by, verified=False
-        )
-
-    async def _restore(
-        self,
-        path: str,
-        request: RestoreRequest,
-        progress: ReportProgress,
-        written_by: str,
-        *,
-        verified: bool,
-    ) -> RestoredData:
-        progress(JobProgress("restoring"))
-        await self._require_space_for(path)
-        return await self._tools.restore(
-            path,
-            self._restored,
-            FirstMember(name=request.name, peer_url=request.peer_url),
-            above_revision=request.above_revision,
-            above_index=request.above_index,
-            verified=verified,
-            written_by=written_by,
-        )
-
-    async def _require_space_for(self, path: str) -> None:
-        await self._threads.run(lambda: self._work.require_space(os.path.getsize(path)))
 
 
 async def _as_of(backup: Backup, fetcher: SnapshotFetcher) -> datetime | None:

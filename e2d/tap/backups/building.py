@@ -16,6 +16,7 @@ from attrs import evolve
 from e2d import __version__
 from e2d.archive.retention import kept_hours
 from e2d.cluster.backups.drills import DrillSchedule
+from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.config.configuration import Configuration
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.line import cluster_line
@@ -425,5 +426,6 @@ def make_drill(
         free_room=partial(free_room, disk),
         directory=directory,
         timeout=configuration.snapshot.drill.timeout,
+        quota_bytes=configuration.etcd.quota_backend_bytes or DEFAULT_QUOTA_BYTES,
         is_agent=configuration.is_agent,
     )

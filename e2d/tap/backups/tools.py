@@ -8,6 +8,7 @@ from functools import partial
 
 from e2d.config.configuration import Configuration
 from e2d.etcd.client.access import etcd_login, own_etcd_tls
+from e2d.etcd.client.connection import Timeouts
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.process.binary import BinaryFinder
 from e2d.etcd.process.choice import BinaryChooser
@@ -51,6 +52,8 @@ def make_tools(
         pool.threads,
         tls=own_etcd_tls(configuration),
         login=etcd_login(configuration),
+        # A drill has etcd count all keys, with the CPU time that others leave.
+        timeouts=Timeouts(request=60.0) if low_priority else None,
     )
     run_in_pool = run_in_pool or pool.run
     finder = BinaryFinder(pool.reactor, os.environ)

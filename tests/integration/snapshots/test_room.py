@@ -69,7 +69,7 @@ class DiskTests(UndoCase):
         for key in numbered(12):
             revision = self.write({key: bytes(MIB)})
         self.stored(revision, self.node)
-        self.leave((128 + 20) * MIB)
+        self.leave((192 + 20) * MIB)
         words = ("snapshot", "verify", "--drill", f"--revision={revision}")
         refused = command(self.node, *words, code=1)
         self.assertIn("of free disk", refused.err)

@@ -206,7 +206,9 @@ class MisreadTests(StoreCase):
     def mark(self):
         """Record a drill, and return the problem."""
         self.verify()
-        unused = dict.fromkeys(["clock", "tools", "free_room", "directory", "timeout"])
+        unused = dict.fromkeys(
+            ["clock", "tools", "free_room", "directory", "timeout", "quota_bytes"]
+        )
         drill = Drill(store=self.store, run_in_pool=at_once, keys=self.keys, **unused)
         return result(drill.mark(self.backup, datetime(2026, 1, 1, tzinfo=UTC)))
 

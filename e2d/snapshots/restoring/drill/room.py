@@ -10,7 +10,7 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.snapshots.restoring.work_directory import LOG_BYTES
@@ -98,13 +98,18 @@ def room_to_restore(database_bytes: int) -> Room:
     """
     The disk space and memory needed for a test restore of a database of this size.
 
-    The disk must hold the snapshot, its restored copy, and a defragmentation of the
-    node's etcd.
+    The disk must hold two copies of it, a defragmentation of the node's etcd, and three
+    WAL files: one of the restored data, and two of its trial start.
     """
     return Room(
-        disk_bytes=3 * database_bytes + LOG_BYTES + RESERVE.disk_bytes,
+        disk_bytes=3 * (database_bytes + LOG_BYTES // 2) + RESERVE.disk_bytes,
         memory_bytes=room_to_boot(0).memory_bytes,
     )
+
+
+def room_to_write(size_bytes: int) -> Room:
+    """The room needed for one more data directory, with a database of this size."""
+    return evolve(RESERVE, disk_bytes=size_bytes + LOG_BYTES + RESERVE.disk_bytes)
 
 
 def room_to_boot(keys: int) -> Room:

@@ -1,8 +1,7 @@
-"""Runs one drill: fetches a backup, checks it, restores it, and compares its keys."""
+"""Runs one drill: the steps of a real restore, with checks before and after them."""
 
 from __future__ import annotations
 
-import os
 import shutil
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import datetime
@@ -13,7 +12,7 @@ from attrs import evolve, field, frozen
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
-from twisted.logger import Logger
+from twisted.logger import Logger, LogPublisher
 
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.archive.errors import ArchiveError
@@ -21,6 +20,7 @@ from e2d.archive.manifest import mark_drilled
 from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
 from e2d.cluster.wording import duration_text
 from e2d.interfaces import (
+    SCRATCH_MEMBER,
     IEtcdClient,
     IEtcdTools,
     ISnapshotStore,
@@ -28,14 +28,14 @@ from e2d.interfaces import (
     ReportProgress,
     StoreError,
 )
-from e2d.model import JobProgress, Revision, SnapshotSource
+from e2d.model import GIVEN_FILE, JobProgress, RestoreRequest, Revision, SnapshotSource
 from e2d.model.etcd import parse_line
-from e2d.operations.compacting import shrink
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.cluster_state import ClusterState
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.key_hash import compare_keys, compare_replayed
+from e2d.snapshots.restoring.drill.outcome import Outcome
 from e2d.snapshots.restoring.drill.room import (
     RESERVE,
     DrillSkipped,
@@ -43,13 +43,17 @@ from e2d.snapshots.restoring.drill.room import (
     Room,
     room_to_boot,
     room_to_restore,
+    room_to_write,
 )
 from e2d.snapshots.restoring.drill.workspace import Workspace
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.restoring.page_checking import check_pages
+from e2d.snapshots.restoring.steps import RestoreSteps, database_in
 from e2d.snapshots.stores.objects import keys_in
+from e2d.support.deadlines import calling_later
 from e2d.support.files import RunInPool, explain_error
 from e2d.support.services import Repeater
+from e2d.support.thread_calls import ThreadCalls
 
 _T = TypeVar("_T")
 
@@ -86,7 +90,8 @@ class Drill:
     :param free_room: measures disk and memory; called in a thread.
     :param directory: is made for a drill, and deleted after it.
     :param timeout: seconds that a drill may take.
-    :param is_agent: if so, this machine need not have an etcd that fits the data.
+    :param is_agent: if so, this machine need not have an etcd that fits the data,
+        and the steps are those of ``--to-dir``.
     """
 
     _clock: IReactorTime
@@ -97,6 +102,7 @@ class Drill:
     _free_room: Callable[[], Room]
     _directory: str
     _timeout: float
+    _quota_bytes: int
     _is_agent: bool = False
     _log: Logger = field(factory=Logger)
 
@@ -272,18 +278,16 @@ class Drill:
             " check the snapshot store and the load of this node, or raise"
             " snapshot.drill.timeout"
         )
-        timer = self._clock.callLater(self._timeout, give_up, late)
         watcher = Repeater(clock=self._clock, turn=watch)
         watcher.start()
         try:
-            return await working
+            with calling_later(self._clock, self._timeout, partial(give_up, late)):
+                return await working
         except CancelledError:
             if reasons:
                 raise reasons[0] from None
             raise
         finally:
-            if timer.active():
-                timer.cancel()
             await watcher.stop()
 
     async def _require(self, needed: Room) -> None:
@@ -311,50 +315,66 @@ class Drill:
             count("fetching", done)
 
         workspace = Workspace(self._directory)
+        threads = ThreadCalls(self._run_in_pool)
         try:
-            work = await self._run_in_pool(workspace.open)
+            steps = self._steps(await threads.run(workspace.open), threads, report)
+            snapshot = steps.snapshot
             await self._require(room_to_restore(total or 0))
-            snapshot = os.path.join(work, "snapshot")
-            data = os.path.join(work, "data")
             began = self._clock.seconds()
             revision = await fetcher.fetch_unsynced(backup, snapshot, on_fetched)
             seconds = self._clock.seconds() - began
             keys = await check_pages(
-                self._clock, self._run_in_pool, snapshot, partial(count, "checking")
+                self._clock, threads.run, snapshot, partial(count, "checking")
             )
             await self._require(room_to_boot(keys))
-            if (await self._run_in_pool(self._free_room)).memory_bytes is None:
+            if (await threads.run(self._free_room)).memory_bytes is None:
                 self._log.warn("Cannot check the memory for a drill: no /proc/meminfo")
-            report(JobProgress(f"restoring {backup.title}"))
-            began = self._clock.seconds()
-            await self._tools.restore(
-                snapshot, data, verified=True, written_by=backup.etcd_version
-            )
-            await self._run_in_pool(lambda: os.unlink(snapshot))
-            report(JobProgress(f"starting etcd on {backup.title}"))
-            async with self._tools.boot(data) as client:
-                seconds += self._clock.seconds() - began
-                report(JobProgress(f"verifying the restored keys of {backup.title}"))
+
+            report(JobProgress(f"verifying the keys of {backup.title}"))
+            original = await steps.restore_to_scratch(snapshot, backup.etcd_version)
+            outcome = Outcome(original.revision)
+            await threads.run(partial(outcome.read_original, snapshot))
+            async with steps.scratch_etcd() as client:
+                await steps.disarm(client)
+                await outcome.note_original(client)
                 compare = compare or partial(compare_keys, manifest=backup.manifest)
                 not_compared = await compare(client)
-                too_large = await self._try_out(client, backup)
-            if too_large is not None:
-                raise JobFailed(too_large)
+
+            began = self._clock.seconds()
+            data = await evolve(steps, inspect=outcome.note_restored).from_snapshot(
+                _request(backup, outcome), snapshot, backup.etcd_version
+            )
+            seconds += self._clock.seconds() - began
+            await threads.run(partial(outcome.check, database_in(steps.restored), data))
+            if data.too_large is not None:
+                raise JobFailed(data.too_large)
             return DrillResult(backup, revision, not_compared, seconds)
         finally:
+            await threads.all_ended()  # a copy that goes on would leave files
             await self._run_in_pool(workspace.close)
 
-    async def _try_out(self, client: IEtcdClient, backup: Backup) -> str | None:
-        """
-        Test a restored etcd, and compact it if the replayed change log has put it over
-        its quota.
+    def _steps(
+        self, directory: str, threads: ThreadCalls, report: ReportProgress
+    ) -> RestoreSteps:
+        return RestoreSteps(
+            run_in_pool=threads.run,
+            tools=self._tools,
+            directory=directory,
+            require_space=lambda size: self._free_room().require(room_to_write(size)),
+            progress=report,
+            quota_bytes=self._quota_bytes,
+            member=SCRATCH_MEMBER if self._is_agent else None,
+            log=Logger(observer=LogPublisher()),  # no alarm of the cluster is cleared
+        )
 
-        See Note [Replayed history] in `e2d.snapshots.restoring.restorer`.
 
-        :return: why the data is too large; None if it fits.
-        """
-        too_large = await self._tools.try_out(client)
-        if too_large is None or backup.up_to is None:
-            return too_large
-        await shrink(client)
-        return await self._tools.try_out(client)
+def _request(backup: Backup, outcome: Outcome) -> RestoreRequest:
+    return RestoreRequest(
+        source=SnapshotSource(GIVEN_FILE) if backup.copied else backup.source,
+        name=SCRATCH_MEMBER.name,
+        peer_url=SCRATCH_MEMBER.peer_url,
+        generation=0,
+        above_revision=outcome.above_revision,
+        above_index=outcome.above_index,
+        old_serves=True,
+    )

@@ -10,7 +10,6 @@ from __future__ import annotations
 import os
 import shutil
 from contextlib import ExitStack, suppress
-from threading import Lock
 
 from attrs import define, field
 
@@ -21,16 +20,10 @@ from e2d.support.temporary import locked_directory
 
 @define(eq=False, repr=False)
 class Workspace:
-    """
-    The locked scratch directory of one restore drill.
-
-    The methods block. After a cancellation their threads may run in either order.
-    """
+    """The locked scratch directory of one restore drill. The methods block."""
 
     _path: str
     _held: ExitStack = field(factory=ExitStack, init=False)
-    _mutex: Lock = field(factory=Lock, init=False)
-    _closed: bool = field(default=False, init=False)
 
     def open(self) -> str:
         """
@@ -42,14 +35,12 @@ class Workspace:
         """
         work = os.path.join(self._path, "work")
         try:
-            with self._mutex:
-                if not self._closed:
-                    make_directory(self._path)
-                    self._held.enter_context(locked_directory(self._path))
-                    self._held.callback(shutil.rmtree, self._path, ignore_errors=True)
-                    with suppress(FileNotFoundError):
-                        shutil.rmtree(work)
-                    os.mkdir(work, 0o700)
+            make_directory(self._path)
+            self._held.enter_context(locked_directory(self._path))
+            self._held.callback(shutil.rmtree, self._path, ignore_errors=True)
+            with suppress(FileNotFoundError):
+                shutil.rmtree(work)
+            os.mkdir(work, 0o700)
         except BlockingIOError:
             raise DrillSkipped(
                 f"{self._path}: another drill is running in this directory: wait for"
@@ -61,9 +52,7 @@ class Workspace:
         """
         Delete the scratch directory of a test restore, if this object has locked it.
         """
-        with self._mutex:
-            self._closed = True
-            self._held.close()
+        self._held.close()
 
 
 def remove_leftovers(path: str) -> None:

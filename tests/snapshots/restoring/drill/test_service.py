@@ -22,13 +22,16 @@ from e2d.cluster.etcd_keys import (
     encode_drill,
     encode_lineage,
 )
-from e2d.interfaces import JobFailed, StoreError
-from e2d.model import EtcdStatus, EtcdVersion, JobKind
+from e2d.etcd.data.database import summarize_database
+from e2d.etcd.scratch.tools import _raise_revision
+from e2d.interfaces import JobFailed, Page, StoreError
+from e2d.model import EtcdStatus, EtcdVersion, JobKind, RestoredData
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.restoring.drill.room import RESERVE, Room
 from e2d.snapshots.restoring.drill.service import DrillService
 from e2d.snapshots.restoring.drill.trial import Drill
 from e2d.snapshots.restoring.drill.workspace import Workspace, remove_leftovers
+from e2d.snapshots.restoring.steps import database_in
 from e2d.support.jobs import JobRunner
 from tests.archive.samples import REVISION
 from tests.options import thorough
@@ -55,6 +58,9 @@ class Tools:
     hash_error: int = 0
     compactions: int = 0
     too_large: str | None = None
+    revision: int = 0
+    index: int = 0
+    content: bytes = b""
 
     async def check(self, _version: str) -> EtcdVersion:
         """Fail unless they are installed."""
@@ -62,9 +68,42 @@ class Tools:
             raise JobFailed("there is no etcdutl")
         return EtcdVersion(3, 6, 0)
 
-    async def restore(self, *_paths: str, **_options: bool) -> None:
-        """Take time."""
-        await deferLater(self.saving.clock, self.lasts)
+    async def restore(
+        self, snapshot, directory, _member=None, above_revision=None, **options
+    ) -> RestoredData:
+        """Copy the file. To raise its revision takes time."""
+        database = Path(database_in(directory))
+        database.parent.mkdir(parents=True)
+        self.content = Path(snapshot).read_bytes()
+        database.write_bytes(self.content)
+        self.revision = old = summarize_database(snapshot).revision
+        self.index = options.get("above_index", 0) + 1
+        if above_revision is not None:
+            await deferLater(self.saving.clock, self.lasts)
+            self.revision = above_revision + 1
+            _raise_revision(str(database), self.revision)
+        return RestoredData(
+            cluster_id=1, member_id=1, revision=old, first_revision=self.revision
+        )
+
+    async def nothing(self, *_arguments) -> dict:
+        """There are no alarms, and nothing to clean up."""
+        return {}
+
+    has_alarms = alarms = members = compact = defragment = close = nothing
+
+    async def page(self, *_range) -> Page:
+        """Always the same count."""
+        return Page(items=(), revision=self.revision, next_key=None, count=1)
+
+    async def snapshot(self) -> Tools:
+        """This object is the stream, too."""
+        return self
+
+    async def read(self) -> bytes:
+        """The file that was last restored."""
+        content, self.content = self.content, b""
+        return content
 
     @asynccontextmanager
     async def boot(self, _directory: str) -> AsyncIterator[Tools]:
@@ -76,8 +115,9 @@ class Tools:
         return self.too_large
 
     async def status(self) -> EtcdStatus:
-        """The member's."""
-        return await self.saving.etcd.status()
+        """The member's, with the numbers of the last restore."""
+        status = await self.saving.etcd.status()
+        return evolve(status, revision=self.revision, raft_index=self.index)
 
     async def hash_kv(self, revision: int) -> tuple[int, int]:
         """The member's, changed as the test says."""
@@ -115,6 +155,7 @@ class DrillCase(SavingCase):
             free_room=lambda: self.room,
             directory=directory,
             timeout=300,
+            quota_bytes=1 << 30,
             is_agent=self.is_agent,
         )
         self.drills = DrillService(
@@ -332,7 +373,7 @@ class SkipTests(DrillCase):
         """Without room on the disk, not even a snapshot is taken."""
         self.room = Room(disk_bytes=1 << 20, memory_bytes=None)
         self.run_for(200)
-        self.skipped("needs 384 MiB of free disk, but only 1 ")
+        self.skipped("needs 448 MiB of free disk, but only 1 ")
         self.assertEqual(self.saving.etcd.sent, 1)
 
     @thorough

@@ -1,0 +1,111 @@
+"""A defect in any step of a restore fails a drill, with etcd's real programs."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+import e2d.etcd.scratch.tools
+from e2d.interfaces import ORIGINAL, EtcdRefused, JobFailed
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.restoring.drill import trial
+from e2d.snapshots.restoring.fetching import SnapshotFetcher
+from e2d.tap.backups.building import make_drill
+from e2d.tap.backups.stores import make_store
+from tests.harness.etcds import EtcdLine
+from tests.harness.lines import newest, on_each_line
+from tests.harness.scratch import ScratchTestCase, eventually
+from tests.options import long
+from tests.simulation.changed import load_changed
+
+STEPS, LEASES = "snapshots.restoring.steps", "snapshots.restoring.leases"
+TOOLS, BUMP, INDEX = "etcd.scratch.tools", "archive.bump", "etcd.data.first_index"
+SHRINK = "await shrink(client)"
+
+LOSES_KEYS = ("number of keys", BUMP, 'append_to(b"key")', 'replace(b"key")')
+MUTANTS = [
+    ("alarms|space exceeded", STEPS, "await self.disarm(client)", "pass"),
+    ("wrong keys", STEPS, SHRINK, "await client.put(b'colour', b'red', None)"),
+    ("missing hash", STEPS, "file.write, piece", "file.write, piece[:-1]"),
+    ("wrong revision", STEPS, "=request.above_revision", "=0"),
+    ("wrong Raft index", STEPS, "=request.above_index", "=0"),
+    ("wrong leases", LEASES, "return leases", "return []"),
+    ("wrong leases", STEPS, "put_leases, database_in", "slice, database_in"),
+    ("wrong compact revision", BUMP, 'b"scheduledCompactRev"', 'b"other"'),
+    ("wrong users", BUMP, "    meta =", "    file.replace(b'authUsers')\n    meta ="),
+    ("exited", INDEX, "state | {3: index}", "state | {3: index + 1}"),
+    ("wrong .*revision", STEPS, "await self._start_on_trial(request, data)", "None"),
+    (
+        "wrong compact revision",
+        STEPS,
+        "verified=True",
+        "verified=True, above_revision=0",
+    ),
+]
+"""The words of the failure, and the edit."""
+
+
+class MutantCase(ScratchTestCase):
+    """A snapshot with history, a lease, a user and an alarm."""
+
+    timeout = 900
+
+    async def begin(self, etcd: EtcdLine) -> None:
+        """Put it into a store."""
+        self.configure(etcd, quota_backend_bytes="500000")
+        client = await self.found()
+        self.etcds.etcdctl("user", "add", "app:secret")
+        await client.put(b"leased", b"", await client.grant_lease(600))
+        await client.put(b"colour", b"green", None)
+        await client.put(b"deleted", b"", None)
+        await client.delete(b"deleted", None)
+        with self.assertRaises(EtcdRefused):
+            await client.put(b"large", bytes(600_000), None)
+        await eventually(client.alarms)
+        self.settings["snapshot"] = {"file": f"file://{self.save()}"}
+
+    async def drill(self) -> None:
+        """As an agent does, whose restore has all steps."""
+        settings, directory = self.configuration(), f"{self.root}/drill"
+        store = make_store(settings, self.pool.run)
+        fetcher = SnapshotFetcher(store, SnapshotKeys())
+        drill = make_drill(settings, store, self.pool, SnapshotKeys, directory)
+        drill = evolve(drill, is_agent=True, tools=self.tools())
+        await drill.run(fetcher, await fetcher.named(ORIGINAL), lambda _progress: None)
+
+    async def catches(self, words: str, *edit: str) -> None:
+        """The drill fails with this edit of the source."""
+        copied = (STEPS, LEASES, TOOLS, BUMP, INDEX)
+        changed = load_changed(str(edit), copied, [edit], (STEPS, TOOLS))
+        self.patch(trial, "RestoreSteps", changed[STEPS].RestoreSteps)
+        self.patch(e2d.etcd.scratch.tools, "EtcdTools", changed[TOOLS].EtcdTools)
+        with self.assertRaisesRegex(JobFailed, words, msg=edit):
+            await self.drill()
+        self.assertFalse((self.root / "drill").exists())
+
+
+class MutantTests(MutantCase):
+    """On the newest etcd."""
+
+    async def test_bump(self) -> None:
+        """Etcd would serve the data although the bump has lost its keys."""
+        await self.begin(newest())
+        await self.catches(*LOSES_KEYS)
+
+    @long
+    async def test_each_step(self) -> None:
+        """Each defect is named."""
+        await self.begin(newest())
+        for mutant in MUTANTS:
+            await self.catches(*mutant)
+
+
+@long
+@on_each_line
+class UnchangedTests(MutantCase):
+    """Without a defect."""
+
+    async def test_passes(self, etcd: EtcdLine) -> None:
+        """What etcd itself changes is no false alarm."""
+        await self.begin(etcd)
+        await self.drill()
+        self.assertFalse((self.root / "drill").exists())
