@@ -17,6 +17,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 import click
+from attrs import evolve
 
 from e2d.advice import Advice
 from e2d.cli.options import config_option
@@ -39,9 +40,10 @@ from e2d.config.loading import DEFAULT_FILE
 from e2d.config.needs import EVERYTHING, Needs
 from e2d.config.original_flags import OriginalFlags
 from e2d.config.sections.gossip import parse_ring_keys
+from e2d.config.sections.snapshot import other_scheme
 from e2d.host import host_facts, this_host
 from e2d.model.text_files import text_of
-from e2d.model.warning_codes import WarningCode
+from e2d.model.warning_codes import WarningCode, is_acknowledged
 
 if TYPE_CHECKING:
     from e2d.etcd.certs.leaves import Leaf
@@ -99,6 +101,7 @@ def check(path: str | None, *, as_json: bool) -> None:
         )
         warnings = (
             *_unacknowledged(loaded, *loaded.warnings, *exposure_warnings(loaded)),
+            *_unacknowledged(loaded, *_slash_warnings(loaded)),
             *_certificate_problems(loaded, errors=False),
             *tls_warnings,
             *snapshot_warnings(loaded),
@@ -242,8 +245,13 @@ def load_or_refuse(path: str | None, needs: Needs) -> Loaded:
 
 
 def _unacknowledged(loaded: Loaded, *warnings: Problem) -> tuple[Problem, ...]:
-    hidden = set(map(WarningCode, loaded.configuration.acknowledged))
-    return tuple(warning for warning in warnings if warning.code not in hidden)
+    acknowledged = loaded.configuration.acknowledged
+    return tuple(
+        warning
+        for warning in warnings
+        if warning.code is None
+        or not is_acknowledged(warning.code.value, str(warning), acknowledged)
+    )
 
 
 def _print_warnings(notice: str, warnings: tuple[Problem, ...]) -> None:
@@ -296,6 +304,29 @@ def snapshot_warnings(loaded: Loaded) -> tuple[Problem, ...]:
     except StoreError as error:
         problems = (str(error),)
     return tuple(_problem(loaded, "snapshot", message) for message in problems)
+
+
+def _slash_warnings(loaded: Loaded) -> Iterator[Problem]:
+    """Say where the backups go if a store's URL may also name Go e2d's snapshot."""
+    snapshot = loaded.configuration.snapshot
+    urls = {"snapshot.file": snapshot.file, "snapshot.copy.file": snapshot.copy.file}
+    for key, url in urls.items():
+        if url is None or url.endswith("/") or other_scheme(url):
+            continue
+        from e2d.interfaces import StoreError
+        from e2d.tap.backups.stores import folder_url
+
+        try:
+            folder = folder_url(url)
+        except (StoreError, ImportError, OSError) as error:
+            where = f"e2d cannot tell here where the backups go: {error}"
+            remedy = ""
+        else:
+            where = f"on this machine the backups go to {folder}"
+            remedy = "write that URL, unless Go e2d's snapshot may have to be restored"
+        message = f"`{key}` has no final slash, and {where}"
+        problem = _problem(loaded, key, message, remedy)
+        yield evolve(problem, code=WarningCode.CONFIGURATION)
 
 
 def _hook_warnings(loaded: Loaded) -> Iterator[Problem]:

@@ -117,15 +117,17 @@ class Configuration:
         "acknowledged",
         ListOf(
             item=Text(
-                words=f"a warning about settings ({', '.join(sorted(STANDING))})",
-                pattern="|".join(sorted(STANDING)),
+                words=f"a warning about settings ({', '.join(sorted(STANDING))}),"
+                " optionally with a space and some of its words",
+                pattern=f"({'|'.join(sorted(STANDING))})(:? .*[A-Za-z0-9].*)?",
             ),
             what="codes",
         ),
         default=(),
         about="Warnings about settings that you have chosen to live with, such as "
-        "`E2D-W53`. The status leaves them out, but never a failure. A reload applies "
-        "changes.",
+        "`E2D-W53` for all with that code, or `E2D-W33 gossip is not encrypted` for "
+        "those that contain these words. The status leaves them out, but never a "
+        "failure. A reload applies changes.",
     )
     cluster_name: str = derived_key(
         "cluster.name",

@@ -1,5 +1,6 @@
 """The codes of warnings. Each has a page in ``docs/runbook``."""
 
+from collections.abc import Iterable
 from enum import Enum
 
 
@@ -51,3 +52,12 @@ STANDING = {
     WarningCode.APPEND_ONLY.value,
 }
 """Warnings about settings and versions, which may stand for months."""
+
+
+def is_acknowledged(code: str, text: str, acknowledged: Iterable[str]) -> bool:
+    """Whether an entry has a warning's code, and no words or a part of its text."""
+    entries = (entry.replace("`", "").partition(" ") for entry in acknowledged)
+    return any(
+        listed.removesuffix(":") == code and words.strip() in text.replace("`", "")
+        for listed, _, words in entries
+    )

@@ -11,15 +11,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from e2d.config.configuration import Configuration
 from e2d.config.endpoints import is_loopback
+from e2d.config.keys import BETA
 from e2d.config.loading import Loaded
 from e2d.config.problems import Problem
+from e2d.config.sections.recovery import RecoveryMode
+from e2d.config.sections.snapshot import Retention
 from e2d.model.warning_codes import WarningCode
 from e2d.support.secret_files import misread_file_warnings, secret_file_warnings
 
 
 def exposure_warnings(loaded: Loaded) -> Iterator[Problem]:
-    """Find ports without TLS, plain backups, and unsafe files with secrets. Blocks."""
+    """Find open ports, weak backups, risky restores, and unsafe secrets. Blocks."""
     node = loaded.configuration
     problem = partial(Problem, source=loaded.source, place=None, key="")
     listeners = (node.client.listen, node.peer.listen)
@@ -40,7 +44,63 @@ def exposure_warnings(loaded: Loaded) -> Iterator[Problem]:
             suggestion="switch encryption on, or acknowledge this warning",
             code=WarningCode.NOT_ENCRYPTED,
         )
+    for key, message, suggestion in (*_old_defaults(node), *_second_clusters(node)):
+        yield problem(
+            key=key,
+            message=message,
+            suggestion=suggestion,
+            code=WarningCode.CONFIGURATION,
+        )
     for line in secret_file_warnings(loaded):
         yield problem(message=line, code=WarningCode.READABLE_SECRET)
     for line in misread_file_warnings(node):
         yield problem(message=line)
+
+
+def _old_defaults(node: Configuration) -> Iterator[tuple[str, str, str]]:
+    """Yield the key, message and remedy if the backups have Go e2d's defaults."""
+    snapshot = node.snapshot
+    if node.api_version == BETA or snapshot.file is None:
+        return
+    effects = {
+        "no older snapshots": snapshot.retention
+        == Retention(last=1, hourly=0, daily=0),
+        "no change log": not snapshot.continuous.enabled,
+        "no drills": not snapshot.drill.enabled,
+    }
+    if lacking := [effect for effect, applies in effects.items() if applies]:
+        yield (
+            "apiVersion",
+            f"the backups have Go e2d's defaults: {', '.join(lacking)}",
+            f"put `apiVersion: {BETA}` into the configuration file and restart e2d,"
+            " which also switches on compaction and defragmentation",
+        )
+
+
+def _second_clusters(node: Configuration) -> Iterator[tuple[str, str, str]]:
+    """Yield the key, message and remedy of each setting that risks a second cluster."""
+    recovery = node.recovery
+    has_store = node.snapshot.file is not None
+    from_survivors = recovery.mode is RecoveryMode.SURVIVOR
+    from_backups = recovery.mode is RecoveryMode.SNAPSHOT and has_store
+    if recovery.after is not None and (from_survivors or from_backups):
+        yield (
+            "recovery.after",
+            "`recovery.after` can restore a second cluster beside one that is only cut"
+            " off",
+            "remove it, or acknowledge this warning",
+        )
+    if from_survivors and not has_store:
+        yield (
+            "recovery.mode",
+            "without a snapshot store, survivor mode cannot notice that a majority"
+            " which is reported as gone still serves",
+            "set `snapshot.file`",
+        )
+    if node.discovery.type == "aws/tags" and node.discovery.is_asked and not has_store:
+        yield (
+            "discovery.type",
+            "`aws/tags` lists no stopped instances, so without a snapshot store new"
+            " ones create an empty cluster beside a stopped one",
+            "set `snapshot.file`",
+        )

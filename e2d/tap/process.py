@@ -24,7 +24,7 @@ from e2d.config.sections.hooks import Hook
 from e2d.etcd.client.access import password_file_warnings
 from e2d.interfaces import Command, IDaemonReactor, IDaemonView, IFeature
 from e2d.model import NodeKeys
-from e2d.model.warning_codes import WarningCode
+from e2d.model.warning_codes import WarningCode, is_acknowledged
 from e2d.status.report import NodeReport, OtherNode
 from e2d.status.warnings import StatusWarning, choices, coded
 from e2d.support.exposure import exposure_warnings
@@ -246,7 +246,12 @@ class BaseComposition:
     def shows(self, warning: StatusWarning) -> bool:
         """Whether to show a warning: the configuration has not acknowledged it."""
         acknowledged = self._loaded.configuration.acknowledged
-        return not (warning.is_choice and warning.code.value in acknowledged)
+        return not (
+            warning.is_choice
+            and is_acknowledged(
+                warning.code.value, warning.published().message, acknowledged
+            )
+        )
 
     def warnings(self) -> tuple[StatusWarning, ...]:
         """

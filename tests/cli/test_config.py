@@ -23,6 +23,8 @@ from e2d.discovery import host
 from simulation.certificates import TestAuthority
 
 _EXPLICIT = "clientAddr: 127.0.0.1:1\npeerAddr: 127.0.0.1:2\n"
+_BETA = "apiVersion: e2d.crit.sh/v1beta1\n"
+_STORE = "snapshot: {file: file:///x/}\n"
 
 
 def _runner() -> CliRunner:
@@ -84,13 +86,75 @@ class ConfigTests(SynchronousTestCase):
         for code, text in (
             ("E2D-W53", "clientAddr: 10.0.0.1:1\npeerAddr: 127.0.0.1:2\n"),
             ("E2D-W53", "clientAddr: 127.0.0.1:1\npeerAddr: 10.0.0.1:2\n"),
-            ("E2D-W54", _EXPLICIT + "snapshot: {file: file:///x/}\n"),
+            ("E2D-W54", _BETA + _EXPLICIT + _STORE),
         ):
             result = self.run_config("check", "-c", "-", text=text)
             self.assertRegex(result.stderr, rf"^warning: .*\({code}\)\n$")
             chosen = f"{text}acknowledged: [{code}]"
             result = self.run_config("check", "-c", "-", text=chosen)
             self.assertEqual((result.stdout, result.stderr), ("ok\n", ""))
+
+    def warned(self, text: str) -> str:
+        """The warnings about a configuration that can be used."""
+        result = self.run_config("check", "-c", "-", text=_EXPLICIT + text)
+        self.assertEqual((result.stdout, result.exit_code), ("ok\n", 0), result.stderr)
+        return result.stderr
+
+    def test_old_defaults(self) -> None:
+        """The warning names what the backups lack, and the line that ends it."""
+        self.assertRegex(self.warned(_STORE), f"older.*log.*drills.*{_BETA.strip()}")
+        self.assertNotIn("apiVersion", self.warned(_BETA + _STORE))
+
+    def test_old_defaults_replaced(self) -> None:
+        """An old file can switch each feature on by its key."""
+        keys = "file: file:///x/, retention: {daily: 3}, continuous: {enabled: true}"
+        self.assertIn("defaults: no drills;", self.warned(f"snapshot: {{{keys}}}"))
+        whole = f"snapshot: {{{keys}, drill: {{enabled: true}}}}"
+        self.assertNotIn("apiVersion", self.warned(whole))
+
+    def test_no_final_slash(self) -> None:
+        """The warning names the folder, whose URL gets no warning."""
+        root = Path(self.mktemp()).absolute()
+        for name in ("there", "both", "both.e2d"):
+            (root / name).mkdir(parents=True)
+        space = "https://nyc3.digitaloceanspaces.com/b/a"
+        for url, folder in (
+            (f"file://{root}/there", f"file://{root}/there/"),
+            (f"file://{root}/both", f"file://{root}/both.e2d/"),
+            (f"file://{root}/missing", f"file://{root}/missing.e2d/"),
+            ("s3://b/a", "s3://b/a.e2d/"),
+            ("s3://b", "s3://b/etcd.snapshot.e2d/"),
+            (space, f"{space}.e2d/"),
+        ):
+            self.assertIn(f" {folder};", self.warned(f"snapshot: {{file: '{url}'}}"))
+            self.assertNotIn("final", self.warned(f"snapshot: {{file: '{folder}'}}"))
+
+    def test_unknown_folder(self) -> None:
+        """No folder is named for a path that cannot be examined, here the copy's."""
+        loop = Path(self.mktemp()).absolute()
+        loop.symlink_to(loop)
+        text = f"snapshot: {{file: 'file:///x/', copy: {{file: 'file://{loop}'}}}}"
+        self.assertRegex(self.warned(text), "snapshot.copy.file.*cannot tell")
+
+    def test_second_cluster(self) -> None:
+        """Settings that risk one get a warning, but only where they have an effect."""
+        self.assertIn("second", self.warned(_STORE + "recovery: {after: 1h}"))
+        manual = "recovery: {after: 1h, mode: manual}"
+        self.assertNotIn("second", self.warned(_STORE + manual))
+        for text in (
+            "recovery: {mode: survivor}",
+            "discovery: {type: aws/tags, matches: {a: b}}",
+        ):
+            self.assertIn("snapshot store", self.warned(text))
+            self.assertNotIn("snapshot store", self.warned(_STORE + text))
+
+    def test_acknowledged_alone(self) -> None:
+        """Words hide one warning of their code; the code alone hides all."""
+        text = "unsafeNoFsync: true\nmembership: {spares: 2}\nacknowledged: "
+        for entry in ("E2D-W33 unsafeNoFsync is on", "'E2D-W33: `unsafeNoFsync`'"):
+            self.assertRegex(self.warned(f"{text}[{entry}]"), "^.*spares.*\n$")
+        self.assertIn("NoFsync", self.warned(text + "[E2D-W34 unsafeNoFsync]"))
+        self.assertEqual(self.warned(text + "[E2D-W33]"), "")
 
     def test_failure_is_not_acknowledged(self) -> None:
         """The error lists the codes that can be."""

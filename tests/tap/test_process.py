@@ -47,4 +47,5 @@ class ReloadTests(SynchronousTestCase):
         function(result)
         codes = [warning.code for warning in composition.warnings()]
         self.assertIn(WarningCode.NOT_ENCRYPTED, codes)
+        self.assertIn("apiVersion", str(composition.warnings()))
         self.assertNotIn("hangs", str(composition.warnings()))

@@ -152,6 +152,18 @@ def _canonical_location(configuration: Configuration, url: str) -> str:
     return url.rstrip("/") + "/"
 
 
+def folder_url(url: str) -> str:
+    """The URL of the folder with a built-in store's backups. Blocks."""
+    if url.startswith("file://"):
+        with suppress(FileNotFoundError, NotADirectoryError):
+            os.stat(url.removeprefix("file://"))  # a hidden directory is not missing
+        return f"file://{_paths_of(url)[0]}/"
+    from e2d.snapshots.stores.s3.client import S3Location
+
+    place = S3Location.from_url(url, CopyS3Options())
+    return f"{place.endpoint or 's3:/'}/{place.bucket}/{place.prefix}"
+
+
 def unmounted(url: str) -> str | None:
     """The reason to think that a ``file://`` store is not mounted, if any. Blocks."""
     path = url.removeprefix("file://")

@@ -34,6 +34,8 @@ class AcknowledgedTests(DaemonTestCase):
 
         secret.chmod(0o600)
         reload("E2D-W55")
+        reload("power cut", acknowledged=["E2D-W33 unsafeNoFsync"])
+        self.assertIn("passphraseFile", warnings())
         codes = ["E2D-W33", "E2D-W34"]
         reload("NoFsync", acknowledged=codes, snapshot={**store, "encryption": True})
         self.assertIn("applies once you restart e2d", warnings())
