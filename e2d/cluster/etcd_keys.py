@@ -54,6 +54,12 @@ _DEPARTED = b"/.e2d/departed/"
 LEADER_SUFFIX = b"/leader"
 """The end of the leased key in which Patroni names its primary."""
 
+KUBERNETES_MARKERS = (
+    b"/registry/namespaces/kube-system",
+    b"/kubernetes.io/namespaces/kube-system",
+)
+"""A key that each API server creates, below the usual prefix and OpenShift's."""
+
 VOLATILE = b"/_e2d/"
 VOLATILE_END = b"/_e2d0"
 """
@@ -226,6 +232,8 @@ class ClusterKeys:
         from, if known.
     :param tokens_hang_since: the time of the restore, if it did not raise the Raft
         index and authentication is on. `read_keys` cannot know that.
+    :param kubernetes_restored_at: the time of the restore, if Kubernetes uses the data.
+        `read_keys` cannot know that either.
     :param size: the target number of voters; None if it has not been written yet.
     :param change: the membership change under way and the node that makes it, in a
         line; None if there is none.
@@ -246,6 +254,7 @@ class ClusterKeys:
     restored: ClusterID | None = None
     restored_as_of: datetime | None = None
     tokens_hang_since: datetime | None = field(default=None, eq=False)
+    kubernetes_restored_at: datetime | None = field(default=None, eq=False)
     size: SizeInForce | None = None
     change: str | None = None
     joining: JoiningRecord | None = None

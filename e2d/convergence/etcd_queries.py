@@ -14,6 +14,7 @@ answers the query for its status alone, so a denial of that proves nothing.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from typing import TypeVar
 
@@ -23,6 +24,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.cluster.etcd_keys import (
+    KUBERNETES_MARKERS,
     LINEAGE,
     PREFIX,
     RANGE_END,
@@ -107,6 +109,7 @@ class EtcdQueries:
     _clock: IReactorTime
     _client: IEtcdClient
     _peers: IEtcdPeers
+    _kubernetes_restored_at: dict[ClusterID, datetime | None] = field(factory=dict)
     _hang_since: dict[ClusterID, datetime | None] = field(factory=dict)
 
     async def ask(self, other_urls: Sequence[Sequence[str]] = ()) -> Answers:
@@ -137,6 +140,7 @@ class EtcdQueries:
         own_status = None if isinstance(status, EtcdError) else status
         if own_status is not None and isinstance(keys, ClusterKeys):
             keys = await self._with_old_tokens(keys, own_status)
+            keys = await self._with_kubernetes(keys, own_status.cluster_id)
         unproved = None
         if own_status is not None and isinstance(members, EtcdUnavailable):
             unproved = await self._within_limit(self._client.members_serializable())
@@ -207,6 +211,25 @@ class EtcdQueries:
         has_logins = await self._client.auth_enabled()
         marker = await self._client.get(VOLATILE_MARKER) if has_logins else None
         self._hang_since[cluster] = read_restore_time(marker.value) if marker else None
+
+    async def _with_kubernetes(
+        self, keys: ClusterKeys, cluster: ClusterID
+    ) -> ClusterKeys:
+        """Add ``kubernetes_restored_at`` to the keys, asking once for each restore."""
+        known = self._kubernetes_restored_at
+        if keys.restored == cluster and cluster not in known:
+            await self._within_limit(self._ask_about_kubernetes(cluster))
+        at = known.get(cluster)
+        return keys if at is None else evolve(keys, kubernetes_restored_at=at)
+
+    async def _ask_about_kubernetes(self, cluster: ClusterID) -> None:
+        marker = None
+        with suppress(EtcdDenied):  # etcd would log each further attempt
+            for key in KUBERNETES_MARKERS:
+                if await self._client.get(key) is not None:
+                    marker = await self._client.get(VOLATILE_MARKER)
+        at = read_restore_time(marker.value) if marker else None
+        self._kubernetes_restored_at[cluster] = at
 
     async def received_bytes(
         self, leader: MemberID, members: Sequence[EtcdMember]

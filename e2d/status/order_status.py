@@ -39,6 +39,7 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
         generation=None if keys is None else keys.generation,
         as_of=None if keys is None else keys.restored_as_of,
         old_tokens_may_hang=old_tokens_may_hang(situation),
+        kubernetes_restored=kubernetes_restored(situation),
         committed=view.committed_generation or None,
         restores=restores,
         two_clusters=two_clusters(situation) is not None
@@ -62,6 +63,13 @@ def old_tokens_may_hang(situation: Situation) -> bool:
     if keys is None or keys.tokens_hang_since is None:
         return False
     return situation.observation.now_at - keys.tokens_hang_since < timedelta(days=1)
+
+
+def kubernetes_restored(situation: Situation) -> bool:
+    """Whether the data of Kubernetes was restored in the last day."""
+    keys = situation.observation.keys
+    at = None if keys is None else keys.kubernetes_restored_at
+    return at is not None and situation.observation.now_at - at < timedelta(days=1)
 
 
 def recovery_warnings(

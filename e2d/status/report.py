@@ -367,6 +367,7 @@ class RecoveryReport:
     :param old_tokens_may_hang: whether an older e2d made the last restore, so that etcd
         may never answer a client that logged in before it. False after a day, and
         without authentication.
+    :param kubernetes_restored: whether data of Kubernetes was restored in the last day.
     """
 
     generation: int | None = None
@@ -381,6 +382,7 @@ class RecoveryReport:
     remedy: str | None = None
     as_of: datetime | None = None
     old_tokens_may_hang: bool = False
+    kubernetes_restored: bool = False
 
 
 @frozen(kw_only=True)

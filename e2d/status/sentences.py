@@ -256,6 +256,13 @@ RESTART_CLIENTS = (
 )
 """The advice after a restore that did not raise the Raft index."""
 
+CHECK_PODS = (
+    "Kubernetes may have gone back, but its volumes have not. Unless you stopped it for"
+    " the restore, check for pods and Jobs that run twice, and restart its API servers,"
+    " controllers and kubelets"
+)
+"""See Note [Pods twice] in ``e2d/cli/backups/applications.py``."""
+
 
 def restored_rows(status: Status) -> Iterator[str]:
     """
@@ -267,6 +274,8 @@ def restored_rows(status: Status) -> Iterator[str]:
         yield f"{restored}. {restore_loss(recovery.as_of)}"
     if recovery.old_tokens_may_hang:
         yield f"e2d 1.2 or older made that restore. {RESTART_CLIENTS}"
+    if recovery.kubernetes_restored:
+        yield CHECK_PODS
 
 
 def restore_loss(as_of: datetime | None) -> str:

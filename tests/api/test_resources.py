@@ -116,6 +116,7 @@ class ReadsTests(ReadsCase):
                     "by",
                     "committed",
                     "generation",
+                    "kubernetes_restored",
                     "old_tokens_may_hang",
                     "order",
                     "order_id",

@@ -327,7 +327,7 @@ class LoginClient(HurtClient):
         return True
 
 
-class OldTokenTests(AskingCase):
+class RestoredTests(AskingCase):
     """A cluster that was restored at a low Raft index."""
 
     def setUp(self) -> None:
@@ -348,3 +348,13 @@ class OldTokenTests(AskingCase):
         queries = self.make_queries(client, self.peers)
         times = [str(self.asked(queries).keys.tokens_hang_since) for _ in range(2)]
         self.assertEqual((times, client.probes), (["2026-05-04 03:02:01+00:00"] * 2, 1))
+
+    def test_without_kubernetes(self) -> None:
+        """Other data needs no advice about pods."""
+        self.assertIsNone(self.asked().keys.kubernetes_restored_at)
+
+    def test_with_kubernetes(self) -> None:
+        """The time of the restore is known."""
+        self.put(b"/registry/namespaces/kube-system", b"")
+        at = self.asked().keys.kubernetes_restored_at
+        self.assertEqual(str(at), "2026-05-04 03:02:01+00:00")

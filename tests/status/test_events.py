@@ -466,6 +466,15 @@ class TroubleTests(EventCase):
         since = WELL.now_at - timedelta(days=1)
         self.assertNotIn("password", self.restored(tokens_hang_since=since))
 
+    def test_kubernetes_restored(self) -> None:
+        """The event warns of pods that run twice."""
+        self.assertIn("pods", self.restored(kubernetes_restored_at=WELL.now_at))
+
+    def test_kubernetes_restored_a_day_ago(self) -> None:
+        """That advice has ended."""
+        at = WELL.now_at - timedelta(days=1)
+        self.assertNotIn("pods", self.restored(kubernetes_restored_at=at))
+
     def test_restored_above_old_tokens(self) -> None:
         """No client needs a restart."""
         self.assertRegex(self.restored(), "may be lost.$")

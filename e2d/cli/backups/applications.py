@@ -10,6 +10,7 @@ at once, perhaps on another node.
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from typing import BinaryIO
 
 from attrs import frozen
@@ -58,6 +59,13 @@ def applications_in(file: BinaryIO) -> Applications:
 def has_kubernetes(file: BinaryIO) -> bool | None:
     """Whether an API server has used a database; None if it is unreadable. Blocks."""
     return _has_key(file, b"/" + MARKER)
+
+
+def member_has_kubernetes(data_dir: str) -> bool | None:
+    """Apply `has_kubernetes` to the database in a data directory, if any. Blocks."""
+    with suppress(OSError), open(f"{data_dir}/member/snap/db", "rb") as file:
+        return has_kubernetes(file)
+    return None
 
 
 def _has_key(file: BinaryIO, ending: bytes) -> bool | None:

@@ -159,6 +159,8 @@ def recover(
 
     async def give(daemon: DaemonClient) -> Document:
         preview = await daemon.recover("recover/preview", body)
+        if preview.action not in _ACCEPTED_MESSAGES:
+            preview = preview.with_lines(await _precautions(daemon, preview))
         harmless = stop and not options.dry_run
         if not harmless and not options.confirm(preview):
             return preview.sent
@@ -172,6 +174,24 @@ def recover(
         # That command prints the steps, and makes its advice from these words.
         sys.argv[1:] = ["snapshot", "restore", "-c", agent.config]
         click.get_current_context().find_root().command.main()
+
+
+async def _precautions(daemon: DaemonClient, preview: RecoveryAnswer) -> list[str]:
+    """Say what to stop first, unless this node's data shows no Kubernetes."""
+    from e2d.cli.backups import applications
+    from e2d.tap.threads import SnapshotThreads
+
+    data_dir = (await daemon.status()).node.data_dir
+    pool = SnapshotThreads(daemon.reactor)
+    pool.threads.start()
+    try:
+        found = await pool.run(partial(applications.member_has_kubernetes, data_dir))
+    finally:
+        pool.stop()
+    lines = applications.preview_lines(applications.Applications(found))
+    if found and preview.action == "survivors":
+        return ["The following applies if any writes are lost.", *lines]
+    return lines
 
 
 _ACCEPTED_MESSAGES = {

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from functools import partial
 from typing import BinaryIO
 
@@ -13,7 +12,12 @@ from attrs import evolve, frozen
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError
-from e2d.cli.backups.applications import Applications, has_kubernetes, preview_lines
+from e2d.cli.backups.applications import (
+    Applications,
+    has_kubernetes,
+    member_has_kubernetes,
+    preview_lines,
+)
 from e2d.cli.backups.output import progress_bar
 from e2d.cluster.wording import list_names
 from e2d.config.configuration import Configuration
@@ -54,9 +58,7 @@ async def describe_clients(
     auth = None if backup.manifest is None else backup.manifest.auth
     lines = []
     database = f"{configuration.data_dir}/member/snap/db"
-    kubernetes = None
-    with suppress(OSError), open(database, "rb") as file:
-        kubernetes = await pool.run(partial(has_kubernetes, file))
+    kubernetes = await pool.run(partial(member_has_kubernetes, configuration.data_dir))
     client = make_client(configuration, pool)
     current = None
     folder = None

@@ -29,7 +29,7 @@ from e2d.model import (
 )
 from e2d.model.etcd import endpoints_of
 from e2d.model.maintenance import DefragRequest
-from e2d.status.order_status import old_tokens_may_hang
+from e2d.status.order_status import kubernetes_restored, old_tokens_may_hang
 from e2d.status.report import PlanReport
 from e2d.status.verdict import BackupVerdict
 from e2d.status.warnings import StatusWarning
@@ -53,6 +53,7 @@ class ClusterSummary:
     :param restored_here: whether this node restored the cluster from a backup or from a
         surviving member's data.
     :param old_tokens_may_hang: as in `e2d.status.report.RecoveryReport`.
+    :param kubernetes_restored: likewise.
     :param full: whether the alarm NOSPACE is raised; None if that is not known.
     :param keys: e2d's own keys in etcd; None if they are not known.
     :param restart: the record of rolling restarts; None if it is not known.
@@ -68,6 +69,7 @@ class ClusterSummary:
     down: frozenset[MemberID] = frozenset()
     restored_here: bool = False
     old_tokens_may_hang: bool = False
+    kubernetes_restored: bool = False
     full: bool | None = None
     keys: ClusterKeys | None = None
     restart: RestartRecord | None = None
@@ -194,6 +196,7 @@ def _cluster(situation: Situation) -> ClusterSummary | None:
         ),
         restored_here=restored_here,
         old_tokens_may_hang=old_tokens_may_hang(situation),
+        kubernetes_restored=kubernetes_restored(situation),
         full=None
         if observation.alarms is None
         else bool(observation.alarmed(Alarm.NO_SPACE)),

@@ -171,6 +171,18 @@ class PreviewTests(RestoreTestCase):
 class WithDaemonTests(RestoreTestCase):
     """The daemon takes the order."""
 
+    def test_kubernetes(self) -> None:
+        """``e2d recover`` warns of pods beforehand, and the status afterwards."""
+        _, node = self.alone(recovery={"mode": "manual"})
+        node.etcdctl("put", "/registry/namespaces/kube-system", "x")
+        command(node, "snapshot", "save")
+        self.assertNotIn("Kubernetes", node.e2d("status").out)
+        lose(node)
+        node.start()
+        await_code(node, "E2D-H23")
+        self.assertIn("pod runs twice", command(node, "recover", "--now", "--yes").err)
+        self.assertIn("Kubernetes", node.e2d("status").out)
+
     @long
     def test_stopped(self) -> None:
         """E2D-W24: the status shows the job, and ``--stop`` leaves all as it was."""
