@@ -43,14 +43,15 @@ class InitTests(SynchronousTestCase):
         arguments = [*words.split(), "--out-dir", str(self.out)]
         return CliRunner().invoke(init, arguments, catch_exceptions=False)
 
-    def written(self, words="", change=str):
+    def written(self, words="", change=str, warned: tuple[str, ...] = ()):
         """The configuration that it writes, which has no warning."""
         self.out /= "next"
         done = self.init(words)
         self.assertEqual(done.exit_code, 0, done.output)
         text = change((self.out / "node/e2d.yaml").read_text())
         loaded = load(text, source="", host=host_facts("10.0.0.1"), directory="/x")
-        self.assertEqual([*loaded.warnings, *exposure_warnings(loaded)], [])
+        warnings = [*loaded.warnings, *exposure_warnings(loaded)]
+        self.assertEqual(tuple(warning.key for warning in warnings), warned)
         return loaded.configuration
 
     def contents(self):
@@ -135,7 +136,9 @@ class InitTests(SynchronousTestCase):
             ("exec=/bin/peers", "command", ("/bin/peers",)),
             ("file=/srv/peers", "file", "/srv/peers"),
         ):
-            node = self.written(f"--size 5 --discovery {option}")
+            # Without a store, aws/tags can overlook a stopped cluster.
+            warned = ("discovery.type",) if option.startswith("aws/tags") else ()
+            node = self.written(f"--size 5 --discovery {option}", warned=warned)
             self.assertEqual(getattr(node.discovery, key), value)
 
     def test_wrong_usage(self):
