@@ -225,6 +225,11 @@ class IOldVersions(Interface):
     ``versions()`` returns this interface.
     """
 
+    manual_way_back: str | None = Attribute(
+        "How an operator restores old versions, once a listing has shown that e2d"
+        " cannot; else None. Only the names in such a listing are in order."
+    )
+
     async def page(
         prefix: str, after: tuple[str, str | None], limit: int
     ) -> VersionPage:

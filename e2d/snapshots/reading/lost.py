@@ -193,7 +193,7 @@ async def _in_later_folders(
     ):  # the cluster may be idle
         since = heartbeat.written_at - _CLOCK_SKEW
         saved = {later: last for later, last in saved.items() if last.made_at > since}
-    return _way_back(store, saved)
+    return _way_back(store, versions, saved)
 
 
 async def _in_old_versions(store: ISnapshotStore) -> Elsewhere:
@@ -211,18 +211,21 @@ async def _in_old_versions(store: ISnapshotStore) -> Elsewhere:
         for folder in folders[-MAX_WATCHED:]
         if (last := await _last_snapshot(store.url, versions, folder))
     }
-    return _way_back(store, saved)
+    return _way_back(store, versions, saved)
 
 
 def _way_back(
-    store: ISnapshotStore, saved: Mapping[ClusterFolder, ObjectVersion]
+    store: ISnapshotStore,
+    versions: IOldVersions,
+    saved: Mapping[ClusterFolder, ObjectVersion],
 ) -> Elsewhere:
     if not saved:
         return Elsewhere()
     command = undelete(store.url, max(last.made_at for last in saved.values()))
+    way = Advice("to bring deleted backups back, run ", command)
     return Elsewhere(
         places=("the bucket's old versions",),
-        ways=(Advice("to bring deleted backups back, run ", command),),
+        ways=(versions.manual_way_back or way,),
         folders=tuple(saved),
     )
 
@@ -234,7 +237,8 @@ async def _last_snapshot(
     past = StoreAsOf(url, versions, _ALWAYS)
     named = last = None
     with suppress(StoreError):  # the heartbeat only shortens the listing
-        named = await BackupStore(past).named_by_heartbeat(folder)
+        if not versions.manual_way_back:
+            named = await BackupStore(past).named_by_heartbeat(folder)
     for after in dict.fromkeys((named or "", "")):
         async for version in past.existing(f"{folder}/0", after):
             if version.name.endswith(SNAPSHOT_SUFFIX):

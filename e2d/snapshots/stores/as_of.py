@@ -62,6 +62,8 @@ async def store_as_of_time(
             f"{store.url} has no old versions of backups: --store-as-of needs an S3"
             " bucket with versioning, whose versions have not expired"
         )
+    if way := versions.manual_way_back:
+        raise StoreError(f"--store-as-of cannot read {store.url}; " + way)
     past = StoreAsOf(store.url, versions, period)
     saved = []
     for folder in folders:

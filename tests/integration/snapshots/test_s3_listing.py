@@ -32,19 +32,28 @@ class Bucket(ThreadingHTTPServer):
     :ivar refusals: the status and the code, by a method or by a prefix that is listed.
     :ivar most: how many keys it lists at once.
     :ivar starts: whether it knows ``start-after``.
+    :ivar tokens: whether it gives continuation tokens.
+    :ivar markers: whether it knows ``marker``.
     """
 
     def __init__(self, store: CrowdedStore) -> None:
         super().__init__(("127.0.0.1", 0), Exchange)
         self.store, self.most, self.starts = store, 1000, True
+        self.tokens = self.markers = True
         self.refusals: dict[str, tuple[int, str]] = {}
         self.requests: list[str] = []
         self.listed = 0
 
+    def versions(self, _query: dict[str, str]) -> bytes | None:
+        """It has no answer to ListObjectVersions."""
+        return None
+
     def listing(self, query: dict[str, str]) -> str:
-        """The answer to ListObjectsV2."""
+        """The answer to ListObjects or ListObjectsV2."""
         prefix, most = query["prefix"], min(self.most, int(query["max-keys"]))
         start = query.get("start-after", "") if self.starts else ""
+        if self.markers and "list-type" not in query:
+            start = query.get("marker", "")
         after = max(query.get("continuation-token", start), prefix[:-1])
         names = (each for each in self.store.names_after(after) if each >= prefix)
         found = list(islice(takewhile(lambda n: n.startswith(prefix), names), most + 1))
@@ -55,7 +64,7 @@ class Bucket(ThreadingHTTPServer):
         ]
         if len(found) > most:
             token = f"<NextContinuationToken>{found[most - 1]}</NextContinuationToken>"
-            parts.append(f"<IsTruncated>true</IsTruncated>{token}")
+            parts.append(f"<IsTruncated>true</IsTruncated>{token * self.tokens}")
         return f"<ListBucketResult><Name>b</Name>{''.join(parts)}</ListBucketResult>"
 
 
@@ -72,7 +81,9 @@ class Exchange(BaseHTTPRequestHandler):
         bucket.requests.append(self.command)
         refusal = bucket.refusals.get(query.get("prefix", self.command))
         status, body = 200, bucket.store.content.get(key)
-        if "list-type" in query:
+        if "versions" in query:
+            body = bucket.versions(query)
+        elif "prefix" in query:
             body = bucket.listing(query).encode()
         if refusal or body is None:
             status, code = refusal or (404, "NoSuchKey")
@@ -89,10 +100,10 @@ class Exchange(BaseHTTPRequestHandler):
 class BucketCase(SynchronousTestCase):
     """Starts the server."""
 
-    def serve(self, store: CrowdedStore) -> None:
+    def serve(self, store: CrowdedStore, kind: type[Bucket] = Bucket) -> None:
         """Serve these objects."""
         self.patch(os, "environ", {**os.environ, **CREDENTIALS})
-        self.bucket = Bucket(store)
+        self.bucket = kind(store)
         Thread(target=self.bucket.serve_forever, args=(0.02,), daemon=True).start()
         self.addCleanup(self.bucket.server_close)
         self.addCleanup(self.bucket.shutdown)
@@ -120,6 +131,13 @@ class MillionTests(BucketCase, test_listing.CrowdedCase):
         answer, _ = self.successResultOf(StoreSurvey(self.open(), SnapshotKeys()).run())
         self.assertEqual(answer.newest.source.name, str(self.newest))
         self.assertEqual((len(self.bucket.requests), self.bucket.listed), (8, 1003))
+
+    def test_newest_without_tokens(self) -> None:
+        """A server that cannot page ListObjectsV2 at most doubles the requests."""
+        self.bucket.tokens = self.bucket.starts = False
+        answer, _ = self.successResultOf(StoreSurvey(self.open(), SnapshotKeys()).run())
+        self.assertEqual(answer.newest.source.name, str(self.newest))
+        self.assertLess(len(self.bucket.requests), 16)
 
     def test_denied(self) -> None:
         """Without the right to remove, retention lists a page and tries three times."""
@@ -191,6 +209,25 @@ class HabitTests(BucketCase):
         page = self.successResultOf(self.open().objects_after("c", 4))
         self.assertEqual([each.name for each in page.objects], ["d", "e", "f"])
         self.assertTrue(page.more)
+
+    def test_no_tokens(self) -> None:
+        """Without continuation tokens, each object is still listed once."""
+        self.content |= {f"p/{name}": b"" for name in "abcdefg"}
+        self.bucket.most, self.bucket.tokens, self.bucket.starts = 2, False, False
+        self.assertEqual(self.names("/p/"), list("abcdefg"))
+        page = self.successResultOf(self.open("/p/").objects_after("d", 9))
+        self.assertEqual([found.name for found in page.objects], list("efg"))
+
+    def test_no_way_to_continue(self) -> None:
+        """A listing that repeats a page, or stops at an empty one, is an error."""
+        self.content |= dict.fromkeys("abc", b"")
+        self.bucket.tokens = self.bucket.markers = False
+        for most in (2, 0):
+            self.bucket.most = most
+            failure = self.failureResultOf(self.open().objects(), StoreError)
+            self.assertIn("check the S3 service", str(failure.value))
+        self.content["p//e/literal"] = b""
+        self.assertRaises(StoreError, self.open, "/p//e/")
 
     def test_literal(self) -> None:
         """Objects under a path as it was written stay in use, if there are any."""

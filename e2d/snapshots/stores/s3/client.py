@@ -6,7 +6,7 @@ import base64
 import hashlib
 import posixpath
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from http import HTTPStatus
 from io import BytesIO
@@ -15,7 +15,7 @@ from typing import Any, Protocol, TypeAlias, TypeVar
 from attrs import define, evolve, field, frozen
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
-from botocore.exceptions import ClientError
+from botocore.exceptions import ClientError, PaginationError
 from botocore.loaders import Loader
 from botocore.utils import determine_content_length
 
@@ -24,6 +24,7 @@ from zope.interface import implementer
 
 from e2d.config.sections.snapshot import S3Options, Snapshots
 from e2d.interfaces import IUpload, ObjectMissing, ObjectPage, StoredObject, StoreError
+from e2d.snapshots.stores.s3 import google
 from e2d.snapshots.stores.s3.session import open_session
 
 Client: TypeAlias = Any
@@ -161,7 +162,9 @@ def connect(
         "s3", endpoint_url=place.endpoint, region_name=region, config=config
     )
     _request_encryption(client, options.s3)
-    client.meta.events.register("before-sign.s3.PutObject", _send_at_once)
+    events = client.meta.events
+    events.register("before-sign.s3.PutObject", _send_at_once)
+    events.register("before-parse.s3.ListObjectVersions", google.translate_versions)
     return client
 
 
@@ -403,32 +406,22 @@ class MultipartUpload:
 
 
 def list_page(
-    client: Client, url: str, place: S3Location, after: str, limit: int, below: str = ""
+    client: Client, place: S3Location, after: str, limit: int, below: str = ""
 ) -> ObjectPage:
     """
     List one page of an S3 bucket's objects whose names sort after ``after``. Blocks.
 
     This may take several requests. A server may send fewer keys than were asked for, or
-    none, although it has more. It may also ignore ``StartAfter``, or not sort the keys.
+    none, although it has more. It may also ignore ``StartAfter``, repeat keys, or not
+    sort them.
 
     :param below: list only the names with this prefix.
     """
-    start = {"StartAfter": f"{place.prefix}{after}"} if after and after >= below else {}
-    pages = client.get_paginator("list_objects_v2").paginate(
-        Bucket=place.bucket,
-        Prefix=place.prefix + below,
-        PaginationConfig={"PageSize": limit},
-        **start,
-    )
+    start = place.prefix + after if after and after >= below else ""
     found: list[StoredObject] = []
     is_sorted = True
     more = False
-    for page in pages:
-        if "Name" not in page:
-            # It is no listing, and would otherwise look like an empty bucket.
-            raise StoreError(
-                f"{url}: the server is not an S3 service: check snapshot.s3.endpoint"
-            )
+    for page in _pages(client, place.bucket, place.prefix + below, start, limit):
         for entry in page.get("Contents", ()):
             name = entry["Key"].removeprefix(place.prefix)
             # Web consoles make such an empty object for each folder.
@@ -437,17 +430,47 @@ def list_page(
                 etag = entry.get("ETag", "").strip('"')
                 found.append(StoredObject(name, entry["Size"], etag=etag))
         more = page.get("IsTruncated", False)
-        if more and not page.get("NextContinuationToken"):
-            raise StoreError(
-                f"{url}: the listing stopped after {len(found)} objects although there"
-                " are more: check the S3 service"
-            )
         if len(found) > limit or (more and is_sorted and 2 * len(found) > limit):
-            found = sorted(found, key=lambda stored: stored.name)[: limit + 1]
+            found = _by_name(found)[: limit + 1]
             if is_sorted:
                 break
-    found.sort(key=lambda stored: stored.name)
+    found = _by_name(found)
     return ObjectPage(tuple(found[:limit]), more or len(found) > limit)
+
+
+def _by_name(found: list[StoredObject]) -> list[StoredObject]:
+    unique = {stored.name: stored for stored in found}
+    return [unique[name] for name in sorted(unique)]
+
+
+def _pages(
+    client: Client, bucket: str, prefix: str, after: str, size: int
+) -> Iterator[dict[str, Any]]:
+    """
+    Yield the server's pages of the keys that have a prefix and follow ``after``.
+
+    A server that gives no continuation token is asked again with the older call:
+    https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjects.html
+    """
+    for call, start in (("list_objects_v2", "StartAfter"), ("list_objects", "Marker")):
+        pages = client.get_paginator(call).paginate(
+            Bucket=bucket,
+            Prefix=prefix,
+            PaginationConfig={"PageSize": size},
+            **({start: after} if after else {}),
+        )
+        with suppress(PaginationError):  # the server repeats a page
+            for page in pages:
+                if "Name" not in page:  # it would look like an empty bucket
+                    raise ValueError(
+                        "the server is not an S3 service: check snapshot.s3.endpoint"
+                    )
+                if not page.get("IsTruncated"):
+                    yield page
+                    return
+                if start == "Marker" or page.get("NextContinuationToken"):
+                    yield page
+    raise ValueError("the listing does not advance: check the S3 service")
 
 
 def location_in_use(client: Client, place: S3Location) -> S3Location:
@@ -482,14 +505,7 @@ def _first_key(client: Client, place: S3Location, prefix: str) -> str | None:
 
     Some servers normalize the prefix like a path, and list other keys.
     """
-    pages = client.get_paginator("list_objects_v2").paginate(
-        Bucket=place.bucket, Prefix=prefix, PaginationConfig={"PageSize": 1}
-    )
-    for page in pages:
-        if "Name" not in page:
-            raise ValueError(
-                "the server is not an S3 service: check snapshot.s3.endpoint"
-            )
+    for page in _pages(client, place.bucket, prefix, "", 1):
         for entry in page.get("Contents", ()):
             return entry["Key"] if entry["Key"].startswith(prefix) else None
     return None

@@ -78,6 +78,7 @@ _MISSING_RIGHTS = {
         " versions"
     ),
     "HeadObject": "grant s3:GetObject to e2d's user or role",
+    "ListObjects": "grant s3:ListBucket on the bucket to e2d's user or role",
     "ListObjectsV2": "grant s3:ListBucket on the bucket to e2d's user or role",
 }
 """Advice for the operator, by the denied S3 operation. All others are writes."""
@@ -275,9 +276,7 @@ class S3Store:
         """List one page of the objects that have a prefix and sort after ``name``."""
         return await self.ask(
             "list",
-            lambda client: list_page(
-                client, self.url, self._location, name, limit, prefix
-            ),
+            lambda client: list_page(client, self._location, name, limit, prefix),
         )
 
     async def original(self) -> StoredObject | None:

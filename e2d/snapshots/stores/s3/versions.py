@@ -26,6 +26,7 @@ from e2d.interfaces.snapshot_store import (
     StoreError,
     VersionPage,
 )
+from e2d.snapshots.stores.s3 import google
 from e2d.snapshots.stores.s3.client import Client, S3Call, S3Location
 from e2d.snapshots.stores.versions import SKIMMED, NotVersioned, shows_versioning, skim
 
@@ -62,6 +63,7 @@ class BucketVersions:
     _place: S3Location
     _ask: S3Call
     read: Callable[..., Coroutine[Any, Any, Any]]
+    manual_way_back: str | None = None
     _plain_searches: int = 0
     _marked_pages: int = 0
     _last_folder: ClusterFolder | None = None
@@ -88,7 +90,8 @@ class BucketVersions:
             if known is not None:
                 raise
             first = VersionPage((), None)  # a plain listing may work, or tells why not
-        if known or (first.following and shows_versioning(first)):
+        has_markers = shows_versioning(first) and not self.manual_way_back
+        if known or (first.following and has_markers):
             async for landmark in self._skim(first):
                 if landmark != known:
                     yield landmark
@@ -125,6 +128,9 @@ class BucketVersions:
         )
         if "Name" not in answer or "Error" in answer:
             raise self._refusal(answer)
+        if "IsGoogle" in answer:
+            place = self._place
+            self.manual_way_back = google.way_back(place.bucket, place.prefix)
         # The client separates writes from deletions, and so loses their order.
         versions = merge(
             map(self._version, answer.get("Versions", ())),
