@@ -186,14 +186,14 @@ def _is_metadata(text: str, sizes: Mapping[str, int]) -> bool:
     Whether the stored object named ``text`` is only bookkeeping, and so is left out of
     the list of backups.
 
-    That is the marker of a bootstrap or restore, ``pruned.json``, or the manifest of a
-    listed snapshot.
+    That is the marker of a bootstrap or restore, a note of prunes or drills, or the
+    manifest of a listed snapshot.
 
     :param sizes: the sizes of the store's objects, by name.
     """
     if FOUNDING_CLAIM.fullmatch(text) or RESTORE_CLAIM.fullmatch(text):
         return True
-    if text.endswith("/pruned.json"):
+    if text.endswith(("/pruned.json", "/verified.json")):
         return True
     data = text.removesuffix(MANIFEST_SUFFIX) + SNAPSHOT_SUFFIX
     return text.endswith(MANIFEST_SUFFIX) and data in sizes

@@ -189,8 +189,8 @@ class Manifest:
         that may decrypt it; empty if the snapshot is not encrypted.
     :param key_hash: the ``HashKV`` of the member that sent the snapshot; None unless
         the snapshot was taken for a test restore.
-    :param verified_at: when the backup last passed a test restore; None if it never
-        did.
+    :param verified_at: when the backup last passed a drill of e2d 1.2 or older; None if
+        it never did.
     :param replacement: the size, hash and keys after a re-encryption. They apply if the
         stored snapshot has these keys.
     :param document: the JSON that the manifest was decoded from.
@@ -268,25 +268,6 @@ def encode_manifest(
         document["replacement"] = asdict(manifest.replacement)
     document = with_passphrase_signature(document, manifest.keys, passphrase)
     return encode_with_signer(document, signing_key)
-
-
-def mark_drilled(content: bytes, at: datetime, signing_keys: Sequence[bytes]) -> bytes:
-    """
-    Add to an encoded manifest that its backup passed a drill (a trial restore), and
-    keep all the rest.
-
-    The key that signed it signs it again, and an unsigned one stays so. So a drill does
-    not change who trusts a manifest.
-
-    :raises ArchiveError: it is no manifest, or is signed by none of the keys.
-    """
-    document = parse_document(content)
-    if _SIGNATURE not in document:
-        return encode_signed(document | _drilled(at), None)
-    check_signature(document, signing_keys)
-    signature = document.pop(_SIGNATURE)
-    key = next(key for key in signing_keys if _signature(document, key) == signature)
-    return encode_signed(document | _drilled(at), key)
 
 
 def _drilled(at: datetime) -> dict[str, object]:

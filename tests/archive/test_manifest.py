@@ -20,8 +20,6 @@ from e2d.archive.manifest import (
     decode_manifest,
     encode_heartbeat,
     encode_manifest,
-    encode_signed,
-    mark_drilled,
 )
 from e2d.archive.names import ClusterFolder
 from e2d.model import ClusterID, EtcdMember, EtcdRole, MemberID, Revision
@@ -199,7 +197,7 @@ DRILLED = evolve(
 
 
 class DrilledTests(SynchronousTestCase):
-    """`mark_drilled`, and the fields of drills."""
+    """The fields of drills."""
 
     def test_released(self) -> None:
         """The stored form stays the same; the first one did not name its signer."""
@@ -209,20 +207,6 @@ class DrilledTests(SynchronousTestCase):
         self.assertEqual(decode_manifest(first, [b"key"]), DRILLED)
         self.assertEqual(decode_manifest(second, [b"key"]), DRILLED)
         self.assertEqual(encode_manifest(DRILLED, b"key"), second)
-
-    def test_same_signer(self) -> None:
-        """The key that signed a manifest signs it again, with its unknown fields."""
-        document = json.loads(encode_manifest(MANIFEST, None)) | {"later": 1}
-        marked = mark_drilled(encode_signed(document, b"old"), AT, [b"new", b"old"])
-        self.assertEqual(decode_manifest(marked, [b"old"]).verified_at, AT)
-        self.assertEqual(json.loads(marked)["later"], 1)
-
-    def test_no_new_trust(self) -> None:
-        """An unsigned manifest is not signed, and one of another key not changed."""
-        marked = mark_drilled(encode_manifest(MANIFEST, None), AT, [b"key"])
-        self.assertNotIn("signature", json.loads(marked))
-        with self.assertRaises(ArchiveError):
-            mark_drilled(encode_manifest(MANIFEST, b"other"), AT, [b"key"])
 
 
 WITH_USERS = evolve(

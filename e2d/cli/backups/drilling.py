@@ -36,8 +36,7 @@ async def drill_by_hand(
     backup: Backup,
 ) -> DrillResult:
     """
-    Run a drill (a test restore), and record it in the manifest if the backup is in the
-    store.
+    Run a drill (a test restore), and record it in the store if the backup is there.
 
     :param key_files: the files given with ``--key``.
     :raises click.ClickException: the drill failed, or can't run here.
@@ -65,7 +64,7 @@ async def drill_by_hand(
     stored = backup.manifest is not None and not backup.copied
     if stored and (problem := await drill.mark(backup, wall_clock())):
         click.echo(
-            "warning: the drill passed, but this was not recorded in the manifest: "
+            "warning: the drill passed, but this was not recorded in the store: "
             f"{printable(problem)}",
             err=True,
         )

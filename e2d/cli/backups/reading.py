@@ -49,6 +49,7 @@ from e2d.interfaces import ISnapshotStore
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.contents import compared_catalogues
+from e2d.snapshots.reading.drill_marks import read_marks
 from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.status.text import printable
@@ -103,7 +104,7 @@ def show(
 ) -> None:
     """Show the manifest of a snapshot."""
     configuration, opening = settings_to_open(config, needs.OPEN, version, opening)
-    backup, _ = with_backup(version, configuration, opening, _no_work, SNAPSHOT_ALONE)
+    _, backup = with_backup(version, configuration, opening, _with_mark, SNAPSHOT_ALONE)
     if backup.manifest is None:
         raise click.ClickException(
             f"{backup.title} has no manifest to show; use `e2d snapshot verify` to "
@@ -263,13 +264,15 @@ def _drill_remark(configuration: Configuration, not_compared: object) -> str:
     return text
 
 
-async def _no_work(
-    _pool: SnapshotThreads, _fetcher: SnapshotFetcher, _backup: Backup
-) -> None:
-    """
-    Do nothing. This is the callback of ``with_backup`` for a command that needs only
-    the backup's manifest.
-    """
+async def _with_mark(
+    _pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
+) -> Backup:
+    """Add the time of a stored backup's last drill to its manifest."""
+    if backup.manifest is None or backup.folder is None or backup.copied:
+        return backup
+    marks = await read_marks(fetcher.store, backup.folder)
+    at = marks.get(backup.title, backup.manifest.verified_at)
+    return evolve(backup, manifest=evolve(backup.manifest, verified_at=at))
 
 
 def _snapshot_bytes(backup: Backup) -> int:

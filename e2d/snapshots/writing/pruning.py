@@ -25,6 +25,7 @@ from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
 from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.drill_marks import read_marks
 from e2d.snapshots.stores.listing import backups_after
 from e2d.snapshots.stores.objects import exists, read_document
 
@@ -289,6 +290,7 @@ class _Spared:
     _newest: SnapshotName
     names: set[SnapshotName] = field(factory=set, init=False)
     _named: str | None = field(default=None, init=False)
+    _marked: set[str] | None = field(default=None, init=False)
     _has_verified: bool = field(default=False, init=False)
     _has_hashed: bool = field(default=False, init=False)
 
@@ -327,7 +329,9 @@ class _Spared:
         manifest = None if self._has_verified else await backups.manifest(name)
         if manifest is None:
             return False
-        self._has_verified = manifest.verified_at is not None
+        if self._marked is None:
+            self._marked = set(await read_marks(self._store, name.folder))
+        self._has_verified = name.version in self._marked or bool(manifest.verified_at)
         is_first_hashed = manifest.key_hash is not None and not self._has_hashed
         self._has_hashed |= is_first_hashed
         return self._has_verified or is_first_hashed

@@ -16,7 +16,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import e2d.snapshots.writing.rekeying
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.manifest import mark_drilled
 from e2d.archive.names import SnapshotName
 from e2d.archive.packing import OpenedSnapshot
 from e2d.archive.recipients import Passphrase, _scrypt, parse_key
@@ -203,23 +202,25 @@ class MisreadTests(StoreCase):
         self.assertRaises(StoreError, result, rekeying)
         return name
 
-    def mark(self):
-        """Record a drill, and return the problem."""
-        self.verify()
-        unused = dict.fromkeys(
-            ["clock", "tools", "free_room", "directory", "timeout", "quota_bytes"]
-        )
-        drill = Drill(store=self.store, run_in_pool=at_once, keys=self.keys, **unused)
-        return result(drill.mark(self.backup, datetime(2026, 1, 1, tzinfo=UTC)))
-
     def test_drill(self) -> None:
-        """It is recorded only once a rekey will not replace the snapshot."""
-        self.use("cp1251")
-        before = self.manifest.read_bytes()
-        self.assertIn("rekey", self.mark() or "")
-        self.assertEqual(self.manifest.read_bytes(), before)
-        self.interrupt()
-        self.assertEqual((self.mark(), self.mark()), (None, None))
+        """A rekey just before a drill writes its mark is not undone."""
+        self.use("plain")
+        self.verify()
+        store = FailingStore(self.store)
+
+        def write_late(*arguments):
+            self.assertEqual(self.rekey(self.replace_secret(b"new\n")), [])
+            return self.store.write(*arguments)
+
+        store.write = write_late
+        unused = dict.fromkeys(["clock", "tools", "free_room", "directory", "timeout"])
+        drill = Drill(
+            store=store, run_in_pool=at_once, keys=self.keys, quota_bytes=0, **unused
+        )
+        at = datetime(2026, 1, 1, tzinfo=UTC)
+        self.assertEqual(
+            (result(drill.mark(self.backup, at)), self.verify()), (None, [])
+        )
 
     def test_users_after_interruption(self) -> None:
         """They are read from the new snapshot."""
@@ -315,9 +316,8 @@ class SignatureTests(StoreCase):
         self.assertEqual(_scrypt.cache_info().misses, 1)
 
     def test_drilled(self) -> None:
-        """A node needs no passphrase to record a drill."""
-        at = datetime(2026, 1, 1, tzinfo=UTC)
-        self.manifest.write_bytes(mark_drilled(self.manifest.read_bytes(), at, ()))
+        """The mark of e2d 1.2 does not break the passphrase's signature."""
+        self.edit(verified="drilled", verified_at="2026-01-01T00:00:00+00:00")
         self.assertEqual(self.verify(), [])
 
     def test_edited_manifest(self) -> None:

@@ -274,7 +274,7 @@ class DrillService(PeriodicService):
         if problem := await drill.mark(backup, passed_at):
             self._log.warn(
                 "The snapshot passed its restore drill, but the result could not be"
-                " saved in its manifest: {problem}",
+                " saved in the store: {problem}",
                 problem=problem,
             )
         self._passed += 1

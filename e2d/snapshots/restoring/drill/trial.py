@@ -16,8 +16,7 @@ from twisted.logger import Logger, LogPublisher
 
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import mark_drilled
-from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
+from e2d.archive.names import SnapshotName
 from e2d.cluster.wording import duration_text
 from e2d.interfaces import (
     SCRATCH_MEMBER,
@@ -33,6 +32,7 @@ from e2d.model.etcd import parse_line
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.cluster_state import ClusterState
+from e2d.snapshots.reading.drill_marks import MARKS_PATH, read_marks, with_mark
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.key_hash import compare_keys, compare_replayed
 from e2d.snapshots.restoring.drill.outcome import Outcome
@@ -49,7 +49,6 @@ from e2d.snapshots.restoring.drill.workspace import Workspace
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.restoring.page_checking import check_pages
 from e2d.snapshots.restoring.steps import RestoreSteps, database_in
-from e2d.snapshots.stores.objects import keys_in
 from e2d.support.deadlines import calling_later
 from e2d.support.files import RunInPool, explain_error
 from e2d.support.services import Repeater
@@ -215,32 +214,16 @@ class Drill:
 
     async def mark(self, backup: Backup, at: datetime) -> str | None:
         """
-        Record in the manifest of a stored backup that it has passed a restore drill.
+        Record in the store that one of its backups has passed a restore drill.
 
         :return: why that failed; None if it did not.
         """
-        assert backup.manifest is not None
-        name = f"{backup.manifest.name}{MANIFEST_SUFFIX}"
+        assert backup.folder is not None
         try:
-            keys = await self._run_in_pool(self._keys)
-            # No write is conditional, so ours could undo the manifest of a rekey that
-            # replaces the snapshot. Once the header is new, all later manifests fit.
-            sealed = backup.manifest.keys
-            header = await keys_in(self._store, backup.object_name) if sealed else ()
-            if await self._run_in_pool(partial(keys.is_weakened, header)):
-                return Advice(
-                    "its passphrase was misread: run ",
-                    Command("e2d snapshot rekey"),
-                    " first",
-                )
-            # Read it again: it may have been removed or rekeyed during the drill.
-            file = await BackupStore(self._store).manifest_file(backup.manifest.name)
-            stored = file.decode().settled(header)
-            if stored.stored_sha256 != backup.manifest.stored_sha256:
-                return "the snapshot was replaced during the drill"
-            marked = mark_drilled(file.content, at, keys.trusted_keys)
-            await self._store.write(name, marked)
-        except (ArchiveError, StoreError) as error:
+            marks = await read_marks(self._store, backup.folder)
+            path = MARKS_PATH.format(backup.folder)
+            await self._store.write(path, with_mark(marks, backup.title, at))
+        except StoreError as error:
             return str(error)
         return None
 

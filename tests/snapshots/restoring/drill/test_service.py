@@ -26,6 +26,7 @@ from e2d.etcd.data.database import summarize_database
 from e2d.etcd.scratch.tools import _raise_revision
 from e2d.interfaces import JobFailed, Page, StoreError
 from e2d.model import EtcdStatus, EtcdVersion, JobKind, RestoredData
+from e2d.snapshots.reading.drill_marks import read_marks
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.restoring.drill.room import RESERVE, Room
 from e2d.snapshots.restoring.drill.service import DrillService
@@ -36,6 +37,7 @@ from e2d.support.jobs import JobRunner
 from tests.archive.samples import REVISION
 from tests.options import thorough
 from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
+from tests.snapshots.writing.changes.logged import result
 from tests.snapshots.writing.test_scheduler import DAY, SavingCase
 
 DELAY, PERIOD = 10, 400
@@ -194,9 +196,11 @@ class DrillCase(SavingCase):
         return self.view().keys.drill
 
     def manifests(self) -> list[Manifest]:
-        """All in the store, oldest first."""
+        """All in the store, oldest first, with the marks of drills."""
         names = self.saving.names()
-        return [decode_manifest(self.store.content[n.manifest], ()) for n in names]
+        marks = result(read_marks(self.store, names[0].folder))
+        found = {n: decode_manifest(self.store.content[n.manifest], ()) for n in names}
+        return [evolve(found[n], verified_at=marks.get(n.version)) for n in names]
 
     def write_for(self, intervals: int) -> None:
         """Cause a snapshot in each interval."""

@@ -8,7 +8,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice import commands_of
 from e2d.archive.change_log import LogObject, spans_of
-from e2d.archive.manifest import mark_drilled
 from e2d.interfaces import RemovalDenied, StoreError
 from e2d.snapshots.reading import backup_store
 from e2d.snapshots.writing.copy import folder, transfers
@@ -141,7 +140,9 @@ class SourceTests(Case):
     def test_rewritten_manifest(self) -> None:
         """Neither a drill nor a rekey is passed on."""
         name = self.world.saving.names()[0].manifest
-        self.source.content[name] = mark_drilled(self.before[name], NOON, ())
+        mark = {"verified": "drilled", "verified_at": NOON.isoformat()}
+        marked = json.loads(self.before[name]) | mark
+        self.source.content[name] = json.dumps(marked).encode()
         self.assertEqual(self.world.copy().warnings, [])
         rekeyed = json.loads(self.before[name]) | {"keys": [{"kind": "other"}]}
         self.source.content[name] = json.dumps(rekeyed).encode()
