@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import time
 from itertools import repeat
 from typing import Any
@@ -146,6 +147,55 @@ class OneNodeTests(RestoreTestCase):
         command(self.node, "snapshot", "copy", *as_of, "--to", self.url)
         self.node.start()
         self.assert_restored(self.all, self.node)
+
+
+@long
+class CopyTests(RestoreTestCase):
+    """The store and the copy are directories, and only a stop copies the end."""
+
+    def found(self, count: int) -> list[Node]:
+        """The nodes serve, and have backups."""
+        snapshot = self.directory()
+        self.copy = self.store.with_name("copy")
+        self.copy.mkdir()
+        snapshot["copy"] = {"file": f"file://{self.copy}/", "interval": "1h"}
+        alone = {"requiredClusterSize": 1, "discovery": None} if count == 1 else {}
+        self.all = self.backed_up(snapshot=snapshot, **alone)
+        nodes = self.all.prepare(count)
+        start(*nodes)
+        self.all.await_voters(*self.all.nodes)
+        back_up(self.all, nodes[0])
+        return nodes
+
+    def test_later_generation(self) -> None:
+        """The node halts, and the command that it prints ends that."""
+        (node,) = self.found(1)
+        lose(node)
+        before = shutil.copytree(self.store, self.store.with_name("before"))
+        node.serve()
+        back_up(self.all, node)
+        command(node, "snapshot", "copy")
+        lose(node)
+        shutil.rmtree(self.store)
+        before.rename(self.store)
+        node.start()
+        remedy = await_code(node, "E2D-H23", "generation 2")["remedy"]
+        self.assertIn("--from", command(node, "snapshot", "restore", "--dry-run").err)
+        paste(node, remedy)
+        self.assert_restored(self.all, node)
+
+    def test_unreadable(self) -> None:
+        """The nodes halt, and an operator can go on without the copy."""
+        nodes = self.found(3)
+        lose(*nodes)
+        shutil.rmtree(self.copy)
+        start(*nodes)
+        for node in nodes:
+            remedy = await_code(node, "E2D-H23", "snapshot.copy.file")["remedy"]
+            self.assertIn("restore --generation 1", remedy)
+        done = command(nodes[0], "snapshot", "restore", "--generation", "1", "--yes")
+        self.assertIn("cannot check", done.err)
+        self.assert_restored(self.all, *nodes)
 
 
 @long

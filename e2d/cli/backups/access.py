@@ -25,8 +25,9 @@ from e2d.config import needs
 from e2d.interfaces import EtcdError, SnapshotFailed, StoreError
 from e2d.interfaces.snapshot_store import Period
 from e2d.snapshots.reading.choosing import Backup
-from e2d.snapshots.reading.contents import answer
+from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
+from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.reading.protection import Weakness
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.as_of import store_as_of_time
@@ -81,6 +82,7 @@ def with_backup(
         if version is None and wanted is not None:
             backup, point = await fetcher.choose_point(wanted.at, wanted.generation)
             await _warn_of_deleted(store, point)
+            await _warn_of_copy(configuration, pool, store, None if as_of else point)
             if point is not None and (wanted.at or wanted.generation or backup.up_to):
                 click.echo("\n".join(point_lines(point, wanted.at)), err=True)
         elif path is None:
@@ -187,6 +189,31 @@ async def _warn_of_deleted(store: ISnapshotStore, point: Point | None) -> None:
             echo("WARNING: " + joined("; ", [doubt, *elsewhere.ways]), err=True)
         elif elsewhere.unchecked is not None:
             print_note(elsewhere.unchecked)
+
+
+async def _warn_of_copy(
+    configuration: Configuration,
+    pool: SnapshotThreads,
+    store: ISnapshotStore,
+    point: Point | None,
+) -> None:
+    from e2d.snapshots.reading.lost import newer_in_copy
+    from e2d.tap.backups.stores import make_copy_store
+
+    copy = make_copy_store(configuration, pool.run)
+    if copy is None or point is None or point.is_replaced:
+        return
+    folder = point.base.folder
+
+    async def last_stored() -> int:
+        history = History(folder, contents_of(store, await catalogue_in(store)))
+        return await answer(lambda: history.last_revision)
+
+    last = await last_stored()
+    doubt, elsewhere = await newer_in_copy(store, copy, pool.reactor, folder, last)
+    # A running cluster may have written to both since the store was read.
+    if doubt and (elsewhere.folders != (folder,) or last == await last_stored()):
+        echo("WARNING: " + joined("; ", [doubt, *elsewhere.ways]), err=True)
 
 
 def _print_warning(backup: Backup) -> None:

@@ -19,12 +19,12 @@ from datetime import UTC, datetime, timedelta
 
 from attrs import evolve
 
-from twisted.internet.defer import Deferred
-from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.advice import Advice, Command
+from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import MAX_WATCHED
+from e2d.archive.history import History
 from e2d.archive.names import SNAPSHOT_SUFFIX, ClusterFolder, SnapshotName
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.interfaces.snapshot_store import (
@@ -34,11 +34,13 @@ from e2d.interfaces.snapshot_store import (
     Period,
 )
 from e2d.model.store import Elsewhere, FoundingClaim, StoreAnswer, StoreState
+from e2d.snapshots.reading import contents
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.snapshots.stores.as_of import StoreAsOf
 from e2d.snapshots.stores.versions import NotVersioned, folders_in, skim
+from e2d.support.deadlines import within
 
 _UNDELETE_MARGIN = timedelta(hours=1)
 """
@@ -117,23 +119,61 @@ async def look_elsewhere(
         found = evolve(found, ways=(way,))
     if copy is None:
         return found
-    search = Deferred.fromCoroutine(catalogue_in(copy))
-    try:
-        folders = (await search.addTimeout(_COPY_SECONDS, clock)).folders
-    except TimedOut:
-        return evolve(found, failure=f"snapshot.copy.file: {copy.url} does not answer")
-    except StoreError as error:
-        return evolve(found, failure=f"snapshot.copy.file: {error}")
-    if not folders:
-        return found
-    command = copy_back(copy.url, store.url)
-    lacks = ", which may lack the last writes" if found.folders else ""
+    _, copied = await newer_in_copy(store, copy, clock)
+    lacks = " (it may lack the last writes)" if found.folders else ""
     return evolve(
         found,
-        places=(*found.places, f"the copy {copy.url}"),
-        ways=(*found.ways, Advice(f"to use the copy{lacks}, run ", command)),
-        folders=(*found.folders, *folders),
+        places=found.places + copied.places,
+        ways=(*found.ways, *(way + lacks for way in copied.ways if copied.places)),
+        folders=found.folders + copied.folders,
+        failure=copied.failure or found.failure,
     )
+
+
+async def newer_in_copy(
+    store: ISnapshotStore,
+    copy: ISnapshotStore,
+    clock: IReactorTime,
+    own: ClusterFolder | None = None,
+    revision: int = 0,
+) -> tuple[str | None, Elsewhere]:
+    """
+    Search the copy for backups after ``revision`` of ``own``; by default, for any.
+
+    :return: why the store may be outdated, or None; and how to copy the backups back.
+    """
+
+    async def search() -> tuple[str | None, Elsewhere]:
+        catalogue = await catalogue_in(copy)
+        folders = tuple(
+            folder
+            for folder in catalogue.folders
+            if own is None
+            or folder == own
+            or (folder.lineage == own.lineage and folder.generation > own.generation)
+        )
+        if not folders:
+            return None, Elsewhere()
+        newer = f"the later generation {folders[-1].generation}"
+        if folders[-1] == own:
+            history = History(folders[-1], contents.contents_of(copy, catalogue))
+            last = await contents.answer(lambda: history.last_revision)
+            if last <= revision:
+                return None, Elsewhere()
+            newer = f"revision {last}, but the store ends at {revision}"
+        place = f"the copy {copy.url}"
+        way = Advice("to use the copy, run ", copy_back(copy.url, store.url))
+        found = Elsewhere(places=(place,), ways=(way,), folders=folders)
+        return f"{place} has {newer}", found
+
+    try:
+        silent = StoreError(f"{copy.url} does not answer")
+        return await within(clock, _COPY_SECONDS, search(), silent)
+    except (StoreError, ArchiveError) as error:
+        failure = f"snapshot.copy.file: {error}"
+        doubt = f"cannot check whether the copy has newer backups: {failure}"
+        wait = "make the copy readable"
+        return doubt, Elsewhere(ways=(wait,), failure=failure)
 
 
 async def deleted_after(

@@ -20,11 +20,16 @@ from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.refusals import Alternative
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.interfaces.deprecation import warn_deprecated
-from e2d.model import RestoreClaim, StoreAnswer, StoreState
+from e2d.model import NewestBackup, RestoreClaim, StoreAnswer, StoreState
 from e2d.model.store import Elsewhere
 from e2d.snapshots.reading.before_start import Heartbeats, StoreSurvey
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.lost import deleted_after, lacks_backups, look_elsewhere
+from e2d.snapshots.reading.lost import (
+    deleted_after,
+    lacks_backups,
+    look_elsewhere,
+    newer_in_copy,
+)
 from e2d.support.services import start_logged
 
 CHECK_SECONDS = 10.0
@@ -187,6 +192,8 @@ class StoreCheck:
     :param on_change: called when a check's result differs from the previous one.
     :param keys: loads the keys that check signatures.
     :param copy: the second store, ``snapshot.copy.file``, to which backups are copied.
+    :param lacks_data: whether this node may need a restore. Only then is the newest
+        backup compared with the copy, which may hang.
     :param unmounted: returns a reason to suspect that the store's disk is not mounted,
         or None; see `StoreAnswer.unmounted`.
     """
@@ -196,6 +203,7 @@ class StoreCheck:
     _on_change: Callable[[], None]
     _keys: Callable[[], Awaitable[SnapshotKeys]] = field(factory=_without_keys)
     _copy: ISnapshotStore | None = None
+    _lacks_data: Callable[[], bool] = lambda: True
     _unmounted: Callable[[], Awaitable[str | None]] | None = None
     _log: Logger = field(factory=Logger)
     _watch: _HeartbeatWatch = field(factory=_HeartbeatWatch, init=False)
@@ -205,6 +213,9 @@ class StoreCheck:
     _asking: bool = field(default=False, init=False)
     _elsewhere: Elsewhere = field(factory=Elsewhere, init=False)
     _elsewhere_until: float = field(default=0.0, init=False)
+    _compared: NewestBackup | None = field(default=None, init=False)
+    _compared_until: float = field(default=0.0, init=False)
+    _in_copy: tuple[str | None, Elsewhere] = field(init=False)
     _version_failures: int = field(default=0, init=False)
 
     def current_answer(
@@ -243,7 +254,7 @@ class StoreCheck:
 
     async def _with_elsewhere(self, answer: StoreAnswer) -> StoreAnswer:
         if not lacks_backups(answer):
-            return await self._unless_superseded(answer)
+            return await self._unless_behind_copy(await self._unless_superseded(answer))
         is_empty = answer.state is StoreState.EMPTY
         # Only for an empty store does a decision depend on it.
         if is_empty or self._clock.seconds() >= self._elsewhere_until:
@@ -285,10 +296,25 @@ class StoreCheck:
             self._elsewhere = elsewhere
             self._elsewhere_until = 0.0
             return answer
-        left = Alternative("what is left", generation=name.folder.generation).offer
-        return evolve(
-            answer, newest=None, doubt=doubt, choices=(left,), elsewhere=elsewhere
-        )
+        return _doubted(answer, name.folder, doubt, elsewhere)
+
+    async def _unless_behind_copy(self, answer: StoreAnswer) -> StoreAnswer:
+        """Return ``answer`` without its newest backup if the copy may be newer."""
+        newest = answer.newest
+        if newest is None or self._copy is None or not self._lacks_data():
+            return answer
+        name = SnapshotName.parse(newest.source.snapshot)
+        folder = name.folder if name else None
+        is_old = self._clock.seconds() >= self._compared_until
+        # A check that has passed stays valid, so the copy cannot interrupt a restore.
+        if newest != self._compared or (is_old and self._in_copy[0]):
+            self._in_copy = await newer_in_copy(
+                self._store, self._copy, self._clock, folder, newest.revision or 0
+            )
+            self._compared = newest
+            self._compared_until = self._clock.seconds() + NOT_EMPTY_CHECK_SECONDS
+        doubt, elsewhere = self._in_copy
+        return _doubted(answer, folder, doubt, elsewhere) if doubt else answer
 
     def _publish_claim(self, claim: RestoreClaim) -> None:
         """
@@ -342,6 +368,16 @@ class StoreCheck:
             asked_at=asked_at,
             watched_for=max(0.0, asked_at - watch.since),
         )
+
+
+def _doubted(
+    answer: StoreAnswer, folder: ClusterFolder | None, doubt: str, elsewhere: Elsewhere
+) -> StoreAnswer:
+    generation = folder.generation if folder else None
+    left = Alternative("what is left in the store", generation=generation).offer
+    return evolve(
+        answer, newest=None, doubt=doubt, choices=(left,), elsewhere=elsewhere
+    )
 
 
 def _with_claims(answer: StoreAnswer, claims: Iterable[RestoreClaim]) -> StoreAnswer:

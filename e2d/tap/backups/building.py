@@ -184,6 +184,7 @@ def backup_parts(
         on_change=loop.wake,
         keys=known_keys,
         copy=make_copy_store(configuration, copy_pool.run),
+        lacks_data=lambda: agent is None and duties.lacks_data(),
         unmounted=partial(store_pool.run, partial(unmounted, url)),
     )
     loop.follow(Rechecks(heartbeats, snapshots, store_check).follow)

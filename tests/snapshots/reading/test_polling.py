@@ -13,6 +13,7 @@ from e2d.model import StoreAnswer, StoreState
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.polling import StoreCheck
 from simulation.snapshot_store import MemorySnapshotStore
+from tests.snapshots.writing.copy.copied import Copied
 
 EMPTY = StoreAnswer(StoreState.EMPTY)
 NAME = "11ea9e0000000000/000001-00000000000000c1/" + "0" * 20 + "-20260101T120000Z-"
@@ -142,3 +143,82 @@ class StoreCheckTests(SynchronousTestCase):
         self.store.refused = {}
         self.look()
         self.assertEqual(self.inquiry.current_answer(), EMPTY)
+
+
+class NewerCopyTests(SynchronousTestCase):
+    """A node without data compares a store that looks whole with the copy."""
+
+    def setUp(self) -> None:
+        """Both have the same backups."""
+        self.world, self.clock = Copied(self.mktemp(), SnapshotKeys()), Clock()
+        self.world.copy()
+        self.check = StoreCheck(
+            clock=self.clock,
+            store=self.world.store,
+            copy=self.world.target,
+            keys=lambda: succeed(SnapshotKeys()),
+            on_change=lambda: None,
+        )
+
+    def look(self) -> StoreAnswer | None:
+        """The answer of a check a minute later."""
+        self.clock.advance(60)
+        self.check.current_answer()
+        self.clock.advance(15)
+        return self.check.current_answer()
+
+    def add_generation(self, **changes: str) -> None:
+        """Give the copy a snapshot of generation 2."""
+        name = self.world.saving.names()[0]
+        name = evolve(name, folder=evolve(name.folder, generation=2, **changes))
+        self.world.target.content |= {name.snapshot: b"", name.manifest: b""}
+
+    def assert_halts(self, words: str) -> StoreAnswer:
+        """No backup is the newest, and that of the store is offered."""
+        found = self.look()
+        self.assertIsNone(found.newest)
+        self.assertIn(words, found.doubt)
+        self.assertEqual(found.choices[0].arguments, ("--generation", "1"))
+        return found
+
+    def test_not_newer(self) -> None:
+        """A copy may be equal, lag, or have another cluster."""
+        self.assertIsNotNone(self.look().newest)
+        self.world.write(3)
+        self.add_generation(lineage="f" * 16)
+        self.assertIsNotNone(self.look().newest)
+
+    def test_generation(self) -> None:
+        """The way back is named."""
+        self.add_generation()
+        (way,) = self.assert_halts("generation 2").elsewhere.ways
+        self.assertIn("--from memory://copy", way)
+
+    def test_revisions(self) -> None:
+        """A store that was rolled back is in doubt until the copy is back."""
+        before = dict(self.world.store.content)
+        self.world.write(3)
+        self.world.copy()
+        self.world.store.content = before
+        self.assert_halts(f"revision {self.world.copied_revision()}")
+        self.world.copy_back()
+        self.assertEqual(self.look().newest.revision, self.world.copied_revision())
+
+    def test_unreadable(self) -> None:
+        """The doubt lasts until the copy has answered once."""
+        copy = self.world.target
+        copy.delays["objects"] = Deferred
+        self.assert_halts("does not answer")
+        copy.delays.clear()
+        copy.refused["objects"] = StoreError("denied")
+        self.assert_halts("denied")
+        copy.refused.clear()
+        self.assertIsNotNone(self.look().newest)
+        copy.refused["objects"] = StoreError("denied")
+        self.assertIsNotNone(self.look().newest)
+
+    def test_member(self) -> None:
+        """A node with data does not depend on the copy."""
+        self.check = evolve(self.check, lacks_data=lambda: False)
+        self.world.target.delays["objects"] = Deferred
+        self.assertIsNotNone(self.look().newest)

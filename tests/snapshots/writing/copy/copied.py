@@ -21,9 +21,9 @@ NO_THREADS = SimpleNamespace(callFromThread=lambda function: function())
 class Copied(Logging):
     """The log is encrypted, and no run has the key."""
 
-    def __init__(self, directory):
+    def __init__(self, directory, keys=KEYS):
         """Write for some seconds."""
-        super().__init__(directory, KEYS)
+        super().__init__(directory, keys)
         self.target = MemorySnapshotStore("memory://copy")
         beats = self.saving.heartbeats
         logged = self.nodes[0].stored_revision
