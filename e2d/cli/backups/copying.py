@@ -145,6 +145,8 @@ async def _run(
             run.prune = make_copy_retention(configuration, target, pool.run)
         await run.run()
         point = await _newest(run)
+    if run.is_first:
+        echo("note: the target was empty, so a new copy was begun", err=True)
     if as_of and any(own.source.harmful() for own in run.folders):
         run.problems.append(_OVERWRITTEN)
     return run, point

@@ -29,10 +29,6 @@ from e2d.snapshots.writing.copy.transfers import Transfers
 from e2d.support.services import for_each
 
 _SEE_RUNBOOK = Advice("; see ", Command("e2d explain E2D-W62"))
-_TARGET_WAS_EMPTY = (
-    "{target} was empty; unless this is its first copy, it has lost backups"
-    + _SEE_RUNBOOK
-)
 _LOG_TRUNCATED = (
     "the change log in {source} was never merged, so only its part after the newest"
     " snapshot was copied"
@@ -103,6 +99,7 @@ class CopyRun:
     :param prune: removes the target's expired backups, counting back from the given
         snapshot.
     :ivar problems: what could not be copied, although the stores answered.
+    :ivar is_first: whether the target was empty, and a new copy was begun.
     :ivar advanced: the heartbeats that were written to the target.
     """
 
@@ -114,6 +111,7 @@ class CopyRun:
     warnings: list[str] = field(factory=list, init=False)
     folders: list[FolderCopy] = field(factory=list, init=False)
     advanced: dict[ClusterFolder, ClusterHeartbeat] = field(factory=dict, init=False)
+    is_first: bool = field(default=False, init=False)
     _source: _Side = field(init=False)
     _target: _Side = field(init=False)
 
@@ -133,8 +131,7 @@ class CopyRun:
         for side in sides:  # in this order, a store is never behind itself
             await for_each(side.folders, side.read_heartbeat, self.transfers.at_once)
         self._require_related()
-        if not (self._target.folders or self.is_way_back):
-            self.warnings.append(self._text(_TARGET_WAS_EMPTY))
+        self.is_first = not (self._target.folders or self.is_way_back)
         try:
             await self._copy()
         except StoreError:

@@ -150,6 +150,8 @@ class CopyService(InterruptibleService):
             self._copied_at = None if heartbeat is None else heartbeat.written_at
         if copies:
             await run.run()
+        if run.is_first:
+            self._log.info("Began a new copy in the empty {url}", url=self._target.url)
         if folder in run.advanced:
             self._copied_at = run.advanced[folder].written_at
         self._problem = next(iter(run.problems), None)

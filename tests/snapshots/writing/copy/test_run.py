@@ -173,10 +173,11 @@ class TargetTests(Case):
         self.assert_whole(self.world.copy())
 
     def test_emptied(self) -> None:
-        """Even a run that remembers nothing says that it begins anew."""
+        """A run remembers nothing: it says that it begins anew, but does not warn."""
         self.target.content.clear()
-        self.assertEqual(len(self.world.copy().warnings), 1)
-        self.assertEqual(self.world.copy().warnings, [])
+        run = self.world.copy()
+        self.assertEqual((run.is_first, run.warnings), (True, []))
+        self.assertFalse(self.world.copy().is_first)
 
     def test_limited_rate(self) -> None:
         """A stream passes the limit."""
