@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import time
+from concurrent.futures import ThreadPoolExecutor
 from itertools import repeat
 from typing import Any
 
@@ -183,6 +184,21 @@ class CopyTests(RestoreTestCase):
         self.assertIn("--from", command(node, "snapshot", "restore", "--dry-run").err)
         paste(node, remedy)
         self.assert_restored(self.all, node)
+
+    def test_all_stop(self) -> None:
+        """After they stop at once, the copy alone has every write."""
+        nodes = self.found(3)
+        self.all.write(nodes[0])
+        with ThreadPoolExecutor() as pool:
+            self.assertEqual(list(pool.map(Node.stop, nodes)), [0, 0, 0])
+        for node in nodes:
+            self.assertNotRegex(node.log(), r"\[warn\].*copy|Traceback")
+        lose(*nodes)
+        shutil.rmtree(self.store)
+        self.store.mkdir()
+        start(*nodes)
+        paste(nodes[0], await_code(nodes[0], "E2D-H29")["remedy"])
+        self.assert_restored(self.all, *nodes)
 
     def test_unreadable(self) -> None:
         """The nodes halt, and an operator can go on without the copy."""

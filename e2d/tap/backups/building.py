@@ -269,7 +269,8 @@ def _with_copy(
 
     copy = make_copy_service(configuration, pool, loop, duties)
     threads = ResourceService(pool.threads.start, pool.stop)
-    return evolve(parts, services=(threads, *parts.services, copy), copy=copy)
+    last_run = ResourceService(lambda: None, copy.finish)
+    return evolve(parts, services=(threads, last_run, *parts.services, copy), copy=copy)
 
 
 def make_change_log(

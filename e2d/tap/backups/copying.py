@@ -81,6 +81,8 @@ def make_copy_service(
         make_run=make_run,
         folder=folder,
         is_responsible=duties.takes_snapshots,
+        serves=duties.serves,
+        others_go_on=duties.others_go_on,
         reconnect=reconnect,
         interval=configuration.snapshot.copy.interval,
     )

@@ -57,7 +57,7 @@ class DirectoryTests(Case):
     """The copy is a directory, too."""
 
     def test_daemon_and_command(self, etcd) -> None:
-        """The daemon copies, and the command adds the rest without keys."""
+        """The daemon copies, also at its stop, and the command needs no keys."""
         node = self.node(etcd)
         secret = node.root / "secret"
         secret.write_text("ab" * 32)
@@ -71,7 +71,12 @@ class DirectoryTests(Case):
         revision = Gateway(node.client).put("colour", "blue")
         self.assertEqual(node.stop(), 0)
         secret.unlink()
-        self.assertGreaterEqual(self.copy(node)["revision"], revision)
+        self.assertEqual(self.copy(node)["objects"], 0)
+        (node.root / "usb").mkdir()
+        copied = self.copy(node, "--to", f"file://{node.root}/usb/")
+        self.assertGreaterEqual(copied["revision"], revision)
+        self.assertEqual(copied["warnings"], [])
+        self.assertRegex(node.log(), "(?s)has this member's writes.*The copy has")
         self.assertNotIn("Traceback", node.log())
 
 
@@ -278,6 +283,7 @@ class BucketTests(Case):
         self.assertEqual(node.e2d("wait", "--for", "backed-up").code, 0)
         self.assertEqual(node.stop(), 0)
         self.assertNotIn("Traceback", node.log())
+        self.assertIn("The copy may lack", node.log())
 
         self.interrupt(node, proxy)
         uploads = server.client().list_multipart_uploads(Bucket=bucket)
@@ -328,3 +334,16 @@ class AgentTests(AgentTestCase):
         copy = {"file": f"file://{place}/", "interval": "1s"}
         for agent in self.guarded(member, member, snapshot={"copy": copy}):
             agent.wait_status("it is copied", is_copied)
+
+    def test_stop(self) -> None:
+        """The copy gets the last write."""
+        (member,) = self.plain()
+        place = self.store.with_name("copy")
+        place.mkdir()
+        copy = {"file": f"file://{place}/", "interval": "1h"}
+        (agent,) = self.guarded(member, snapshot={"copy": copy})
+        self.put("last", "x")
+        self.assertEqual(agent.stop(), 0)
+        shutil.rmtree(self.store)
+        shutil.copytree(place, self.store)
+        self.assertEqual(self.fetched(agent)["last"], "x")

@@ -10,21 +10,25 @@ the lag in etcd would be a write that needs a backup itself.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from datetime import datetime
 from math import inf
 
 from attrs import define, field
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.logger import Logger
 
+from e2d.advice import Command
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.wording import duration_text
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.writing.changes.last_writes import BRIEF_SECONDS, STOP_SECONDS
 from e2d.snapshots.writing.copy.run import CopyRun
 from e2d.status.report import CopyReport
-from e2d.support.services import InterruptibleService
+from e2d.support.deadlines import finishes_within
+from e2d.support.services import InterruptibleService, shielded
 
 _POLL_SECONDS = 1.0
 
@@ -39,6 +43,11 @@ _RUN_SECONDS = 600.0
 """Seconds that copying the backups may take before the copy counts as late."""
 
 _RETRY_SECONDS = 300.0
+
+_LAST_RUN_SECONDS = 30.0
+"""The most seconds that copying adds to a stop, and so to a restart's downtime."""
+
+_CLEANUP_SECONDS = 2.0
 
 _LOST = (
     "the copy has lost its backups, and is filled anew: check its mount and lifecycle"
@@ -60,6 +69,8 @@ class CopyService(InterruptibleService):
     Copies the backups to a second store at each interval, on the responsible node.
 
     :param folder: returns the cluster's folder; None until it has a snapshot.
+    :param serves: whether this node's etcd serves clients.
+    :param others_go_on: whether other nodes go on copying when this one stops.
     :param reconnect: has both stores read their credentials again.
     """
 
@@ -68,6 +79,8 @@ class CopyService(InterruptibleService):
     _make_run: Callable[[], Awaitable[CopyRun]]
     _folder: Callable[[], ClusterFolder | None]
     _is_responsible: Callable[[], bool]
+    _serves: Callable[[], bool]
+    _others_go_on: Callable[[], bool]
     _reconnect: Callable[[], None]
     _interval: float
     _log: Logger = field(factory=Logger)
@@ -78,6 +91,7 @@ class CopyService(InterruptibleService):
     _loss: str | None = field(default=None, init=False)
     _notes: tuple[str, ...] = field(default=(), init=False)
     _due: float = field(default=-inf, init=False)
+    _deadline: float | None = field(default=None, init=False)
 
     def stopService(self) -> Deferred[None]:
         """
@@ -85,7 +99,57 @@ class CopyService(InterruptibleService):
         hang.
         """
         super().stopService()  # type: ignore[unused-awaitable]
+        if self._followed or self._serves():
+            self._deadline = self._clock.seconds() + STOP_SECONDS
         return succeed(None)
+
+    async def finish(self) -> None:
+        """
+        Copy once more after a stop has stored the last writes, and log the result.
+
+        Every node does so, since any of them may have stored the very last.
+        """
+        if self._deadline is None:
+            return
+        left = min(self._deadline - self._clock.seconds(), _LAST_RUN_SECONDS)
+        is_failing = self.report().problem not in {None, _LOST}
+        self._problem = "the last run did not finish in time"
+        work = Deferred.fromCoroutine(self._copy_rest())
+
+        async def wait(seconds: float) -> bool:
+            # Shielded, since the cleanup after a cancellation may hang as well.
+            return await finishes_within(self._clock, max(0.0, seconds), shielded(work))
+
+        if not (await wait(BRIEF_SECONDS) or is_failing or self._others_go_on()):
+            # A container may be killed before the result.
+            self._log_missing(self._log.info, "e2d is still copying")
+            await wait(left - BRIEF_SECONDS)
+        work.cancel()
+        await wait(_CLEANUP_SECONDS)
+        if self._problem:
+            log = self._log.info if self._others_go_on() else self._log.warn
+            self._log_missing(log, self._problem)
+        else:
+            self._log.info("The copy has the newest backups of the snapshot store")
+
+    async def _copy_rest(self) -> None:
+        try:
+            with suppress(CancelledError):
+                run = await self._make_run()
+                run.prune = None
+                await run.run()
+                self._problem = next(iter(run.problems), None)
+        except StoreError as error:
+            self._problem = str(error)
+
+    def _log_missing(self, log: Callable[..., None], why: str) -> None:
+        at = self._copied_at
+        log(
+            "The copy may lack {what} ({why}). If no node goes on, run {command}",
+            what=f"the writes since about {at:%F %T %Z}" if at else "all backups",
+            why=why,
+            command=Command("e2d snapshot copy --to", self._target.url),
+        )
 
     def reload(self) -> None:
         """

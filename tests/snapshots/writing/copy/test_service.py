@@ -2,6 +2,7 @@
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
+from twisted.logger import Logger, LogLevel, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import StoreError
@@ -16,6 +17,7 @@ class ServiceTests(SynchronousTestCase):
         """Start both nodes."""
         self.world = Copied(self.mktemp())
         self.clock = Clock()
+        self.events, self.others_go_on = [], False
         self.copier = self.start(lambda: True)
         self.other = self.start(lambda: False)
         self.clock.advance(0)
@@ -34,6 +36,9 @@ class ServiceTests(SynchronousTestCase):
             make_run=make_run,
             folder=lambda: world.names()[0].folder,
             is_responsible=is_responsible,
+            serves=lambda: False,
+            others_go_on=lambda: self.others_go_on,
+            log=Logger(observer=self.events.append),
             reconnect=world.target.refused.clear,
             interval=interval,
         )
@@ -102,3 +107,59 @@ class ServiceTests(SynchronousTestCase):
         self.world.target.refused.clear()
         self.pass_minutes(6)
         self.assertIsNone(copier.report().problem)
+
+    def stop(self, service, after=0):
+        """Stop, store the last writes, and return the seconds of the last run."""
+        service.stopService()
+        self.world.write(2)
+        self.clock.advance(after)
+        began = self.clock.seconds()
+        finished = Deferred.fromCoroutine(service.finish())
+        while not finished.called and self.clock.seconds() < began + 100:
+            self.clock.advance(1)
+        self.successResultOf(finished)
+        return self.clock.seconds() - began
+
+    def warnings(self):
+        """The text of those that were logged."""
+        warned = (e for e in self.events if e["log_level"] is LogLevel.warn)
+        return "\n".join(map(formatEvent, warned))
+
+    def test_stop(self) -> None:
+        """Any node copies the last writes. Neither that nor the first copy warns."""
+        self.assertEqual(self.stop(self.other), 0)
+        self.assertEqual(self.world.copied_revision(), self.world.names()[-1].last)
+        self.assertEqual(self.warnings(), "")
+
+    def test_stop_fails(self) -> None:
+        """The log says what is missing, why, and what to do."""
+        self.world.target.refused["create"] = StoreError("denied")
+        self.stop(self.copier)
+        self.assertRegex(self.warnings(), "writes since.*denied.*--to memory://copy")
+
+    def test_stop_hangs(self) -> None:
+        """The last run has its own limit, and that of the whole stop."""
+        self.world.target.delays["create"] = Deferred
+        self.assertEqual(self.stop(self.copier), 30)
+        self.assertEqual(self.stop(self.other, after=65), 10)
+        self.assertIn("in time", self.warnings())
+        self.assertEqual(self.clock.getDelayedCalls(), [])
+
+    def test_stop_while_failing(self) -> None:
+        """A restart may be meant to fix the copy."""
+        self.world.target.delays["create"] = Deferred
+        self.pass_minutes(21)
+        self.assertEqual(self.stop(self.copier), 4)
+
+    def test_others_go_on(self) -> None:
+        """A rolling restart hardly waits, and does not warn."""
+        self.others_go_on = True
+        self.world.target.delays["create"] = Deferred
+        self.assertEqual((self.stop(self.copier), self.warnings()), (4, ""))
+
+    def test_never_served(self) -> None:
+        """A node without a cluster leaves the copy alone."""
+        self.world.target.calls.clear()
+        service = self.start(lambda: False)
+        self.stop(service)
+        self.assertEqual(self.world.target.calls, [])
