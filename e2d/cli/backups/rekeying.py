@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
@@ -22,6 +25,7 @@ from e2d.cli.backups.output import (
 from e2d.cli.config import json_option, load_or_refuse
 from e2d.cli.terminal import (
     WrongUsage,
+    aborting_on_interrupt,
     print_result,
 )
 from e2d.config import needs
@@ -37,9 +41,10 @@ _COPY_UNCHANGED = "note: any copy of the store still needs the old keys, so keep
 
 @click.command()
 @store_config_option
+@click.option("--yes", is_flag=True, help="Do not ask before signing unsigned backups.")
 @json_option
 @key_options
-def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
+def rekey(config: str | None, *, yes: bool, as_json: bool, opening: KeyOptions) -> None:
     """
     Let the keys that are configured now decrypt all snapshots.
 
@@ -75,15 +80,18 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
             fetcher, warn=lambda _subject, weakness: weaknesses.add(weakness)
         )
         rekeyer = Rekeyer(
-            store, fetcher, fetcher.keys, opening.unsigned, configuration.data_dir
+            store,
+            fetcher,
+            fetcher.keys,
+            opening.unsigned,
+            configuration.data_dir,
+            partial(_confirm, yes=yes),
         )
         click.echo("changing the keys of all snapshots and change logs", err=True)
         changed, problems = await rekeyer.rekey_all(progress_bar)
         return changed, problems + await rekeyer.sign_records(wall_clock(), wait)
 
     changed, problems = with_store(configuration, change)
-    if weaknesses & {Weakness.UNSIGNED, Weakness.UNPROTECTED}:
-        click.echo("warning: some backups had no signature to check first", err=True)
     if weaknesses & {Weakness.UNENCRYPTED, Weakness.UNPROTECTED}:
         click.echo("warning: some backups are not encrypted, and stay so", err=True)
     click.echo(_COPY_UNCHANGED, err=True)
@@ -93,3 +101,19 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
         stay = "was not changed" if len(problems) == 1 else "were not changed"
         message = f"{format_count(len(problems), 'object')} {stay}: {problems[0]}"
         raise click.ClickException(printable(message))
+
+
+def _confirm(names: Sequence[str], *, yes: bool) -> bool:
+    """Name unsigned backups, and ask whether to sign them if there is a terminal."""
+    for name in names:
+        click.echo(f"unsigned: {name}", err=True)
+    click.echo(
+        "warning: the objects above have no signature that this node can check."
+        " Anybody who can write to the store can add such objects, and restores trust"
+        " them once they are signed.",
+        err=True,
+    )
+    if yes or not all(stream and stream.isatty() for stream in (sys.stdin, sys.stderr)):
+        return True
+    with aborting_on_interrupt():
+        return click.confirm("Sign them?", err=True)

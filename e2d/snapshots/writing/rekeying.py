@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from datetime import datetime
 from functools import cache
@@ -30,7 +30,7 @@ from e2d.archive.manifest import (
 )
 from e2d.archive.names import RESTORE_CLAIM, ClusterFolder, SnapshotName
 from e2d.archive.packing import check_stored
-from e2d.archive.sealing import KEY_BYTES, ByteReader, Sealer, unseal
+from e2d.archive.sealing import KEY_BYTES, ByteReader, Sealer, WrappedKey, unseal
 from e2d.archive.segments import Segment
 from e2d.cluster.recovery.watching import LONG_INTERVAL
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
@@ -39,6 +39,7 @@ from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.choosing import BackupChooser
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.outline import outline_of
+from e2d.snapshots.reading.protection import examine
 from e2d.snapshots.stores.listing import all_catalogues
 from e2d.snapshots.stores.objects import completing, keys_in, pieces_of, read_document
 from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL
@@ -46,6 +47,13 @@ from e2d.snapshots.writing.heartbeats import STALL_SECONDS
 from e2d.support.files import NoRoom, require_room_beside
 
 _Progress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
+_Name = SnapshotName | LogName
+
+_DECLINED = "{}: it has no signature that can be checked, and signing it was declined"
+
+
+class _Unconfirmed(Exception):
+    """An unsigned backup would be signed before it was named to the operator."""
 
 
 @frozen
@@ -57,6 +65,8 @@ class Rekeyer:
     decrypt it, by recovering the data key from an old manifest or from the snapshot's
     header. A snapshot is encrypted anew only if its header can be decrypted with a
     passphrase that e2d 1.1 weakened by misreading it.
+
+    :param confirm: given the names of unsigned objects, returns whether to sign them.
     """
 
     _store: ISnapshotStore
@@ -64,6 +74,7 @@ class Rekeyer:
     _keys: SnapshotKeys
     _allow_unsigned: bool = False
     _data_directory: str = ""
+    _confirm: Callable[[Sequence[str]], bool] = lambda _names: True
 
     async def rekey_all(
         self, progress: _Progress = lambda *_: nullcontext(lambda _done: None)
@@ -76,9 +87,9 @@ class Rekeyer:
             message for each backup file that could not be; both newest first.
         :raises StoreError: the store refused, or did not answer.
         """
-        changed = []
-        problems = []
-        due: list[SnapshotName | LogName] = []
+        changed: list[SnapshotName] = []
+        problems: list[str] = []
+        due: list[_Name] = []
         log: list[LogObject] = []
         async for catalogue in all_catalogues(self._store):
             due += [snapshot.name for snapshot in catalogue.snapshots]
@@ -88,24 +99,49 @@ class Rekeyer:
                 max((part.stored_bytes for part in catalogue.log), default=0)
             )
         listed = set(due)
+        await self._change_all(due, log, progress, changed, problems)
+        # The writer may have merged objects that were not changed yet.
+        for folder in sorted({known.folder for known in listed}):
+            log = await BackupStore(self._store).log(folder)
+            due = [part.name for part in log if part.name not in listed]
+            await self._change_all(due, log, progress, changed, problems)
+        return [name.version for name in sorted(changed, reverse=True)], problems[::-1]
+
+    async def _change_all(
+        self,
+        names: Sequence[_Name],
+        log: Sequence[LogObject],
+        progress: _Progress,
+        changed: list[SnapshotName],
+        problems: list[str],
+    ) -> None:
+        """Change the signed backups, and then the others if that is confirmed."""
         reader = self._fetcher.log
-        with progress("changing keys", len(due), "objects") as show, reader.ahead(log):
-            for done, name in enumerate(due, 1):
-                try:
-                    with suppress(ObjectMissing):  # merged or expired since
-                        if isinstance(name, LogName):
-                            await self._rekey_log(reader, name)
-                        elif await self.rekey(name):
-                            changed.append(name.version)
-                except ArchiveError as error:
-                    problems.append(str(error))
-                show(done)
-                if done == len(listed):
-                    # The writer may have merged objects that were not changed yet.
-                    for folder in sorted({known.folder for known in listed}):
-                        log = await BackupStore(self._store).log(folder)
-                        due += [part.name for part in log if part.name not in listed]
-        return changed[::-1], problems[::-1]
+        for confirmed in (False, True):
+            unsigned: list[_Name] = []
+            wanted = set(names)
+            ahead = reader.ahead([part for part in log if part.name in wanted])
+            with progress("changing keys", len(names), "objects") as show, ahead:
+                for done, name in enumerate(names, 1):
+                    try:
+                        with suppress(ObjectMissing):  # merged or expired since
+                            if isinstance(name, LogName):
+                                await self._rekey_log(reader, name, confirmed=confirmed)
+                            elif await self.rekey(name, confirmed=confirmed):
+                                changed.append(name)
+                    except _Unconfirmed:
+                        unsigned.append(name)
+                    except ArchiveError as error:
+                        problems.append(str(error))
+                    show(done)
+            names = unsigned
+            if not names or not self._confirm(list(map(str, names))):
+                break
+        problems += map(_DECLINED.format, names)
+
+    def _signs(self, wrapped: Sequence[WrappedKey]) -> bool:
+        """Whether a backup with these data keys gets a signature."""
+        return bool(self._keys.signing_key or (wrapped and self._keys.passphrase))
 
     def _require_room(self, size_bytes: int) -> None:
         """Raise `StoreError` unless the temporary directory has room for an object."""
@@ -140,7 +176,7 @@ class Rekeyer:
         for name in to_sign:
             try:
                 content = await read_document(self._store, name)
-                if (signed := self._signed(content)) == content:
+                if (signed := self._signed(name, content)) == content:
                     continue
                 if name in heartbeats:
                     heartbeat = decode_heartbeat(content, heartbeats[name], ())
@@ -158,25 +194,34 @@ class Rekeyer:
                 problems.append(str(error.about(name)))
         return problems
 
-    def _signed(self, content: bytes) -> bytes:
+    def _signed(self, name: str, content: bytes) -> bytes:
         document = parse_document(content)
-        if not self._allow_unsigned:
+        try:
             check_signature(document, self._keys.trusted_keys)
+        except ArchiveError:
+            if not (self._allow_unsigned and self._confirm([name])):
+                raise
         document.pop("signature", None)
         return encode_signed(document, self._keys.signing_key)
 
-    async def rekey(self, name: SnapshotName) -> bool:
+    async def rekey(self, name: SnapshotName, *, confirmed: bool = True) -> bool:
         """
         Encrypt a snapshot's data key for the configured keys, and sign its manifest.
 
+        :param confirmed: whether it may be signed even if it is unsigned.
         :return: False if the snapshot is not encrypted for any recipient, although new
             ones are.
         :raises ArchiveError: none of our keys decrypts it, or TMPDIR has no room for
             it.
         :raises StoreError: the store refused, or did not answer.
         """
-        manifest = (await self._fetcher.named(str(name))).manifest
+        backup = await self._fetcher.named(str(name))
+        manifest = backup.manifest
         assert manifest is not None
+        if not (confirmed or backup.signed) and self._signs(manifest.keys):
+            if self._keys.recipients:  # its signature may only need the old passphrase
+                self._fetcher.check_opens(backup)
+            raise _Unconfirmed
         wraps = bool(manifest.keys and self._keys.recipients)
         if wraps:
             try:
@@ -247,7 +292,9 @@ class Rekeyer:
             )
         return manifest.settled(wrapped)
 
-    async def _rekey_log(self, reader: LogReader, name: LogName) -> None:
+    async def _rekey_log(
+        self, reader: LogReader, name: LogName, *, confirmed: bool
+    ) -> None:
         """
         Rewrite a change log object, with its data keys wrapped for the configured keys.
 
@@ -261,7 +308,12 @@ class Rekeyer:
         with TemporaryFile() as file:
 
             def rewrite(segment: Segment) -> None:
-                if keys.recipients and (key := reader.data_key(segment)):
+                key = reader.data_key(segment) if keys.recipients else None
+                wrapped = segment.header.keys
+                asks = not confirmed and self._signs(wrapped)
+                if asks and not examine(segment.document, wrapped, keys)[0]:
+                    raise _Unconfirmed
+                if key:
                     segment = segment.with_keys(wrap(key))
                 file.writelines(segment.encode(keys.signing_key, keys.passphrase))
 

@@ -80,11 +80,11 @@ class StoreCase(SynchronousTestCase):
         self.assertGreater(revision, self.backup.manifest.revision)
         return list(found.values())
 
-    def rekey(self, *files, store=None, unsigned=False):
+    def rekey(self, *files, store=None, unsigned=False, **how):
         """Return the problems."""
         keys = self.keys(*files)
         fetcher = SnapshotFetcher(self.store, keys, unsigned)
-        return result(Rekeyer(store or self.store, fetcher, keys).rekey_all())[1]
+        return result(Rekeyer(store or self.store, fetcher, keys, **how).rekey_all())[1]
 
     def replace_secret(self, content):
         """Return the path of the old file."""
@@ -184,8 +184,9 @@ class MisreadTests(StoreCase):
         """All gets the new key, and a second rekey encrypts the snapshot again."""
         self.use("cp1251")
         old = self.replace_secret(TYPED)
-        # Only the first temporary file, the snapshot's, is on a full disk.
-        files = chain([open("/dev/full", "r+b")], iter(TemporaryFile, None))  # noqa: SIM115 - rekey closes it
+        # Only the snapshot's file is on a full disk. The unsigned log is read first.
+        logs = (TemporaryFile() for _ in self.root.rglob("*.log"))  # noqa: SIM115 - rekey closes them
+        files = chain(logs, [open("/dev/full", "r+b")], iter(TemporaryFile, None))  # noqa: SIM115 - rekey closes it
         self.patch(e2d.snapshots.writing.rekeying, "TemporaryFile", lambda: next(files))
         problems = self.rekey(old)
         self.assertIn("TMPDIR", problems[0])
@@ -348,6 +349,17 @@ class SignatureTests(StoreCase):
         self.use("plain")
         self.assertEqual(self.verify(), [Weakness.UNSIGNED] * 2)
         self.assertEqual((self.rekey(), self.verify()), ([], []))
+
+    def test_declined(self) -> None:
+        """Only unsigned snapshots and logs are named, and they stay unsigned."""
+        asked = []
+        self.assertEqual((self.rekey(confirm=asked.extend), asked), ([], []))
+        self.use("plain")
+        problems = self.rekey(confirm=asked.extend)
+        stored = [*self.root.rglob("*.snap"), *self.root.rglob("*.log")]
+        self.assertEqual({Path(name).stem for name in asked}, {p.stem for p in stored})
+        self.assertEqual(len(problems), len(stored))
+        self.assertEqual(self.verify(), [Weakness.UNSIGNED] * 2)
 
     def test_unencrypted(self) -> None:
         """The warning says whether they are at least signed."""

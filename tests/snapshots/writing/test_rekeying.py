@@ -65,6 +65,13 @@ class RecordTests(SynchronousTestCase):
         self.assertEqual(content[HEAD], encode_signed(self.beat, b"new"))
         self.assertEqual(content[CLAIM], encode_signed({"unknown": 2}, b"new"))
 
+    def test_declined(self) -> None:
+        """Even with ``--unsigned``, an unsigned claim needs to be confirmed."""
+        self.store.content[CLAIM], asked = b"{}", []
+        problems = self.sign(3600, allow_unsigned=True, confirm=asked.extend)
+        self.assertEqual((asked, len(problems)), ([CLAIM], 1))
+        self.assertEqual(self.store.content[CLAIM], b"{}")
+
     def test_live_cluster(self) -> None:
         """Its next heartbeat is awaited, and stays."""
         newer = encode_signed(self.beat | {"beat": "2"}, b"old")
