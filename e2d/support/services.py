@@ -141,6 +141,7 @@ class Repeater:
     _woken: bool = field(default=False, init=False)
     _logged_error: str | None = field(default=None, init=False)
     _timer: IDelayedCall | None = field(default=None, init=False)
+    _last_turn: Deferred[float] | None = field(default=None, init=False)
     _stop_waiters: list[Deferred[None]] = field(factory=list, init=False)
 
     def start(self) -> None:
@@ -162,6 +163,11 @@ class Repeater:
         else:
             idle.callback(None)
         return idle
+
+    def cancel_turn(self) -> None:
+        """Raise ``CancelledError`` in the call in progress, if there is one."""
+        if self._last_turn is not None:
+            self._last_turn.cancel()
 
     def wake(self) -> None:
         """Call the periodic function now, or right after the call in progress."""
@@ -194,7 +200,7 @@ class Repeater:
         self._timer = None
         self._in_turn = True
         self._woken = False
-        turn = Deferred.fromCoroutine(self._guarded_turn())
+        turn = self._last_turn = Deferred.fromCoroutine(self._guarded_turn())
         turn.addCallbacks(self._turn_succeeded, self._turn_failed)  # type: ignore[unused-awaitable]
 
     async def _guarded_turn(self) -> float:
@@ -272,19 +278,15 @@ class InterruptibleService(PeriodicService):
     lets the call finish instead.
     """
 
-    _work: Deferred[float] | None = field(default=None, init=False)
-
     def stopService(self) -> Deferred[None]:
         """Cancel the work in progress, and fire when it has ended."""
         stopped = super().stopService()
-        if self._work is not None:
-            self._work.cancel()
+        self._repeater.cancel_turn()
         return stopped
 
     async def _take_turn(self) -> float:
-        self._work = Deferred.fromCoroutine(self._turn())
         try:
-            return await self._work
+            return await self._turn()
         except CancelledError:
             return self.retry_seconds
 

@@ -12,8 +12,6 @@ from math import inf
 
 from attrs import define, field
 
-from twisted.internet import defer
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
@@ -37,6 +35,7 @@ from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.protection import Warn, Weakness, examine
 from e2d.snapshots.stores.objects import pieces_of, read_in_pool, read_up_to
 from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL, WIDE, CallsAhead
+from e2d.support.deadlines import finishes_within
 from e2d.support.files import RunInPool
 
 _ATTEMPTS = 3
@@ -364,10 +363,10 @@ class LogWait:
         folder = self._folder()
         if folder is None or self._clock.seconds() < self._rests_until:
             return False
-        polling = Deferred.fromCoroutine(self._poll(folder, revision))
-        try:
-            await polling.addTimeout(self._interval + _WAIT_GRACE_SECONDS, self._clock)
-        except defer.TimeoutError:
+        seconds = self._interval + _WAIT_GRACE_SECONDS
+        if not await finishes_within(
+            self._clock, seconds, self._poll(folder, revision)
+        ):
             self._rests_until = self._clock.seconds() + _WAIT_REST_SECONDS
             return False
         return True

@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING
 from attrs import define, evolve, field
 
 from twisted.internet.defer import Deferred, DeferredLock
-from twisted.internet.defer import TimeoutError as DeferredTimeout
 from twisted.logger import Logger
 
 from e2d.advice import Advice, converted, cut
@@ -45,6 +44,7 @@ from e2d.model import JobKind, JobProgress
 from e2d.snapshots.restoring.drill.live import LiveSnapshots
 from e2d.snapshots.restoring.drill.room import DrillSkipped, NoEtcdToDrill
 from e2d.status.report import DrillReport
+from e2d.support.deadlines import finishes_within
 from e2d.support.jobs import STOP_SECONDS, JobRunner
 from e2d.support.repeats import problem_kind
 from e2d.support.services import PeriodicService
@@ -136,8 +136,9 @@ class DrillService(PeriodicService):
         return Deferred.fromCoroutine(self._drill_ended())
 
     async def _drill_ended(self) -> None:
-        with suppress(DeferredTimeout):
-            await self._drilling.run(lambda: None).addTimeout(STOP_SECONDS, self._clock)
+        await finishes_within(
+            self._clock, STOP_SECONDS, self._drilling.run(lambda: None)
+        )
 
     def report(self) -> DrillReport | None:
         """The status of test restores (drills); None if they are switched off."""

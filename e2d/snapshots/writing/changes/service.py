@@ -36,7 +36,7 @@ from typing import Any
 from attrs import define, evolve, field, frozen
 
 from twisted.application.service import Service
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
@@ -166,7 +166,6 @@ class ChangeLogService(Service):
     _uploader: Uploader = field(init=False)
     _problems: dict[str, str] = field(factory=dict, init=False)
     _reported: bool = field(default=False, init=False)
-    _work: dict[str, Deferred[float]] = field(factory=dict, init=False)
     _repeaters: dict[str, Repeater] = field(init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -202,8 +201,7 @@ class ChangeLogService(Service):
         super().stopService()
         for repeater in self._repeaters.values():
             repeater.stop()  # type: ignore[unused-awaitable]
-        for work in self._work.values():
-            work.cancel()
+            repeater.cancel_turn()
 
     async def upload_rest(self) -> bool:
         """
@@ -311,9 +309,8 @@ class ChangeLogService(Service):
         self, name: str, turn: Callable[[], Coroutine[Any, Any, float]]
     ) -> Repeater:
         async def guarded() -> float:
-            work = self._work[name] = Deferred.fromCoroutine(turn())
             try:
-                wait = await work
+                wait = await turn()
             except CancelledError:
                 return RETRY_SECONDS
             except FAILURES as error:

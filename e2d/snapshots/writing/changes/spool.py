@@ -24,8 +24,6 @@ from typing import IO
 
 from attrs import define, evolve, field, frozen
 
-from twisted.internet import defer
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.errors import ArchiveError
@@ -34,6 +32,7 @@ from e2d.archive.segments import HELD_BYTES, PIECE_BYTES, Header, Segment, read_
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.reading.change_log import name_of
 from e2d.snapshots.stores.objects import completing
+from e2d.support.deadlines import finishes_within
 from e2d.support.files import NoRoom, RunInPool, require_room, spare_bytes
 
 MARGIN_BYTES = 64 * 1024 * 1024
@@ -284,12 +283,9 @@ class Uploader:
         seconds = (
             self._first_seconds * 2**self._timeouts + size / UPLOAD_BYTES_PER_SECOND
         )
-        writing = Deferred.fromCoroutine(self._write(segments, size))
-        try:
-            await writing.addTimeout(seconds, self._clock)
-        except defer.TimeoutError:
+        if not await finishes_within(self._clock, seconds, self._write(segments, size)):
             self._timeouts += 1
-            raise StoreError(f"{self._store.url} does not answer") from None
+            raise StoreError(f"{self._store.url} does not answer")
         self._timeouts = 0
 
     async def _write(self, segments: Sequence[Spooled], size: int) -> None:
