@@ -35,7 +35,7 @@ class Reason(Enum):
     KEYS = "the keys for backups have changed"
     UNUSABLE = "the last one is of another line of etcd, or its record was deleted"
     MEMBERS = "members or users have changed"
-    GAP = "the change log has a gap"
+    GAP = "the change log has missed changes"
     BROKEN_LOG = "the change log is broken"
     HEAVY_LOG = "the change log has outgrown the last one"
     DRILL = "a drill needs one"
