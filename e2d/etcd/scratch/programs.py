@@ -33,6 +33,9 @@ The environment that limits a Go program's use of processor and memory.
 It gets one core, and a soft limit above which Go collects garbage eagerly.
 """
 
+_STARVED_SECONDS = 1800.0
+"""The least time limit at the lowest priority, which a busy machine hardly runs."""
+
 _OUTPUT_LIMIT_BYTES = 64 * 1024
 _REASON_LIMIT = 400
 _FATAL_PREFIXES = ("Error: ", "panic: ", "flag provided but not", "invalid value ")
@@ -144,7 +147,11 @@ class ProgramRunner:
 
     _reactor: IDaemonReactor
     _environment: Mapping[str, str]
-    low_priority: bool
+    _low_priority: bool
+
+    def time_limit(self, seconds: float) -> float:
+        """The time that a program gets for work that needs at most so long."""
+        return max(seconds, _STARVED_SECONDS) if self._low_priority else seconds
 
     @asynccontextmanager
     async def running(
@@ -157,7 +164,7 @@ class ProgramRunner:
         :raises JobFailed: no process could be made.
         """
         program = Program(self._reactor)
-        low = self.low_priority
+        low = self._low_priority
         script = ("-", str(os.getpid()), directory, "low" if low else "normal")
         try:
             self._reactor.spawnProcess(
@@ -183,6 +190,7 @@ class ProgramRunner:
         :param action: what it does, as in "could not *restore the snapshot*".
         :raises JobFailed: it failed, or did not end in time.
         """
+        seconds = self.time_limit(seconds)
         failed = f"{command[0]} could not {action}"
         async with self.running(command) as program:
             if not await finishes_within(self._reactor, seconds, program.ended()):

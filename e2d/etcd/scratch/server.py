@@ -73,8 +73,6 @@ Certificates are then checked as on loopback.
 _LISTEN_SECONDS = 120.0
 """
 Seconds that a temporary etcd may take to create its sockets, before it reads data.
-
-At the lowest priority it gets `BOOT_SECONDS`: a busy machine hardly runs it.
 """
 
 _MAX_TLS_FAILURES = 20
@@ -255,7 +253,7 @@ class ScratchServer:
         self, program: Program, directory: str, socket: Address
     ) -> str:
         """Wait until etcd has made its socket or ended, and return the directory."""
-        seconds = BOOT_SECONDS if self._runner.low_priority else _LISTEN_SECONDS
+        seconds = self._runner.time_limit(_LISTEN_SECONDS)
         deadline = self._clock.seconds() + seconds
         while program.exit_code is None:
             for place in (directory, *program.working_directories()):
