@@ -140,7 +140,9 @@ class EtcdMonitor(PeriodicService):
         last = None if situation is None else situation.observation
         if last and last.keys and last.status and isinstance(last.child, Serving):
             entries = status.raft_index - last.status.raft_index
-            if entries >= 0 and status.raft_term == last.status.raft_term:
+            # A restored etcd may have the same term, and a higher index.
+            is_same = status.cluster_id == last.status.cluster_id and entries >= 0
+            if is_same and status.raft_term == last.status.raft_term:
                 return last.child
         return Serving(pid=0, since=self._clock.seconds())
 

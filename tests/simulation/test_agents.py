@@ -6,6 +6,8 @@ from importlib import import_module
 from random import Random
 from types import SimpleNamespace
 
+from attrs import evolve
+
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -225,3 +227,16 @@ class EmptiedStoreTests(SynchronousTestCase):
         self.assertEqual(run.writers(), [])
         run.store = StoreAnswer(StoreState.EMPTY)
         run.check()
+
+
+class ReplacedEtcdTests(SynchronousTestCase):
+    """A restored etcd takes the old one's place between two polls."""
+
+    def test_same_term(self) -> None:
+        """It serves only from then on, so earlier heartbeats show no second cluster."""
+        run = Run({name: import_module(f"e2d.{name}") for name in MODULES}, 0)
+        run.check()
+        monitor, status = run.agents["n1"].monitor, run.ask("status")
+        self.assertLess(monitor._serving(status).since, run.clock.seconds())
+        restored = evolve(status, cluster_id=7, raft_index=10**15)
+        self.assertEqual(monitor._serving(restored).since, run.clock.seconds())
