@@ -1,4 +1,4 @@
-"""The last release without a change log shares a ring and a store with this e2d."""
+"""Old releases, mostly the last without a change log, share a ring and a store."""
 
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -8,10 +8,11 @@ from attrs import evolve
 
 from e2d.archive.change_log import LogName
 from tests.harness.clusters import FORMING
-from tests.harness.logged import LogCase
-from tests.harness.releases import roll_back, upgrade
+from tests.harness.logged import LOGGED, LogCase
+from tests.harness.releases import RELEASE_1_2, install, roll_back, upgrade
 from tests.harness.restores import command, lose, newest_version, save, start
 from tests.harness.s3_server import CREDENTIALS, shared_s3
+from tests.harness.steady import SteadyWriter
 from tests.harness.watching import until
 from tests.options import long
 
@@ -137,6 +138,63 @@ class MixedRingTests(ReleaseCase):
         lose(*nodes)
         start(*nodes)
         self.assert_restored(cluster, *nodes)
+        self.assert_calm(cluster)
+
+
+@long
+class HandoverTests(ReleaseCase):
+    """One node of this e2d and two of 1.2.0 take turns at the change log."""
+
+    def test_back_and_forth(self) -> None:
+        """Under writes, neither a stop nor a crash leaves a gap."""
+        cluster, nodes = self.nodes(self.directory(), 3, **LOGGED)
+        for node in nodes:
+            install(node, RELEASE_1_2)
+        start(*nodes)
+        cluster.await_voters(*cluster.nodes)
+        self.stored(self.put(cluster, nodes[0]), *nodes)
+        # The follower with the lowest ID writes the log.
+        new, *old = sorted(nodes, key=lambda node: int(node.identity()[1], 16))
+        self.assertEqual(new.stop(), 0)
+        install(new)
+        writer = SteadyWriter.to(old)
+
+        def await_writer(*wanted):
+            others = [node for node in nodes if node not in wanted]
+
+            def has_taken_over():
+                revision = writer.next_write().revision
+                self.stored(revision, *wanted)
+                views = filter(None, (node.view() for node in others))
+                logs = (view["snapshots"]["changes"] for view in views)
+                return {log["writer"] for log in logs} <= {n.name for n in wanted}
+
+            until("the log is handed over", has_taken_over, FORMING)
+
+        with writer.writing():
+            await_writer(*old)
+            versions = self.versions(new)
+            for leave in (new.stop, new.crash):
+                new.start()
+                await_writer(new)
+                leave()
+                await_writer(*old)
+            new.start()
+            await_writer(new)
+        newest = self.put(cluster, new)
+        self.stored(newest, new)
+
+        for node in (new, old[0]):
+            listing = self.listing(node)
+            (span,) = listing["changes"]
+            self.assertLessEqual(span["first_revision"], writer.writes[0].revision)
+            self.assertEqual({s["version"] for s in listing["snapshots"]}, versions)
+            self.assertGreaterEqual(self.fetch(node)[1], newest)
+        lose(*nodes)
+        start(*nodes)
+        self.assert_restored(cluster, *nodes)
+        written = {write.key.decode() for write in writer.writes}
+        self.assertEqual(written - set(new.all("steady/")), set())
         self.assert_calm(cluster)
 
 
