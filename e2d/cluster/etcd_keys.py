@@ -199,6 +199,8 @@ class DrillRecord:
     :param keys_compared: whether its keys were compared with the cluster's; None if
         an older e2d ran the drill.
     :param problem: why a drill failed; None once another has passed.
+    :param copy_problem: why the drill of ``snapshot.copy`` failed; None once that has
+        passed. It is also the ``problem``, unless the main store has one.
     :param skipped: why the last drill was skipped; None if it was not.
     :param time_percent: how long the last restore that passed took, in percent of
         `e2d.cluster.backups.change_log.expected_restore_seconds`.
@@ -214,6 +216,7 @@ class DrillRecord:
     problem: str | None = None
     skipped: str | None = None
     time_percent: int | None = None
+    copy_problem: str | None = None
 
 
 @frozen(kw_only=True)
@@ -567,6 +570,7 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
         verified_at=record.if_valid("verified_at", _time),
         keys_compared=record.if_valid("keys_compared", check.boolean),
         problem=problem and with_commands(problem, record.document.get("commands")),
+        copy_problem=record.if_valid("copy_problem", printable_text),
         skipped=record.if_valid("skipped", printable_text),
         time_percent=record.if_valid("time_percent", check.number(1_000_000)),
     )

@@ -37,6 +37,7 @@ from e2d.snapshots.restoring.drill.service import DrillService
 from e2d.snapshots.restoring.drill.workspace import remove_leftovers
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.snapshots.stores.remembering import RememberingStore
+from e2d.snapshots.stores.wrappers import LazyStore
 from e2d.snapshots.writing.changes.database import DatabaseChanges
 from e2d.snapshots.writing.changes.last_writes import UPLOAD_SECONDS, LastWrites
 from e2d.snapshots.writing.changes.recording import BacklogLimit, Recorder
@@ -158,6 +159,8 @@ def backup_parts(
             configuration, client, pool, taker, snapshots, duties, upkeep
         )
     directory = drill_directory(configuration)
+    copy_pool = StoreThreads(reactor)
+    copy = make_copy_store(configuration, copy_pool.run)
     drills = DrillService(
         clock=reactor,
         wall_clock=wall_clock,
@@ -169,6 +172,7 @@ def backup_parts(
         clean_up=lambda: pool.run(partial(remove_leftovers, directory)),
         await_log=None if changes is None else log_wait.until_stored,
         view=duties.drill_view,
+        copy=copy,
         is_responsible=duties.runs_drills,
     )
     known_keys = partial(pool.run, partial(keys, only_to_open=True))
@@ -177,13 +181,12 @@ def backup_parts(
         if url.startswith("file://")
         else store
     )
-    copy_pool = StoreThreads(reactor)
     store_check = StoreCheck(
         clock=reactor,
         store=searched,
         on_change=loop.wake,
         keys=known_keys,
-        copy=make_copy_store(configuration, copy_pool.run),
+        copy=copy,
         lacks_data=lambda: agent is None and duties.lacks_data(),
         unmounted=partial(store_pool.run, partial(unmounted, url)),
     )
@@ -230,7 +233,7 @@ def backup_parts(
         store_check,
         claims,
         timeline,
-        store.reconnect,
+        partial(_reconnect, store, copy),
         taker,
         loop,
         snapshots,
@@ -246,6 +249,11 @@ def backup_parts(
         can_merge=lambda: not (upkeep.denied and duties.takes_snapshots()),
     )
     return _with_copy(parts, configuration, copy_pool, loop, duties)
+
+
+def _reconnect(*stores: LazyStore | None) -> None:
+    for store in filter(None, stores):
+        store.reconnect()
 
 
 def _load_libraries(configuration: Configuration, url: str) -> None:

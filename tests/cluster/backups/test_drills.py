@@ -32,7 +32,7 @@ class DrillTests(SynchronousTestCase):
         record = read_keys([(DRILL, STORED)]).drill
         self.assertEqual(record.verified_at, datetime(2026, 1, 31, tzinfo=UTC))
         again = json.loads(encode_drill(record))
-        added = {"time_percent": None, "keys_compared": None}
+        added = {"copy_problem": None, "time_percent": None, "keys_compared": None}
         self.assertEqual(again, json.loads(STORED) | added)
         self.assertEqual(read_keys([(DRILL, encode_drill(record))]).drill, record)
 

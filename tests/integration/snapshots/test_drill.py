@@ -78,6 +78,18 @@ class DrillTests(DaemonTestCase):
         _damage_a_page(path)
         self.fails(node, version, "has keys out of order")
 
+    def test_copy(self, etcd: EtcdLine) -> None:
+        """The copy passes too, while it is being written to."""
+        node = self.daemon(etcd)
+        copy = node.root / "copy"
+        copy.mkdir()
+        with_store(
+            node, AGAIN_AND_AGAIN, copy={"file": f"file://{copy}/", "interval": "1s"}
+        )
+        node.serve()
+        until("it is marked", lambda: any(copy.rglob("verified.json")), scaled(180))
+        self.assertNotIn("drill failed", node.log())
+
     def test_large_values(self, etcd: EtcdLine) -> None:
         """Values that share a page of 12 MB are saved, and pass a drill."""
         node = self.daemon(etcd)

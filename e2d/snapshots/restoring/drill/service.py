@@ -6,6 +6,9 @@ A drill has the etcd member hash its keys. It then restores the newest snapshot,
 replays the backed-up change log up to the revision of that hash. Without a change log,
 or if the hashes cannot be compared, the drill takes a snapshot of its own. So the
 member need not hash its keys for every regular snapshot.
+
+The copy has its turn after each pass of the store. One record holds both results, so
+neither hides the other. While only the copy fails, only the copy is tried again.
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import (
     EtcdError,
     IEtcdClient,
+    ISnapshotStore,
     JobFailed,
     ReportProgress,
     SnapshotFailed,
@@ -81,7 +85,7 @@ _MAX_REASON_CHARACTERS = 600
 The maximum length of the recorded reason why a test restore of a backup failed or was
 skipped.
 
-Two reasons must fit into one value in etcd; see `e2d.cluster.etcd_keys`.
+Three reasons must fit into one value in etcd; see `e2d.cluster.etcd_keys`.
 """
 
 
@@ -100,6 +104,7 @@ class DrillService(PeriodicService):
     :param is_responsible: whether this node takes the snapshots.
     :param await_log: waits for the change log to have a revision, and returns whether
         it has; None if the log is switched off.
+    :param copy: the store of ``snapshot.copy``, if there is one.
     """
 
     _wall_clock: Callable[[], datetime]
@@ -112,6 +117,7 @@ class DrillService(PeriodicService):
     _view: Callable[[], DrillView | None]
     _is_responsible: Callable[[], bool]
     _await_log: Callable[[int], Awaitable[bool]] | None = None
+    _copy: ISnapshotStore | None = None
     _log: Logger = field(factory=Logger)
     _drilling: DeferredLock = field(factory=DeferredLock, init=False)
     _cleaned: bool = field(default=False, init=False)
@@ -211,7 +217,8 @@ class DrillService(PeriodicService):
             attempts = self._attempts
             stalled = self._snapshots.stalled_seconds
             try:
-                await self._conclude(await self._drill(view, before, report))
+                record = await self._drill_both(view, schedule, before, report)
+                await self._conclude(record)
             except SnapshotFailed as error:
                 # As after any snapshot that failed, so an outage leaves no long wait.
                 self._attempts = attempts
@@ -226,15 +233,55 @@ class DrillService(PeriodicService):
                 await self._skipped(before, _reason(view, error))
             except JobFailed as error:
                 self._wait(schedule.retry_seconds(self._attempts))
-                is_unread = isinstance(error.__cause__, StoreError)
-                if is_unread and self._attempts < _FETCH_ATTEMPTS:
-                    await self._skipped(before, _reason(view, error))
+                store = "" if self._copy is None else "snapshot.file: "
+                reason = _reason(view, Advice(store, error))
+                if self._may_be_outage(error):
+                    await self._skipped(before, reason)
                     return
-                await self._failed(before, _reason(view, error))
+                await self._failed(before, reason)
                 raise
             else:
+                rest = self._clock.seconds() - began  # as long as it took
+                if self._attempts:
+                    rest = max(rest, schedule.retry_seconds(self._attempts))
+                self._wait(rest)
+
+    def _may_be_outage(self, error: JobFailed) -> bool:
+        is_unread = isinstance(error.__cause__, StoreError)
+        return is_unread and self._attempts < _FETCH_ATTEMPTS
+
+    async def _drill_both(
+        self,
+        view: DrillView,
+        schedule: DrillSchedule,
+        before: DrillRecord,
+        report: ReportProgress,
+    ) -> DrillRecord:
+        """Drill the store, and then the copy, whose failure is not raised."""
+        assert self._newest is not None
+        if schedule.is_only_copy_due(before, self._newest, self._wall_clock()):
+            self._attempts += 1
+            self._newest = evolve(self._newest, number=before.number)
+            record = before
+        else:
+            record = await self._drill(view, before, report)
+        problem = before.copy_problem
+        own = None if record.problem == problem else record.problem
+        try:
+            if self._copy is None or await self._make_drill().run_on_copy(
+                self._copy, self._newest.name, self._wall_clock, report
+            ):
+                problem = None
+            if problem is None:
                 self._attempts = 0
-                self._wait(self._clock.seconds() - began)  # rest as long as it took
+        except (DrillSkipped, JobFailed) as error:
+            reason = _reason(view, error)
+            if isinstance(error, DrillSkipped) or self._may_be_outage(error):
+                self._log.warn("A restore drill was skipped: {reason}", reason=reason)
+                record = evolve(record, skipped=reason)
+            else:
+                self._log_failure(problem := reason)
+        return evolve(record, problem=own or problem, copy_problem=problem)
 
     def _wait(self, seconds: float) -> None:
         self._not_before = self._clock.seconds() + seconds
@@ -370,9 +417,12 @@ class DrillService(PeriodicService):
         self._log.warn("A restore drill was skipped: {reason}", reason=reason)
         await self._conclude(evolve(before, skipped=reason))
 
-    async def _failed(self, before: DrillRecord, problem: str) -> None:
+    def _log_failure(self, problem: str) -> None:
         self._failures += 1
         self._log.error("A restore drill failed: {problem}", problem=problem)
+
+    async def _failed(self, before: DrillRecord, problem: str) -> None:
+        self._log_failure(problem)
         await self._conclude(evolve(before, problem=problem, skipped=None))
         try:
             # A restore takes the newest backup.
@@ -408,7 +458,7 @@ def _time_percent(view: DrillView, result: DrillResult) -> int:
     return ceil(100 * (RESTORE_START_SECONDS + result.seconds) / expected)
 
 
-def _reason(view: DrillView, error: Exception) -> str:
+def _reason(view: DrillView, error: Exception | str) -> str:
     """
     Format the error of a failed test restore as one printable line that names the node.
     """

@@ -16,6 +16,7 @@ from twisted.logger import Logger, LogPublisher
 
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import Manifest
 from e2d.archive.names import SnapshotName
 from e2d.cluster.wording import duration_text
 from e2d.interfaces import (
@@ -160,6 +161,61 @@ class Drill:
             await fetcher.verify(backup, lambda _done: None)
 
         await self._within_limits(title, verify())
+
+    async def run_on_copy(
+        self,
+        copy: ISnapshotStore,
+        newest: str,
+        wall_clock: Callable[[], datetime],
+        report: ReportProgress,
+    ) -> bool:
+        """
+        Drill and mark the newest state in a copy of the store. Raises as `run` does.
+
+        :param newest: the name of the newest snapshot in the store itself.
+        :return: False if the copy is too far behind for a test: it still lacks this
+            cluster, or a change of the keys, of the users or of etcd's version.
+        """
+        name = SnapshotName.parse(newest)
+
+        async def find_and_try() -> bool:
+            named = name and await BackupStore(copy).named_by_heartbeat(name.folder)
+            if name is None or not (held := SnapshotName.parse(named or "")):
+                return False
+            try:
+                await evolve(self, store=copy)._run_newest(wall_clock, report)  # noqa: SLF001 - the same class
+            except ArchiveError as error:
+                if held != name and error.failure.cause.lacks_key:
+                    return False
+                # The restores that it offers would read the other store.
+                raise JobFailed(error.failure.reason) from None
+            except JobFailed:
+                old = await BackupStore(copy).manifest(held)
+                new = await BackupStore(self._store).manifest(name)
+                if old and new and _needs(old) != _needs(new):
+                    return False
+                raise
+            return True
+
+        if await self._within_limits("snapshot.copy.file", find_and_try()):
+            return True
+        self._log.info("The copy is not drilled, since it has not caught up yet")
+        return False
+
+    async def _run_newest(
+        self, wall_clock: Callable[[], datetime], report: ReportProgress
+    ) -> None:
+        fetcher = await self._fetcher()
+        backup, _ = await fetcher.choose_point(None)
+        try:
+            await self._check_tools(backup.etcd_version)
+        except NoEtcdToDrill:  # the store's drill has reported that
+            await fetcher.verify(backup, lambda _done: None)
+            return
+        await self._restore_and_compare(fetcher, backup, report)
+        self._log.info("The copy of {title} has passed its drill", title=backup.title)
+        if backup.folder and (problem := await self.mark(backup, wall_clock())):
+            self._log.warn("The copy's drill was not recorded: {why}", why=problem)
 
     async def run_stored(
         self, name: SnapshotName, state: ClusterState | None, report: ReportProgress
@@ -349,6 +405,11 @@ class Drill:
             member=SCRATCH_MEMBER if self._is_agent else None,
             log=Logger(observer=LogPublisher()),  # no alarm of the cluster is cleared
         )
+
+
+def _needs(manifest: Manifest) -> tuple[object, ...]:
+    """The properties of a snapshot that a node's login and etcd must fit."""
+    return manifest.auth, manifest.etcd_version
 
 
 def _request(backup: Backup, outcome: Outcome) -> RestoreRequest:

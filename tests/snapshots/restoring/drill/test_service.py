@@ -14,7 +14,7 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.archive.recipients import PublicKey
-from e2d.cluster.backups.drills import DrillSchedule, DrillView
+from e2d.cluster.backups.drills import DrillSchedule, DrillView, drill_warnings
 from e2d.cluster.etcd_keys import (
     DRILL,
     LINEAGE,
@@ -34,10 +34,12 @@ from e2d.snapshots.restoring.drill.trial import Drill
 from e2d.snapshots.restoring.drill.workspace import Workspace, remove_leftovers
 from e2d.snapshots.restoring.steps import database_in
 from e2d.support.jobs import JobRunner
+from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.samples import REVISION
 from tests.options import thorough
 from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
 from tests.snapshots.writing.changes.logged import result
+from tests.snapshots.writing.changes.test_service import sealing
 from tests.snapshots.writing.test_scheduler import DAY, SavingCase
 
 DELAY, PERIOD = 10, 400
@@ -135,6 +137,7 @@ class DrillCase(SavingCase):
 
     drill_interval: float = PERIOD
     is_agent = False
+    copy = None
 
     def setUp(self) -> None:
         """The services are not started yet."""
@@ -172,6 +175,7 @@ class DrillCase(SavingCase):
             make_drill=lambda: drill,
             clean_up=lambda: at_once(lambda: remove_leftovers(directory)),
             view=self.view,
+            copy=self.copy,
             is_responsible=lambda: saving.appointed,
         )
         self.start()
@@ -362,6 +366,77 @@ class FailureTests(DrillCase):
         self.saving.pass_seconds(40)
         self.assertIsNotNone(self.record().verified)
         self.assertEqual(self.drills.report().passed, 1)
+
+
+class CopyTests(DrillCase):
+    """The copy has the first snapshot, and then stays behind."""
+
+    drill_interval = 150
+
+    def setUp(self) -> None:
+        """No drill has run yet."""
+        super().setUp()
+        self.copy = MemorySnapshotStore("memory://copy")
+        self.keys = self.saving.keys = sealing(b"\xab")
+        self.run_for(5)
+        self.saving.heartbeats.startService()
+        self.saving.pass_seconds(2)
+        self.saving.heartbeats.stopService()
+        self.copy.content.update(self.store.content)
+        (self.name,) = self.saving.names()
+        self.whole = self.copy.content[self.name.snapshot]
+
+    def after(self, seconds: int) -> str:
+        """The warnings after some time."""
+        self.saving.pass_seconds(seconds)
+        return " ".join(drill_warnings(self.record()))
+
+    def damage(self) -> None:
+        """The size stays the same."""
+        self.copy.content[self.name.snapshot] = self.whole[:-4] + b"oops"
+
+    def test_behind(self) -> None:
+        """What it has passes, and is marked there."""
+        self.assertEqual(self.after(15), "")
+        marks = result(read_marks(self.copy, self.name.folder))
+        self.assertEqual(list(marks), [self.name.version])
+
+    def test_empty(self) -> None:
+        """The first run of the copy has not ended."""
+        self.copy.content.clear()
+        self.assertEqual((self.after(15), self.copy.content), ("", {}))
+
+    def test_new_key(self) -> None:
+        """The snapshot with that key has not arrived yet."""
+        self.keys = self.saving.keys = sealing(b"\xcd")
+        self.assertEqual((self.after(15), self.drills.report().passed), ("", 1))
+        self.assertIn("not caught up", str(self.said(LogLevel.info)))
+
+    def test_damaged(self) -> None:
+        """Only the copy is tried again, and the store's next drill is not delayed."""
+        self.damage()
+        self.assertIn("failed: on n1: snapshot.copy.file: ", self.after(15))
+        self.copy.content[self.name.snapshot] = self.whole
+        self.assertEqual((self.after(60), self.drills.report().passed), ("", 1))
+        self.assertEqual((self.after(90), self.drills.report().passed), ("", 2))
+
+    def test_not_hidden(self) -> None:
+        """The copy's failure outlasts a failure and a pass of the store."""
+        self.damage()
+        self.after(15)
+        self.copy.content.clear()
+        self.tools.hash_error = 1
+        self.assertIn("failed: on n1: snapshot.file: ", self.after(190))
+        self.tools.hash_error = 0
+        self.assertIn("failed: on n1: snapshot.copy.file: ", self.after(150))
+        self.assertEqual(self.drills.report().passed, 2)
+
+    def test_unreadable(self) -> None:
+        """That fails at the third attempt, and the store's pass is recorded."""
+        self.copy.refusal = StoreError("access denied")
+        self.assertIn("skipped: on n1: snapshot.copy.file: ", self.after(15))
+        self.assertIsNotNone(self.record().verified)
+        self.assertIn("failed: on n1: snapshot.copy.file: ", self.after(190))
 
 
 class SkipTests(DrillCase):
