@@ -250,7 +250,7 @@ def _unacknowledged(loaded: Loaded, *warnings: Problem) -> tuple[Problem, ...]:
         warning
         for warning in warnings
         if warning.code is None
-        or not is_acknowledged(warning.code.value, str(warning), acknowledged)
+        or not is_acknowledged(warning.code.value, warning.text, acknowledged)
     )
 
 

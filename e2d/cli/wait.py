@@ -11,7 +11,7 @@ from functools import cache
 
 import click
 
-from e2d.advice import quoted
+from e2d.advice import Advice, Command, quoted
 from e2d.cli.daemon import exchange
 from e2d.cli.daemon.access import DaemonLocation, daemon_options, socket_candidates
 from e2d.cli.daemon.finding import find_daemon
@@ -159,7 +159,7 @@ def _reasons(
                 else exchange.post(path, f"wait/{condition}", body)
             )
             answer = understood(WaitAnswer, sent)
-            warn_once(answer.warning)
+            warn_once(_warning_of(answer))
         except exchange.NoAnswer as error:
             answer = WaitAnswer(f"e2d does not answer: {error}", answer.goal)
         except Unreachable as error:
@@ -177,9 +177,19 @@ def _reasons(
         time.sleep(min(_LEAST_PAUSE_SECONDS + waited / 20, _MOST_PAUSE_SECONDS))
 
 
+def _warning_of(answer: WaitAnswer) -> str | None:
+    if answer.reason or answer.goal is None or answer.goal.auth_revision is not None:
+        return answer.warning
+    return Advice(
+        "could not check that the backups have the last changes of users and roles,"
+        " since etcd or an older e2d does not report them; to be sure, run ",
+        Command("e2d snapshot save"),
+    )
+
+
 def _warn(warning: str | None) -> None:
     if warning:
-        echo("warning: " + warning, err=True)
+        echo(Advice("warning: ", warning), err=True)
 
 
 @contextmanager

@@ -73,7 +73,8 @@ def _old_defaults(node: Configuration) -> Iterator[tuple[str, str, str]]:
             "apiVersion",
             f"the backups have Go e2d's defaults: {', '.join(lacking)}",
             f"put `apiVersion: {BETA}` into the configuration file and restart e2d,"
-            " which also switches on compaction and defragmentation",
+            " which also switches on compaction and defragmentation, and changes other"
+            " defaults: compare those of both versions in the configuration reference",
         )
 
 

@@ -179,13 +179,17 @@ def recover(
 async def _precautions(daemon: DaemonClient, preview: RecoveryAnswer) -> list[str]:
     """Say what to stop first, unless this node's data shows no Kubernetes."""
     from e2d.cli.backups import applications
+    from e2d.support.deadlines import TimedOut, within
     from e2d.tap.threads import SnapshotThreads
 
     data_dir = (await daemon.status()).node.data_dir
     pool = SnapshotThreads(daemon.reactor)
     pool.threads.start()
     try:
-        found = await pool.run(partial(applications.member_has_kubernetes, data_dir))
+        search = pool.run(partial(applications.member_has_kubernetes, data_dir))
+        found = await within(daemon.reactor, _SEARCH_SECONDS, search)
+    except TimedOut:
+        found = None
     finally:
         pool.stop()
     lines = applications.preview_lines(applications.Applications(found))
@@ -193,6 +197,9 @@ async def _precautions(daemon: DaemonClient, preview: RecoveryAnswer) -> list[st
         return ["The following applies if any writes are lost.", *lines]
     return lines
 
+
+_SEARCH_SECONDS = 5.0
+"""A large database or a failing disk must not hold up a recovery."""
 
 _ACCEPTED_MESSAGES = {
     "stop": Advice(

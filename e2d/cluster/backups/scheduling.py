@@ -65,6 +65,7 @@ class Facts:
     :param has_members: whether it has the present members and users.
     :param has_line: whether it has the present line of etcd.
     :param has_revision: whether it has the revision that the request names.
+    :param has_keys: whether it is known to have the configured keys.
     :param is_found: whether a search of the store has found it since it was written.
     :param is_missing: whether the store has lost it, or another backup.
     :param has_failed: whether the last scheduled attempt has failed.
@@ -78,6 +79,7 @@ class Facts:
     has_members: bool = True
     has_line: bool = True
     has_revision: bool = True
+    has_keys: bool = True
     is_found: bool = True
     is_missing: bool = False
     has_failed: bool = False
@@ -178,7 +180,7 @@ def _is_satisfied(request: Reason, facts: Facts) -> bool:
         Reason.FIRST: True,
         Reason.MISSING: True,
         Reason.GAP: facts.has_revision,
-        Reason.KEYS: facts.unlogged is not Reason.KEYS,
+        Reason.KEYS: facts.has_keys,
         Reason.MEMBERS: facts.has_members,
         Reason.OPERATOR: not facts.changed,
     }.get(request, False)

@@ -230,10 +230,10 @@ class SnapshotService(PeriodicService):
     async def _serve(
         self, request: Reason, revision: int = 0
     ) -> tuple[LastSnapshot | None, bool]:
-        if request is Reason.KEYS:
-            await self._taker.unlogged.look()
+        has_keys = request is not Reason.KEYS or await self._taker.unlogged.look()
         state = await self._taker.read_state()
-        decision = await self._decide(request, state, revision)
+        facts = evolve(self._facts(state, revision), has_keys=has_keys)
+        decision = await self._decide(request, state, facts)
         if not isinstance(decision, Reason):
             return (state.last_snapshot if decision is None else None), False
         if decision is Reason.HASHED_DRILL:
@@ -246,9 +246,8 @@ class SnapshotService(PeriodicService):
         return taken.record, True
 
     async def _decide(
-        self, request: Reason, state: ClusterState, revision: int = 0
+        self, request: Reason, state: ClusterState, facts: Facts
     ) -> Reason | Later | None:
-        facts = self._facts(state, revision)
         decision = decide(request, facts, self._pace, self._clock.seconds())
         last = state.last_snapshot
         if decision is None and last and not await self._is_stored(last, state):
@@ -422,7 +421,8 @@ class SnapshotService(PeriodicService):
         if self._is_review_due():
             await self._review(state)
             state = await self._taker.observe()
-        decision = await self._decide(Reason.INTERVAL, state)
+        facts = self._facts(state)
+        decision = await self._decide(Reason.INTERVAL, state, facts)
         if isinstance(decision, Reason):
             await self._take(Reason.INTERVAL, decision, state)
             wait = self._pace.pause_after(self._last_seconds or 0.0)
@@ -430,7 +430,7 @@ class SnapshotService(PeriodicService):
             raise SnapshotFailed(state.unfound)
         else:
             self._problem = None
-            age = self._facts(state).age or 0.0
+            age = facts.age or 0.0
             wait = decision.seconds if decision else self._pace.next_look(age)
         await self._pruning.run()
         return wait

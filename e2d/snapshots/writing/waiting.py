@@ -30,11 +30,6 @@ The maximum age, in seconds, of a read of the snapshot store that ``e2d wait`` a
 as proof that this node can read the backups.
 """
 
-_USERS_UNKNOWN = (
-    "could not check that the backups have the last changes of users and roles, since"
-    " etcd does not report them; to be sure, run "
-)
-
 
 @frozen
 class BackupChecks:
@@ -60,8 +55,8 @@ class BackupChecks:
             during the wait, as after a restore.
         """
         if not self._duties.serves():
-            reason = "etcd does not serve e2d on this node; see " + quoted("status")
-            return WaitAnswer(reason, goal)
+            why = "etcd does not serve e2d on this node; see " + quoted("status")
+            return WaitAnswer(why, goal)
         try:
             state = await self._taker.observe()
         except SnapshotFailed as error:
@@ -81,8 +76,6 @@ class BackupChecks:
             reason = await self._lack(goal, state, waited)
         except StoreError as error:
             reason = "cannot read the snapshot store: " + str(error)
-        if goal.auth_revision is None:
-            return WaitAnswer(reason, goal, _USERS_UNKNOWN + quoted("snapshot", "save"))
         return WaitAnswer(reason, goal)
 
     async def _lack(
@@ -96,7 +89,9 @@ class BackupChecks:
             return "the newest backup is of another generation"
         if (newest.revision or 0) < goal.revision:
             return f"the store has revision {newest.revision} of {goal.revision}"
-        if (last := state.last_snapshot) and not state.has_line_of(last):
+        last = state.last_snapshot
+        # An agent knows only its own member's line, which may be ahead of the others.
+        if last and state.stored_line and not state.has_line_of(last):
             return "no snapshot has the present line of etcd yet"
         snapshot = newest.source.snapshot
         if not await self._has_users(snapshot, goal, state):

@@ -539,6 +539,17 @@ class OnDemandTests(SavingCase):
         self.assertEqual(names, {str(self.saving.names()[0])})
         self.assertEqual(self.saving.etcd.sent, 1)
 
+    def test_keys_unknown(self) -> None:
+        """A snapshot whose manifest cannot be read does not prove its keys."""
+
+        async def unreadable(*_arguments):
+            raise StoreError("denied")
+
+        self.start()
+        self.patch(type(self.saving.taker.unlogged), "compare_keys", unreadable)
+        self.successResultOf(self.service.request(Reason.KEYS))
+        self.assertEqual(self.saving.etcd.sent, 2)
+
     def test_failure(self) -> None:
         """Who asked is told."""
         self.start()

@@ -7,6 +7,7 @@ from attrs import evolve
 from twisted.internet.defer import succeed
 
 from e2d.archive.database import AuthState
+from e2d.cli.wait import _warning_of
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.writing.unlogged import UnloggedChanges
 from e2d.snapshots.writing.waiting import BackupChecks
@@ -60,15 +61,18 @@ class BackedUpTests(SavingCase):
         self.assertIn("users", self.ask(evolve(goal, auth_enabled=True)).reason)
 
     def test_users_unknown(self):
-        """If etcd does not report its users, the answer says so."""
-        self.assertIsNone(self.ask().warning)
+        """If etcd does not report its users, the command says so."""
+        self.assertIsNone(_warning_of(self.ask()))
         self.patch(type(self.saving.etcd), "auth_revision", lambda _: succeed(None))
-        self.assertIn("could not check", self.ask().warning)
+        self.assertIn(
+            "could not check",
+            _warning_of(self.ask(evolve(self.goal, auth_revision=None))),
+        )
 
     def test_keys(self):
         """A backup that the configured keys do not open does not count."""
         self.assertIsNone(self.ask(self.goal).reason)
         self.saving.keys = keys_of(["passphrase 2"])
-        self.assertIsNotNone(self.ask(self.goal).reason)
+        self.assertIn("keys for backups have changed", self.ask(self.goal).reason)
         self.successResultOf(self.saving.save())
         self.assertIsNone(self.ask(self.goal).reason)
