@@ -213,14 +213,14 @@ class ShortTests(Case):
         """A drill on a machine that only tests backups, and a restore there."""
         self.backed_up(newest())
         self.lose_disk()
-        self.watch(*DRILL)
+        self.watch(*DRILL, etcds=2)
         self.kill_drill()
         self.watch("snapshot", "restore", "--yes", "--now")
 
     def test_with_tls(self) -> None:
         """A drill and a restore beside a member; a client certificate does not help."""
         self.backed_up(newest(), secure=True)
-        self.watch(*DRILL)
+        self.watch(*DRILL, etcds=2)
         self.watch("snapshot", "restore", "--yes", "--now")
 
     def test_without_certificates(self) -> None:
@@ -231,7 +231,7 @@ class ShortTests(Case):
         for role in ("server", "client"):
             os.unlink(node.keys["certs"][role]["cert"])
         node.configure(etcd={**node.keys["etcd"], "extraArgs": flags})
-        self.watch(*DRILL)
+        self.watch(*DRILL, etcds=2)
         self.assertIn("does not test", (node.root / "commands.log").read_text())
 
 
@@ -243,7 +243,7 @@ class AllKindsTests(Case):
     def all_kinds(self) -> None:
         """By hand, of a file, automatic, the daemon's, an agent's."""
         node = self.node
-        self.watch(*DRILL)
+        self.watch(*DRILL, etcds=2)
         self.watch("snapshot", "fetch", "--output=fetched.db", etcds=0)
         self.watch("snapshot", "restore", "./fetched.db", "--yes", "--now")
         node.wait_ready()
@@ -252,8 +252,8 @@ class AllKindsTests(Case):
         self.lose_disk()
         node.configure(snapshot={**node.keys["snapshot"], "drill": ONCE})
         node.start()
-        self.look()
-        self.look()
+        for _ in range(3):  # one of the restore, and two of the drill
+            self.look()
         passed(node)
 
         node.kill()  # its etcd goes on
@@ -261,7 +261,7 @@ class AllKindsTests(Case):
         node.configure(peerAddr=None, unsafeNoFsync=None, metrics=None)
         if self.credentials:
             node.configure(certs={"client": node.keys["certs"]["client"]})
-        self.watch(*DRILL)
+        self.watch(*DRILL, etcds=3)
 
     def test_without_tls(self, etcd) -> None:
         """None has a port."""
@@ -299,9 +299,10 @@ class KillTests(Case):
                 os.kill(pid, signal.SIGKILL)
         until("they have ended", lambda: not any(map(is_running, family)))
         self.assertEqual(len(os.listdir(self.tmp)), 2)
-        self.watch(*DRILL)
+        self.watch(*DRILL, etcds=2)
         self.assertEqual(len(os.listdir(self.tmp)), 1)
         running.send_signal(signal.SIGCONT)
+        self.look()
         self.assertEqual((running.wait(PATIENCE), os.listdir(self.tmp)), (0, []))
 
     def test_fetch(self) -> None:
