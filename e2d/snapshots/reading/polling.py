@@ -192,8 +192,8 @@ class StoreCheck:
     :param on_change: called when a check's result differs from the previous one.
     :param keys: loads the keys that check signatures.
     :param copy: the second store, ``snapshot.copy.file``, to which backups are copied.
-    :param lacks_data: whether this node may need a restore. Only then is the newest
-        backup compared with the copy, which may hang.
+    :param lacks_data: whether this node may need a restore; None if not known yet.
+        Only if so is the newest backup compared with the copy, which may hang.
     :param unmounted: returns a reason to suspect that the store's disk is not mounted,
         or None; see `StoreAnswer.unmounted`.
     """
@@ -203,7 +203,7 @@ class StoreCheck:
     _on_change: Callable[[], None]
     _keys: Callable[[], Awaitable[SnapshotKeys]] = field(factory=_without_keys)
     _copy: ISnapshotStore | None = None
-    _lacks_data: Callable[[], bool] = lambda: True
+    _lacks_data: Callable[[], bool | None] = lambda: True
     _unmounted: Callable[[], Awaitable[str | None]] | None = None
     _log: Logger = field(factory=Logger)
     _watch: _HeartbeatWatch = field(factory=_HeartbeatWatch, init=False)
@@ -234,16 +234,18 @@ class StoreCheck:
             self._answer = None
         pause = NOT_EMPTY_CHECK_SECONDS if state is StoreState.HOLDS else CHECK_SECONDS
         due = self._asked_at is None or now - self._asked_at >= min(pause, max_age)
-        if due and not self._asking:
+        is_uncompared = self._to_compare(self._answer) not in (None, self._compared)
+        if (due or (is_uncompared and self._lacks_data())) and not self._asking:
             self._asked_at = now
             self._asking = True
             message = "Could not check the snapshot store because of a bug"
             start_logged(self._update_answer(), self._log, message)  # type: ignore[unused-awaitable]
-        return self._answer
+        return self._answer and self._unless_behind_copy(self._answer)
 
     async def _update_answer(self) -> None:
         try:
             answer = await self._with_elsewhere(await self._check_store())
+            await self._compare_with_copy(answer.newest)
         finally:
             self._asking = False
         before = self._answer
@@ -254,7 +256,7 @@ class StoreCheck:
 
     async def _with_elsewhere(self, answer: StoreAnswer) -> StoreAnswer:
         if not lacks_backups(answer):
-            return await self._unless_behind_copy(await self._unless_superseded(answer))
+            return await self._unless_superseded(answer)
         is_empty = answer.state is StoreState.EMPTY
         # Only for an empty store does a decision depend on it.
         if is_empty or self._clock.seconds() >= self._elsewhere_until:
@@ -298,13 +300,24 @@ class StoreCheck:
             return answer
         return _doubted(answer, name.folder, doubt, elsewhere)
 
-    async def _unless_behind_copy(self, answer: StoreAnswer) -> StoreAnswer:
+    def _to_compare(self, answer: StoreAnswer | None) -> NewestBackup | None:
+        matters = self._copy is not None and self._lacks_data() is not False
+        return answer.newest if answer and matters else None
+
+    def _unless_behind_copy(self, answer: StoreAnswer) -> StoreAnswer:
         """Return ``answer`` without its newest backup if the copy may be newer."""
-        newest = answer.newest
-        if newest is None or self._copy is None or not self._lacks_data():
+        if (newest := self._to_compare(answer)) is None:
             return answer
-        name = SnapshotName.parse(newest.source.snapshot)
-        folder = name.folder if name else None
+        if newest != self._compared:
+            waiting = _unclear("it has not been compared with its copy yet", answer)
+            return evolve(waiting, is_partial=True)
+        doubt, elsewhere = self._in_copy
+        return _doubted(answer, _folder(newest), doubt, elsewhere) if doubt else answer
+
+    async def _compare_with_copy(self, newest: NewestBackup | None) -> None:
+        if newest is None or self._copy is None or not self._lacks_data():
+            return
+        folder = _folder(newest)
         is_old = self._clock.seconds() >= self._compared_until
         # A check that has passed stays valid, so the copy cannot interrupt a restore.
         if newest != self._compared or (is_old and self._in_copy[0]):
@@ -313,8 +326,6 @@ class StoreCheck:
             )
             self._compared = newest
             self._compared_until = self._clock.seconds() + NOT_EMPTY_CHECK_SECONDS
-        doubt, elsewhere = self._in_copy
-        return _doubted(answer, folder, doubt, elsewhere) if doubt else answer
 
     def _publish_claim(self, claim: RestoreClaim) -> None:
         """
@@ -368,6 +379,11 @@ class StoreCheck:
             asked_at=asked_at,
             watched_for=max(0.0, asked_at - watch.since),
         )
+
+
+def _folder(backup: NewestBackup) -> ClusterFolder | None:
+    name = SnapshotName.parse(backup.source.snapshot)
+    return name.folder if name else None
 
 
 def _doubted(

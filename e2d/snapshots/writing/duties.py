@@ -103,10 +103,10 @@ class SnapshotDuties:
         is_other = local.holds not in {None, folder.cluster_id}
         return is_other or local.data not in {None, DataKind.HOLDS}
 
-    def lacks_data(self) -> bool:
-        """Whether this node is not known to hold a member's data."""
+    def lacks_data(self) -> bool | None:
+        """Whether this node holds no member's data; None until its disk is read."""
         last = self._loop.last_situation()
-        return last is None or last.recovery.local.data is not DataKind.HOLDS
+        return None if last is None else last.recovery.local.data is not DataKind.HOLDS
 
     def is_left_alone(self) -> bool:
         """Whether this node's etcd has lacked a quorum for longer than an election."""

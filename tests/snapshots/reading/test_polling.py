@@ -217,6 +217,21 @@ class NewerCopyTests(SynchronousTestCase):
         copy.refused["objects"] = StoreError("denied")
         self.assertIsNotNone(self.look().newest)
 
+    def test_data_comes_and_goes(self) -> None:
+        """Each answer fits what is known of the disk at that moment."""
+        lacks = None
+        check = evolve(self.check, lacks_data=lambda: lacks)
+        self.world.target.delays["objects"] = Deferred
+        self.assertIsNone(check.current_answer().newest)
+        lacks = False
+        self.assertIsNotNone(check.current_answer().newest)
+        lacks = True
+        self.assertIsNone(check.current_answer().newest)
+        self.clock.advance(15)
+        self.assertIn("does not answer", check.current_answer().doubt)
+        lacks = False
+        self.assertIsNone(check.current_answer().doubt)
+
     def test_member(self) -> None:
         """A node with data does not depend on the copy."""
         self.check = evolve(self.check, lacks_data=lambda: False)
