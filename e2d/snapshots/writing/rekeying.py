@@ -167,16 +167,19 @@ class Rekeyer:
         :raises StoreError: the store refused, or did not answer.
         """
         names = (await outline_of(self._store)).sizes
-        problems = []
         # A cluster's folder is the first two parts of a name.
         folders = {ClusterFolder.parse("/".join(name.split("/")[:2])) for name in names}
         heartbeats = {heartbeat_path(folder): folder for folder in folders if folder}
         claims = list(filter(RESTORE_CLAIM.fullmatch, names))
         to_sign = sorted([*heartbeats, *claims]) if self._keys.signing_key else []
-        for name in to_sign:
+        contents, unsigned = await self._read_records(to_sign)
+        problems = list(unsigned.values())
+        for name in sorted(contents.keys() - unsigned):
             try:
-                content = await read_document(self._store, name)
-                if (signed := self._signed(name, content)) == content:
+                document = parse_document(content := contents[name])
+                document.pop("signature", None)
+                signed = encode_signed(document, self._keys.signing_key)
+                if signed == content:
                     continue
                 if name in heartbeats:
                     heartbeat = decode_heartbeat(content, heartbeats[name], ())
@@ -194,15 +197,22 @@ class Rekeyer:
                 problems.append(str(error.about(name)))
         return problems
 
-    def _signed(self, name: str, content: bytes) -> bytes:
-        document = parse_document(content)
-        try:
-            check_signature(document, self._keys.trusted_keys)
-        except ArchiveError:
-            if not (self._allow_unsigned and self._confirm([name])):
-                raise
-        document.pop("signature", None)
-        return encode_signed(document, self._keys.signing_key)
+    async def _read_records(
+        self, names: Sequence[str]
+    ) -> tuple[dict[str, bytes], dict[str, str]]:
+        """Return their contents, and why some of them may not be signed."""
+        contents: dict[str, bytes] = {}
+        unsigned: dict[str, str] = {}
+        for name in names:
+            try:
+                with suppress(ObjectMissing):
+                    content = contents[name] = await read_document(self._store, name)
+                    check_signature(parse_document(content), self._keys.trusted_keys)
+            except ArchiveError as error:
+                unsigned[name] = str(error.about(name))
+        if unsigned and self._allow_unsigned and self._confirm(list(unsigned)):
+            unsigned.clear()
+        return contents, unsigned
 
     async def rekey(self, name: SnapshotName, *, confirmed: bool = True) -> bool:
         """

@@ -87,7 +87,9 @@ class RecordTests(SynchronousTestCase):
         """Its documents are only signed with ``--unsigned``."""
         keys, before = evolve(KEYS, trusted_keys=(b"new",)), dict(self.store.content)
         self.assertEqual((len(self.sign(3600, keys)), self.store.content), (2, before))
-        self.assertEqual(self.sign(3600, keys, allow_unsigned=True), [])
+        asked = []
+        how = {"allow_unsigned": True, "confirm": lambda names: not asked.append(names)}
+        self.assertEqual((self.sign(3600, keys, **how), asked), ([], [[HEAD, CLAIM]]))
         self.assertEqual(self.store.content[HEAD], encode_signed(self.beat, b"new"))
 
 
