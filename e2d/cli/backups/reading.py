@@ -45,7 +45,7 @@ from e2d.cli.terminal import (
     print_result,
 )
 from e2d.config import needs
-from e2d.interfaces import ISnapshotStore
+from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.contents import compared_catalogues
@@ -270,7 +270,11 @@ async def _with_mark(
     """Add the time of a stored backup's last drill to its manifest."""
     if backup.manifest is None or backup.folder is None or backup.copied:
         return backup
-    marks = await read_marks(fetcher.store, backup.folder)
+    try:
+        marks = await read_marks(fetcher.store, backup.folder)
+    except StoreError as error:
+        click.echo(printable(f"warning: its drills are not known: {error}"), err=True)
+        return backup
     at = marks.get(backup.title, backup.manifest.verified_at)
     return evolve(backup, manifest=evolve(backup.manifest, verified_at=at))
 

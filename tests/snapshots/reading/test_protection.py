@@ -22,6 +22,7 @@ from e2d.archive.recipients import Passphrase, _scrypt, parse_key
 from e2d.archive.replay import Replay
 from e2d.cli.backups.access import _with_its_log
 from e2d.cli.backups.options import Wanted
+from e2d.cli.backups.reading import _with_mark
 from e2d.cli.backups.restore_command import _warn_of_log
 from e2d.config import HostFacts, load
 from e2d.config.sections.certificates import NEXT_DIRECTORY
@@ -32,6 +33,7 @@ from e2d.snapshots.restoring.drill.trial import Drill
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.writing.rekeying import Rekeyer
+from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.test_sealing import CURVE
 from tests.options import thorough
 from tests.snapshots.stores.test_directory import at_once
@@ -383,3 +385,17 @@ class SignatureTests(StoreCase):
         self.edit(stored_bytes=len(plain), stored_sha256=digest)
         error = self.assertRaises(ArchiveError, self.verify)
         self.assertIn("not encrypted", str(error))
+
+
+class ShowTests(StoreCase):
+    """``e2d snapshot show``."""
+
+    def test_unreadable_marks(self) -> None:
+        """The manifest is shown, with a warning."""
+        self.use("plain")
+        self.verify()
+        fetcher = SnapshotFetcher(MemorySnapshotStore(), self.keys())
+        fetcher.store.refusal = StoreError("denied")
+        with redirect_stderr(StringIO()) as said:
+            self.assertIs(result(_with_mark(None, fetcher, self.backup)), self.backup)
+        self.assertIn("denied", said.getvalue())
