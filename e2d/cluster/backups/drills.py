@@ -100,24 +100,9 @@ class DrillSchedule:
         """
         if record is None or record.ended_at is None:
             return True
-        if record.problem is not None or record.skipped is not None:
+        if record.problem not in {None, record.copy_problem} or record.skipped:
             return abs(now_at - record.ended_at).total_seconds() >= self.retry_seconds()
-        return self._is_old(record, last, now_at)
-
-    def is_only_copy_due(
-        self, record: DrillRecord, last: LastSnapshot, now_at: datetime
-    ) -> bool:
-        """Whether the copy has failed, and the main store has passed recently."""
-        return (
-            record.copy_problem is not None
-            and (record.problem, record.skipped) == (record.copy_problem, None)
-            and not self._is_old(record, last, now_at)
-        )
-
-    def _is_old(
-        self, record: DrillRecord, last: LastSnapshot, now_at: datetime
-    ) -> bool:
-        passed_at = record.verified_at or record.ended_at or now_at
+        passed_at = record.verified_at or record.ended_at
         # A time far in the future comes from a wrong clock, and must not delay drills.
         age = abs(now_at - passed_at).total_seconds()
         taken = last.number - record.number

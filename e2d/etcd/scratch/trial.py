@@ -51,9 +51,6 @@ async def try_out(client: IEtcdClient, quota_bytes: int) -> str | None:
 
     :return: a message if the data is too large for the quota.
     """
-    for member_id, alarms in (await client.alarms()).items():
-        for alarm in alarms:
-            await client.disarm(member_id, alarm)
     await _require_root(client)
     try:
         await mark_restored(client, _LARGEST_PROPOSAL, datetime.fromtimestamp(0, UTC))

@@ -7,8 +7,8 @@ replays the backed-up change log up to the revision of that hash. Without a chan
 or if the hashes cannot be compared, the drill takes a snapshot of its own. So the
 member need not hash its keys for every regular snapshot.
 
-The copy has its turn after each pass of the store. One record holds both results, so
-neither hides the other. While only the copy fails, only the copy is tried again.
+The copy's drill is a job of its own, with its own retries, after each recorded pass of
+the store. One record holds both results, so neither hides the other.
 """
 
 from __future__ import annotations
@@ -129,6 +129,9 @@ class DrillService(PeriodicService):
     _record: DrillRecord | None = field(default=None, init=False)
     _unrecorded: bool = field(default=False, init=False)
     _attempts: int = field(default=0, init=False)
+    _copy_is_owed: bool = field(default=False, init=False)
+    _copy_not_before: float = field(default=0.0, init=False)
+    _copy_attempts: int = field(default=0, init=False)
     _passed: int = field(default=0, init=False)
     _failures: int = field(default=0, init=False)
 
@@ -167,6 +170,9 @@ class DrillService(PeriodicService):
         if self._drilling.locked:
             if view.leads_others:
                 self._jobs.cancel(JobKind.DRILL)
+        elif self._is_copy_due(view):
+            job = partial(self._copy_job, view, schedule)
+            self._jobs.start(JobKind.DRILL, None, job)
         elif self._is_due(view, schedule):
             self._jobs.start(JobKind.DRILL, None, partial(self._job, view, schedule))
         elif self._unrecorded:
@@ -180,8 +186,9 @@ class DrillService(PeriodicService):
             self._jobs.cancel(JobKind.DRILL)
             self._cluster = (keys.lineage, keys.generation)
             self._not_before = self._clock.seconds() + schedule.delay
+            self._copy_not_before = self._not_before
             self._record = self._in_etcd = None
-            self._attempts = 0
+            self._attempts = self._copy_attempts = 0
         # The loop sees a result some seconds late, and the empty record that the first
         # drill begins with even later. Neither replaces what this node knows.
         if keys.drill != self._in_etcd and keys.drill and keys.drill.ended_at:
@@ -217,7 +224,7 @@ class DrillService(PeriodicService):
             attempts = self._attempts
             stalled = self._snapshots.stalled_seconds
             try:
-                record = await self._drill_both(view, schedule, before, report)
+                record = await self._drill(view, before, report)
                 await self._conclude(record)
             except SnapshotFailed as error:
                 # As after any snapshot that failed, so an outage leaves no long wait.
@@ -235,53 +242,59 @@ class DrillService(PeriodicService):
                 self._wait(schedule.retry_seconds(self._attempts))
                 store = "" if self._copy is None else "snapshot.file: "
                 reason = _reason(view, Advice(store, error))
-                if self._may_be_outage(error):
+                is_unread = isinstance(error.__cause__, StoreError)
+                if is_unread and self._attempts < _FETCH_ATTEMPTS:
                     await self._skipped(before, reason)
                     return
                 await self._failed(before, reason)
                 raise
             else:
-                rest = self._clock.seconds() - began  # as long as it took
-                if self._attempts:
-                    rest = max(rest, schedule.retry_seconds(self._attempts))
-                self._wait(rest)
-
-    def _may_be_outage(self, error: JobFailed) -> bool:
-        is_unread = isinstance(error.__cause__, StoreError)
-        return is_unread and self._attempts < _FETCH_ATTEMPTS
-
-    async def _drill_both(
-        self,
-        view: DrillView,
-        schedule: DrillSchedule,
-        before: DrillRecord,
-        report: ReportProgress,
-    ) -> DrillRecord:
-        """Drill the store, and then the copy, whose failure is not raised."""
-        assert self._newest is not None
-        if schedule.is_only_copy_due(before, self._newest, self._wall_clock()):
-            self._attempts += 1
-            self._newest = evolve(self._newest, number=before.number)
-            record = before
-        else:
-            record = await self._drill(view, before, report)
-        problem = before.copy_problem
-        own = None if record.problem == problem else record.problem
-        try:
-            if self._copy is None or await self._make_drill().run_on_copy(
-                self._copy, self._newest.name, self._wall_clock, report
-            ):
-                problem = None
-            if problem is None:
                 self._attempts = 0
-        except (DrillSkipped, JobFailed) as error:
-            reason = _reason(view, error)
-            if isinstance(error, DrillSkipped) or self._may_be_outage(error):
-                self._log.warn("A restore drill was skipped: {reason}", reason=reason)
-                record = evolve(record, skipped=reason)
-            else:
-                self._log_failure(problem := reason)
-        return evolve(record, problem=own or problem, copy_problem=problem)
+                self._copy_is_owed = self._copy is not None
+                self._wait(self._clock.seconds() - began)  # as long as it took
+
+    def _is_copy_due(self, view: DrillView) -> bool:
+        record = self._record
+        return (
+            record is not None
+            and record.problem == record.copy_problem  # the store has none
+            and (self._copy_is_owed or record.copy_problem is not None)
+            and self._clock.seconds() >= self._copy_not_before
+            and not view.leads_others
+            and self._is_responsible()
+        )
+
+    async def _copy_job(
+        self, view: DrillView, schedule: DrillSchedule, report: ReportProgress
+    ) -> None:
+        async with self._drilling:
+            try:
+                if self._copy is None or await self._make_drill().run_on_copy(
+                    self._copy, view.keys.snapshot, self._wall_clock, report
+                ):
+                    self._copy_is_owed = False
+                    await self._record_copy(None)
+                self._copy_attempts = 0
+            except (DrillSkipped, JobFailed) as error:
+                self._copy_attempts += 1
+                is_skip = isinstance(error, DrillSkipped)
+                store = "snapshot.copy.file: " if is_skip else ""
+                why = _reason(view, Advice(store, error))
+                may_pass = is_skip or isinstance(error.__cause__, StoreError)
+                if may_pass and self._copy_attempts < _FETCH_ATTEMPTS:
+                    self._log.warn("A restore drill was skipped: {why}", why=why)
+                else:
+                    self._log_failure(why)
+                    await self._record_copy(why)
+            finally:  # the extra poll leaves the store its turn
+                wait = schedule.retry_seconds(self._copy_attempts or _FETCH_ATTEMPTS)
+                self._copy_not_before = self._clock.seconds() + wait + POLL_SECONDS
+
+    async def _record_copy(self, problem: str | None) -> None:
+        record = self._record
+        if record and record.problem == record.copy_problem != problem:
+            self._record = evolve(record, problem=problem, copy_problem=problem)
+            await self._write_record()
 
     def _wait(self, seconds: float) -> None:
         self._not_before = self._clock.seconds() + seconds
@@ -332,6 +345,8 @@ class DrillService(PeriodicService):
             verified_at=passed_at,
             keys_compared=view.may_hash,
             time_percent=_time_percent(view, result),
+            problem=before.copy_problem,
+            copy_problem=before.copy_problem,
         )
 
     async def _verify(
@@ -351,7 +366,7 @@ class DrillService(PeriodicService):
         await drill.verify_newest(title)
         self._log.warn("The newest backup is intact, but {reason}", reason=reason)
         problem = None if title in (before.problem or "") else before.problem
-        return evolve(before, problem=problem, skipped=reason)
+        return evolve(before, problem=problem or before.copy_problem, skipped=reason)
 
     async def _prove_the_log(
         self, drill: Drill, report: ReportProgress

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import datetime
 from functools import partial
+from operator import attrgetter
 from typing import Any, TypeVar
 
 from attrs import evolve, field, frozen
@@ -16,8 +18,8 @@ from twisted.logger import Logger, LogPublisher
 
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import Manifest
 from e2d.archive.names import SnapshotName
+from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.wording import duration_text
 from e2d.interfaces import (
     SCRATCH_MEMBER,
@@ -56,6 +58,9 @@ from e2d.support.services import Repeater
 from e2d.support.thread_calls import ThreadCalls
 
 _T = TypeVar("_T")
+
+_MAX_CAUSE_CHARACTERS = 200
+"""Leaves room for the advice in the recorded reason of a skip."""
 
 _WATCH_SECONDS = 1.0
 """Seconds between checks of free disk and memory during a test restore of a backup."""
@@ -138,10 +143,12 @@ class Drill:
             if not self._is_agent or installed.line >= line:
                 return
             found = f"only etcd {installed}"
-        except JobFailed:  # an agent checks its backups without etcd, too
+        except JobFailed as error:  # an agent checks its backups without etcd, too
             if not self._is_agent:
                 raise
-            found = "no working etcd for this data with its etcdutl"
+            # Without its advice, which is for a node.
+            cause = re.split("; |: install ", str(error))[0][:_MAX_CAUSE_CHARACTERS]
+            found = f"no working etcd for this data with its etcdutl ({cause})"
         raise NoEtcdToDrill(
             f"no drill runs, since e2d finds {found}: unpack {version or 'one'} from"
             " https://github.com/etcd-io/etcd/releases, and set etcd.binary to its etcd"
@@ -165,22 +172,27 @@ class Drill:
     async def run_on_copy(
         self,
         copy: ISnapshotStore,
-        newest: str,
+        newest: LastSnapshot | None,
         wall_clock: Callable[[], datetime],
         report: ReportProgress,
     ) -> bool:
         """
         Drill and mark the newest state in a copy of the store. Raises as `run` does.
 
-        :param newest: the name of the newest snapshot in the store itself.
+        :param newest: the newest snapshot in the store itself.
         :return: False if the copy is too far behind for a test: it still lacks this
             cluster, or a change of the keys, of the users or of etcd's version.
         """
-        name = SnapshotName.parse(newest)
+        name = SnapshotName.parse(newest.name) if newest else None
+        needs = attrgetter("auth", "etcd_version")
 
         async def find_and_try() -> bool:
             named = name and await BackupStore(copy).named_by_heartbeat(name.folder)
             if name is None or not (held := SnapshotName.parse(named or "")):
+                return False
+            old = await BackupStore(copy).manifest(held)
+            new = await BackupStore(self._store).manifest(name)
+            if old and new and needs(old) != needs(new):
                 return False
             try:
                 await evolve(self, store=copy)._run_newest(wall_clock, report)  # noqa: SLF001 - the same class
@@ -189,12 +201,6 @@ class Drill:
                     return False
                 # The restores that it offers would read the other store.
                 raise JobFailed(error.failure.reason) from None
-            except JobFailed:
-                old = await BackupStore(copy).manifest(held)
-                new = await BackupStore(self._store).manifest(name)
-                if old and new and _needs(old) != _needs(new):
-                    return False
-                raise
             return True
 
         if await self._within_limits("snapshot.copy.file", find_and_try()):
@@ -231,9 +237,8 @@ class Drill:
         async def find_and_try() -> DrillResult:
             fetcher = await self._fetcher()
             if state is None:
-                return await self._restore_and_compare(
-                    fetcher, await fetcher.choose(str(name)), report
-                )
+                backup = await fetcher.choose(str(name))
+                return await self._restore_and_compare(fetcher, backup, report)
             expected = state.key_hash
             version = state.status.version
             assert expected is not None
@@ -405,11 +410,6 @@ class Drill:
             member=SCRATCH_MEMBER if self._is_agent else None,
             log=Logger(observer=LogPublisher()),  # no alarm of the cluster is cleared
         )
-
-
-def _needs(manifest: Manifest) -> tuple[object, ...]:
-    """The properties of a snapshot that a node's login and etcd must fit."""
-    return manifest.auth, manifest.etcd_version
 
 
 def _request(backup: Backup, outcome: Outcome) -> RestoreRequest:

@@ -69,7 +69,7 @@ class Tools:
     async def check(self, _version: str) -> EtcdVersion:
         """Fail unless they are installed."""
         if not self.installed:
-            raise JobFailed("there is no etcdutl")
+            raise JobFailed("there is no etcdutl: install it")
         return EtcdVersion(3, 6, 0)
 
     async def restore(
@@ -343,7 +343,9 @@ class FailureTests(DrillCase):
         self.tools.installed = False
         self.saving.pass_seconds(PERIOD)
         self.assertIn("denied", self.record().problem)
-        self.assertEqual(self.record().skipped, "on n1: there is no etcdutl")
+        self.assertEqual(
+            self.record().skipped, "on n1: there is no etcdutl: install it"
+        )
 
     def test_timeout(self) -> None:
         """A drill that takes too long fails."""
@@ -434,9 +436,40 @@ class CopyTests(DrillCase):
     def test_unreadable(self) -> None:
         """That fails at the third attempt, and the store's pass is recorded."""
         self.copy.refusal = StoreError("access denied")
-        self.assertIn("skipped: on n1: snapshot.copy.file: ", self.after(15))
+        self.assertEqual((self.after(100), self.drills.report().passed), ("", 1))
+        self.assertIn("failed: on n1: snapshot.copy.file: ", self.after(105))
+
+    def test_cancelled(self) -> None:
+        """The store's pass stays."""
+        self.copy.delays["objects"] = Deferred
+        self.after(15)
+        self.leads = True
+        self.assertEqual(self.after(2), "")
         self.assertIsNotNone(self.record().verified)
-        self.assertIn("failed: on n1: snapshot.copy.file: ", self.after(190))
+
+    def test_skipped(self) -> None:
+        """The log names the copy, and only that is tried again."""
+        self.copy.delays["objects"] = Deferred
+        self.after(15)
+        self.room = Room(disk_bytes=0, memory_bytes=0)
+        self.after(2)
+        self.assertIn("on n1: snapshot.copy.file: ", str(self.said(LogLevel.warn)))
+        self.room = PLENTY
+        self.copy.delays.clear()
+        self.assertEqual((self.after(65), self.drills.report().passed), ("", 1))
+        self.assertTrue(result(read_marks(self.copy, self.name.folder)))
+
+    def test_without_etcd(self) -> None:
+        """An agent tries a failed copy again within minutes."""
+        self.drills.stopService()
+        self.is_agent, self.tools.installed = True, False
+        self.start = lambda: None
+        self.damage()
+        self.run_for(0)
+        self.assertIn("snapshot.copy.file", self.after(15))
+        self.copy.content[self.name.snapshot] = self.whole
+        self.assertNotIn("snapshot.copy.file", self.after(65))
+        self.assertIn("(there is no etcdutl)", self.record().skipped)
 
 
 class SkipTests(DrillCase):
@@ -501,7 +534,9 @@ class SkipTests(DrillCase):
         self.run_for(20)
         self.member = "n2"
         self.saving.pass_seconds(61)
-        self.assertEqual(self.record().skipped, "on n2: there is no etcdutl")
+        self.assertEqual(
+            self.record().skipped, "on n2: there is no etcdutl: install it"
+        )
 
     def test_memory_runs_out(self) -> None:
         """A drill ends when the node's own etcd is about to lack memory."""
