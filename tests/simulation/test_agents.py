@@ -57,7 +57,7 @@ class Agent:
             ),
             identity=parts["agent.identity"].Identity(client, run.dice.randbytes),
             election=parts["agent.election"].Election(client),
-            generations=SimpleNamespace(),
+            generations=SimpleNamespace(doubt=lambda: None),
             state=state,
             policy=Policy(required_size=1, peer_url="", store="store"),
             name=name,
