@@ -561,6 +561,8 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
     if record.if_valid("generation", check.integer) != generation:
         return None
     problem = record.if_valid("problem", printable_text)
+    problem = problem and with_commands(problem, record.document.get("commands"))
+    of_copy = record.if_valid("copy_problem", printable_text)
     return DrillRecord(
         generation=generation,
         ended_at=record.if_valid("ended_at", _time),
@@ -569,8 +571,8 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
         verified=record.if_valid("verified", printable_text),
         verified_at=record.if_valid("verified_at", _time),
         keys_compared=record.if_valid("keys_compared", check.boolean),
-        problem=problem and with_commands(problem, record.document.get("commands")),
-        copy_problem=record.if_valid("copy_problem", printable_text),
+        problem=problem,
+        copy_problem=problem if of_copy == problem else of_copy,  # with its commands
         skipped=record.if_valid("skipped", printable_text),
         time_percent=record.if_valid("time_percent", check.number(1_000_000)),
     )

@@ -127,6 +127,10 @@ class Text(Kind[str]):
 
     def parse(self, node: Node, key: str, _findings: Findings) -> str:
         """Parse text. Numbers and booleans are refused: YAML reads ``010`` as 8."""
+        if isinstance(node, MapNode) and self.pattern and len(node.entries) == 1:
+            name, rest = node.entries[0].key, node.entries[0].node
+            if isinstance(rest, Scalar) and self._fits(f"{name} {rest.text}"):
+                raise self.refusal(node, key, "leave out the colon")
         if not isinstance(node, Scalar):
             raise self.refusal(node, key)
         if not isinstance(node.value, str):

@@ -175,6 +175,7 @@ class Elsewhere:
     :param failure: why a place did not answer. Such a place is never assumed to be
         empty.
     :param unchecked: why old versions cannot be listed at all.
+    :param heartbeat_at: the time in the heartbeat that copying back would bring.
     """
 
     places: tuple[str, ...] = ()
@@ -182,6 +183,7 @@ class Elsewhere:
     folders: tuple[ClusterFolder, ...] = ()
     failure: str | None = None
     unchecked: str | None = None
+    heartbeat_at: datetime | None = None
 
     @property
     def clusters(self) -> tuple[StoredCluster, ...]:

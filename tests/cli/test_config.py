@@ -156,6 +156,12 @@ class ConfigTests(SynchronousTestCase):
         self.assertIn("NoFsync", self.warned(text + "[E2D-W34 unsafeNoFsync]"))
         self.assertEqual(self.warned(text + "[E2D-W33]"), "")
 
+    def test_acknowledged_with_colon(self) -> None:
+        """YAML reads a pasted warning as a mapping."""
+        text = _EXPLICIT + "acknowledged: [E2D-W33: gossip is not]"
+        result = self.run_config("check", "-c", "-", text=text)
+        self.assertIn("leave out the colon", result.stderr)
+
     def test_failure_is_not_acknowledged(self) -> None:
         """The error lists the codes that can be."""
         text = _EXPLICIT + "acknowledged: [E2D-W38]"

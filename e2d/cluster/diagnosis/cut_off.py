@@ -102,7 +102,8 @@ def serves_elsewhere(situation: Situation, *, certain: bool = False) -> str | No
             return (
                 "the cluster still serves, but this node is cut off from"
                 f" {list_names(names)}: they are still writing their heartbeat to the"
-                " snapshot store"
+                " snapshot store (unless backups were just copied into it: then wait"
+                " until this message ends)"
             )
     return None
 

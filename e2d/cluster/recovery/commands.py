@@ -488,7 +488,7 @@ def _describe_losses(situation: Situation, order: RecoveryOrder) -> Iterator[str
         # A command that brings its own file has judged its keys itself.
         has_keys = order.snapshot.name == GIVEN_FILE and view.store.advice
         if view.store.doubt is not None and not has_keys:
-            yield Advice("The snapshot store has a problem: ", view.store.doubt, ".")
+            yield Advice("WARNING: ", view.store.doubt, ".")
     elif order.cluster_id is not None and order.kind is OrderKind.SURVIVORS:
         yield (
             "The member with the newest log is the source for restoring"
@@ -573,6 +573,12 @@ def _later_writes(situation: Situation, source: SnapshotSource) -> str:
     elif source.name == GIVEN_FILE:  # the command may have replayed the log into it
         after = "the restored revision"
     revision_clause = f"; the highest revision known is {known}" if known else ""
+    elsewhere = view.store.elsewhere
+    if elsewhere.places or elsewhere.failure:
+        places = " or ".join(elsewhere.places) or "backups that cannot be checked"
+        revision_clause = f", including any in {places}"
+        if known:
+            revision_clause += f"; the store and the nodes know of revision {known}"
     if known and view.held and not situation.observation.quorum:
         revision_clause += ", and the members' data may have later ones"
     return f"every write after {after}{revision_clause}"

@@ -90,7 +90,7 @@ class Delay(StrEnum):
     NONE = ""
     NO_LOG = "had no current change log, or ran an older e2d"
     NO_HEARTBEAT = "may still write its first heartbeat"
-    WROTE_LATE = "wrote after it seemed lost"
+    WROTE_LATE = "wrote after it seemed lost, or its heartbeat was copied back"
 
 
 def watch_conditions(situation: Situation) -> Sequence[Condition]:

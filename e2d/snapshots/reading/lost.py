@@ -164,6 +164,8 @@ async def newer_in_copy(
         place = f"the copy {copy.url}"
         way = Advice("to use the copy, run ", copy_back(copy.url, store.url))
         found = Elsewhere(places=(place,), ways=(way,), folders=folders)
+        if own and (heartbeat := await BackupStore(copy).heartbeat(own)):
+            found = evolve(found, heartbeat_at=heartbeat.written_at)
         return f"{place} has {newer}", found
 
     try:
@@ -171,6 +173,8 @@ async def newer_in_copy(
         return await within(clock, _COPY_SECONDS, search(), silent)
     except (StoreError, ArchiveError) as error:
         failure = f"snapshot.copy.file: {error}"
+        if own:  # an empty directory would pass the comparison
+            failure = failure.removesuffix(", or create the directory")
         doubt = f"cannot check whether the copy has newer backups: {failure}"
         wait = "make the copy readable"
         return doubt, Elsewhere(ways=(wait,), failure=failure)

@@ -80,9 +80,11 @@ class _HeartbeatWatch:
     :ivar changed_at: when each heartbeat was first seen with its present content.
     :ivar written_after: when each was last seen with its previous content. See
         `StoredCluster`, also for ``alive_after``.
+    :ivar in_copy_at: the time in a heartbeat that was seen in a newer copy.
     """
 
     since: float | None = None
+    in_copy_at: datetime | None = None
     changed_at: dict[ClusterFolder, float] = field(factory=dict)
     moved: set[ClusterFolder] = field(factory=set)
     written_after: dict[ClusterFolder, float | None] = field(factory=dict)
@@ -161,15 +163,15 @@ class _HeartbeatWatch:
         objects that running clusters keep rewriting in the snapshot store.
 
         A cluster counts as alive when its timestamp advances. But if the timestamp is
-        no later than the newest in ``before``, the object may only have been copied
-        into the store. Then it must advance a second time.
+        no later than the newest in ``before``, or was seen in the copy, the object may
+        only have been copied into the store. Then it must advance a second time.
 
         :param before: each cluster's timestamp as it was known before this check.
         :param times: each cluster's timestamp now.
         """
         for folder, written_at in times.items():
             if written_at > before.get(folder, written_at):
-                is_new = written_at > max(before.values())
+                is_new = max(before.values()) < written_at != self.in_copy_at
                 earlier = self._advanced_after.get(folder)
                 self.alive_after[folder] = self._last_asked_at if is_new else earlier
                 self._advanced_after[folder] = self._last_asked_at
@@ -324,6 +326,8 @@ class StoreCheck:
             self._in_copy = await newer_in_copy(
                 self._store, self._copy, self._clock, folder, newest.revision or 0
             )
+            if heartbeat_at := self._in_copy[1].heartbeat_at:
+                self._watch.in_copy_at = heartbeat_at
             self._compared = newest
             self._compared_until = self._clock.seconds() + NOT_EMPTY_CHECK_SECONDS
 

@@ -219,8 +219,8 @@ class Rekeyer:
         Encrypt a snapshot's data key for the configured keys, and sign its manifest.
 
         :param confirmed: whether it may be signed even if it is unsigned.
-        :return: False if the snapshot is not encrypted for any recipient, although new
-            ones are.
+        :return: False if the snapshot gets no signature and is not encrypted for any
+            recipient, although new ones are.
         :raises ArchiveError: none of our keys decrypts it, or TMPDIR has no room for
             it.
         :raises StoreError: the store refused, or did not answer.
@@ -242,7 +242,7 @@ class Rekeyer:
             except ArchiveError as error:
                 raise error.about(name.version) from None
         await self._write_manifest(name, manifest)
-        return wraps or not self._keys.recipients
+        return wraps or self._signs(manifest.keys) or not self._keys.recipients
 
     async def _write_manifest(self, name: SnapshotName, manifest: Manifest) -> None:
         keys = self._keys

@@ -272,7 +272,10 @@ class BackupParts(Feature):
         yield from (warning for warning in self._failures() if warning.text != lost)
         yield from self._store_warnings()
         if self._copy is not None and (problem := self._copy.report().problem):
-            yield StatusWarning(WarningCode.COPY, Advice("snapshot.copy: ", problem))
+            text = Advice("snapshot.copy: ", problem)
+            if not (situation and situation.observation.agents):
+                text += "; if the copy is unreadable, a total loss needs an operator"
+            yield StatusWarning(WarningCode.COPY, text)
         if self.snapshots.report().blind:
             yield from choices(WarningCode.PUBLIC_KEYS, _CANNOT_RESTORE)
 

@@ -90,7 +90,7 @@ class StatusTests(SynchronousTestCase):
         """One that was only copied back proves nothing, but still delays a restore."""
         seen = cut_off(store(1, 2, 3, moved=True, written_after=NOW - 10.0))
         self.assert_lost(seen)
-        self.assertIsNotNone(serves_elsewhere(Situation(seen, POLICY)))
+        self.assertIn("just copied", serves_elsewhere(Situation(seen, POLICY)))
 
     def test_lost_since(self):
         """Neither does one whose successor is late, or a store that has gone silent."""

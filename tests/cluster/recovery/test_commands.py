@@ -23,7 +23,7 @@ from e2d.model import (
     SnapshotSource,
 )
 from e2d.model.recovery import RestoreOffer
-from e2d.model.store import SHARED_LOG
+from e2d.model.store import SHARED_LOG, Elsewhere
 from tests.cluster.builders import (
     LINEAGE,
     MISSING,
@@ -83,6 +83,18 @@ class PreviewTests(SynchronousTestCase):
         self.assertRegex(lines(12)[1], "every write after revision 9; .* is 12")
         earlier = SnapshotSource.up_to(SOURCE.name, 8)
         self.assertRegex(lines(9, snapshot=earlier)[1], "after revision 8; .* is 9")
+
+    def test_newer_copy(self):
+        """Its writes count as lost, also if it is unreadable. No store is blamed."""
+
+        def text(**found):
+            answer = evolve(store(1, 2, 3), newest=None, doubt="why")
+            seen = lost(evolve(answer, elsewhere=Elsewhere(**found)))
+            return " ".join(typed(seen, snapshot=SOURCE).lines)
+
+        self.assertRegex(text(places=("the copy",)), "any in the copy.* WARNING: why")
+        self.assertIn("any in backups that cannot be checked", text(failure="denied"))
+        self.assertNotIn("highest", text(places=("the copy",)))
 
     def test_nothing_to_recover(self):
         """A cluster with a quorum is left alone."""

@@ -32,6 +32,7 @@ class CountdownTests(SynchronousTestCase):
         """The cause is named."""
         self.assertRegex(self.reason(), "in 3 m .* no current change log")
         self.assertRegex(self.reason(moved=True), "in 3 m .* after it seemed lost")
+        self.assertIn("copied back", self.reason(moved=True))
 
     def test_reported(self):
         """The restorer's watch reaches the other nodes, less the age of its answer."""

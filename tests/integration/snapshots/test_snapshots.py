@@ -178,7 +178,7 @@ class CommandTests(DaemonTestCase):
         settings = {**node.keys["snapshot"], "passphraseFile": None}
         node.configure(snapshot={**settings, "keyFiles": str(new)})
         done = node.e2d("snapshot", "rekey", "--key", str(node.root / "ca.key"))
-        self.assertEqual((done.code, done.out), (1, "changed 1 snapshot\n"))
+        self.assertEqual((done.code, done.out), (1, "changed 3 snapshots\n"))
         self.assertIn("1 object was not changed", done.err)
         self.assertIn("whole", self.done(node, "verify"))
 

@@ -275,7 +275,7 @@ class FetchedTests(FetchingTestCase):
         rekeyer = Rekeyer(self.store, SnapshotFetcher(self.store, both), both)
         names = [each.name for each in self.done(catalogue_in(self.store)).snapshots]
         changed = [self.done(rekeyer.rekey(each)) for each in names]
-        self.assertEqual(changed, [False, False, False, True])
+        self.assertEqual(changed, [True] * 4)  # three are only signed
         self.assertEqual(self.digests(), before)
         only_new = self.keys(keyFiles=new, passphraseFile=None)
         self.assertEqual(self.verified(None, only_new), REVISIONS[-1])

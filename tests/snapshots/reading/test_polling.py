@@ -12,7 +12,9 @@ from e2d.interfaces import StoreError
 from e2d.model import StoreAnswer, StoreState
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.polling import StoreCheck
+from e2d.snapshots.stores.directory import DirectoryStore
 from simulation.snapshot_store import MemorySnapshotStore
+from tests.snapshots.saved import at_once
 from tests.snapshots.writing.copy.copied import Copied
 
 EMPTY = StoreAnswer(StoreState.EMPTY)
@@ -203,6 +205,28 @@ class NewerCopyTests(SynchronousTestCase):
         self.assert_halts(f"revision {self.world.copied_revision()}")
         self.world.copy_back()
         self.assertEqual(self.look().newest.revision, self.world.copied_revision())
+
+    def test_heartbeat_copied_back(self) -> None:
+        """It delays a restore, but only the next one proves that the cluster runs."""
+        before = dict(self.world.store.content)
+        self.world.write(30)
+        self.world.copy()
+        self.world.store.content = before
+        self.look()
+        self.world.copy_back()
+        (cluster,) = self.look().clusters
+        self.assertEqual((cluster.moved, cluster.alive_after), (True, None))
+        self.assertIsNotNone(cluster.written_after)
+        self.world.write(30)
+        self.assertIsNotNone(self.look().clusters[0].alive_after)
+
+    def test_missing_directory(self) -> None:
+        """To create it is advised only for a new cluster."""
+        copy = DirectoryStore("file:///x/", self.mktemp(), None, at_once)
+        self.check = evolve(self.check, copy=copy)
+        self.assertNotIn("create", self.assert_halts("mount its file system").doubt)
+        self.world.store.content.clear()
+        self.assertIn("create", self.look().elsewhere.failure)
 
     def test_unreadable(self) -> None:
         """The doubt lasts until the copy has answered once."""

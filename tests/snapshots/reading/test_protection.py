@@ -363,6 +363,16 @@ class SignatureTests(StoreCase):
         self.assertEqual(len(problems), len(stored))
         self.assertEqual(self.verify(), [Weakness.UNSIGNED] * 2)
 
+    def test_only_signed(self) -> None:
+        """A snapshot that stays unencrypted counts as changed if it is signed."""
+        encrypting = self.settings
+        self.use("signed-mark")
+        self.replace_secret(TYPED)
+        self.settings |= encrypting
+        keys = self.keys()
+        rekeyer = Rekeyer(self.store, SnapshotFetcher(self.store, keys, True), keys)
+        self.assertIn(self.snapshot.stem[-8:], result(rekeyer.rekey_all())[0])
+
     def test_unencrypted(self) -> None:
         """The warning says whether they are at least signed."""
         encrypting = self.settings

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.api.metrics import _snapshots
 from e2d.cluster.situation import Situation
 from e2d.model import ChangeLogState, StoreAnswer, StoreState
-from e2d.status.report import ChangeLogReport, SnapshotReport
+from e2d.status.report import ChangeLogReport, CopyReport, SnapshotReport
 from e2d.tap.backups.parts import BackupParts
 from tests.cluster.backups.test_change_log import OLD, READY, seeing
 from tests.cluster.backups.test_snapshots import saved_before
@@ -19,7 +19,7 @@ from tests.cluster.restores import HEALTHY, POLICY, lost, store
 from tests.status.test_document import full_report
 
 
-def parts(log=None, situation=None, **own):
+def parts(log=None, situation=None, copy=None, **own):
     """Those of a node before its first turn. It has a change log if one is given."""
     report = evolve(SnapshotReport(store="file:///b/", interval=60), **own)
     changes = SimpleNamespace(
@@ -39,6 +39,7 @@ def parts(log=None, situation=None, **own):
         heartbeats=SimpleNamespace(problem=None),
         drills=SimpleNamespace(report=lambda: None),
         changes=log and changes,
+        copy=copy and SimpleNamespace(report=lambda: copy),
     )
 
 
@@ -50,6 +51,11 @@ class BackupPartsTests(SynchronousTestCase):
         self.assertEqual(list(parts(ChangeLogReport(gaps=1)).warnings()), [])
         (warning,) = parts(ChangeLogReport(gaps=2)).warnings()
         self.assertIn("E2D-W39: the change log keeps having gaps (2", str(warning))
+
+    def test_copy(self) -> None:
+        """The warning says what an unreadable copy means for a restore."""
+        (warning,) = parts(copy=CopyReport(store="", problem="denied")).warnings()
+        self.assertRegex(str(warning), "W62: .*denied; .*total loss needs an operator")
 
     def test_unrestorable(self) -> None:
         """It is a warning."""

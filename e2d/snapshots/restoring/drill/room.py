@@ -49,6 +49,10 @@ class DrillSkipped(Exception):
     """A restore drill can't run here and now. That says nothing about the backup."""
 
 
+class DrillRunning(DrillSkipped):
+    """Another drill uses the directory."""
+
+
 class NoEtcdToDrill(DrillSkipped):
     """A restore drill is skipped because an agent's machine has no suitable etcd."""
 

@@ -46,7 +46,7 @@ from e2d.interfaces import (
 )
 from e2d.model import JobKind, JobProgress
 from e2d.snapshots.restoring.drill.live import LiveSnapshots
-from e2d.snapshots.restoring.drill.room import DrillSkipped, NoEtcdToDrill
+from e2d.snapshots.restoring.drill.room import DrillRunning, DrillSkipped, NoEtcdToDrill
 from e2d.status.report import DrillReport
 from e2d.support.deadlines import finishes_within
 from e2d.support.jobs import STOP_SECONDS, JobRunner
@@ -79,6 +79,9 @@ How many times a restore drill tries to fetch a backup before it counts as faile
 
 A brief outage of the store says nothing about the backup.
 """
+
+_OVERLAP_ATTEMPTS = 8
+"""From this attempt on, after about two hours, a drill by hand is taken to hang."""
 
 _MAX_REASON_CHARACTERS = 600
 """
@@ -237,7 +240,9 @@ class DrillService(PeriodicService):
                 # What was skipped before any work is cheap to try again.
                 worked = self._attempts > attempts
                 self._wait(schedule.retry_seconds(self._attempts if worked else 1))
-                await self._skipped(before, _reason(view, error))
+                overlaps = isinstance(error, DrillRunning)
+                if not overlaps or self._attempts >= _OVERLAP_ATTEMPTS:
+                    await self._skipped(before, _reason(view, error))
             except JobFailed as error:
                 self._wait(schedule.retry_seconds(self._attempts))
                 store = "" if self._copy is None else "snapshot.file: "
@@ -275,6 +280,8 @@ class DrillService(PeriodicService):
                     self._copy_is_owed = False
                     await self._record_copy(None)
                 self._copy_attempts = 0
+            except DrillRunning:
+                pass  # if that lasts, the store's drill reports it
             except (DrillSkipped, JobFailed) as error:
                 self._copy_attempts += 1
                 is_skip = isinstance(error, DrillSkipped)

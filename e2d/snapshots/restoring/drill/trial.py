@@ -38,6 +38,7 @@ from e2d.snapshots.reading.cluster_state import ClusterState
 from e2d.snapshots.reading.drill_marks import MARKS_PATH, read_marks, with_mark
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.key_hash import compare_keys, compare_replayed
+from e2d.snapshots.reading.outline import outline_of
 from e2d.snapshots.restoring.drill.outcome import Outcome
 from e2d.snapshots.restoring.drill.room import (
     RESERVE,
@@ -181,32 +182,46 @@ class Drill:
 
         :param newest: the newest snapshot in the store itself.
         :return: False if the copy is too far behind for a test: it still lacks this
-            cluster, or a change of the keys, of the users or of etcd's version.
+            cluster, or a change of the keys, of the users or of etcd's version. Also
+            if the store, which tells that, cannot be read.
         """
         name = SnapshotName.parse(newest.name) if newest else None
         needs = attrgetter("auth", "etcd_version")
+        behind = "it has not caught up yet"
 
-        async def find_and_try() -> bool:
+        async def find_and_try() -> str | None:
             named = name and await BackupStore(copy).named_by_heartbeat(name.folder)
             if name is None or not (held := SnapshotName.parse(named or "")):
-                return False
+                await outline_of(copy)  # only a listing fails for a missing directory
+                return behind
             old = await BackupStore(copy).manifest(held)
-            new = await BackupStore(self._store).manifest(name)
+            try:
+                new = await BackupStore(self._store).manifest(name)
+            except StoreError as error:
+                return f"snapshot.file cannot be read: {error}"
             if old and new and needs(old) != needs(new):
-                return False
+                return behind
             try:
                 await evolve(self, store=copy)._run_newest(wall_clock, report)  # noqa: SLF001 - the same class
             except ArchiveError as error:
                 if held != name and error.failure.cause.lacks_key:
-                    return False
-                # The restores that it offers would read the other store.
-                raise JobFailed(error.failure.reason) from None
-            return True
+                    return behind
+                raise JobFailed(self._with_repair(error, copy)) from None
+            return None
 
-        if await self._within_limits("snapshot.copy.file", find_and_try()):
-            return True
-        self._log.info("The copy is not drilled, since it has not caught up yet")
-        return False
+        if why := await self._within_limits("snapshot.copy.file", find_and_try()):
+            self._log.info("The copy is not drilled, since {why}", why=why)
+        return why is None
+
+    def _with_repair(self, error: ArchiveError, copy: ISnapshotStore) -> str:
+        """Describe a fault of the copy, without the advice that is for a restore."""
+        if error.failure.cause.lacks_key:
+            return error.failure.reason
+        return Advice(
+            error.failure.reason.removesuffix("; use another snapshot"),
+            "; to repair the copy, run ",
+            Command("e2d snapshot copy --from", self._store.url, "--to", copy.url),
+        )
 
     async def _run_newest(
         self, wall_clock: Callable[[], datetime], report: ReportProgress

@@ -13,7 +13,7 @@ from contextlib import ExitStack, suppress
 
 from attrs import define, field
 
-from e2d.snapshots.restoring.drill.room import DrillSkipped
+from e2d.snapshots.restoring.drill.room import DrillRunning, DrillSkipped
 from e2d.support.files import make_directory
 from e2d.support.temporary import locked_directory
 
@@ -30,7 +30,7 @@ class Workspace:
         Create and lock the restore drill's directory. Call `close` even if this fails.
 
         :return: an empty directory within it.
-        :raises DrillSkipped: another drill uses it.
+        :raises DrillRunning: another drill uses it.
         :raises OSError: it can't be made.
         """
         work = os.path.join(self._path, "work")
@@ -42,7 +42,7 @@ class Workspace:
                 shutil.rmtree(work)
             os.mkdir(work, 0o700)
         except BlockingIOError:
-            raise DrillSkipped(
+            raise DrillRunning(
                 f"{self._path}: another drill is running in this directory: wait for"
                 " it to finish"
             ) from None

@@ -12,6 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
+from e2d.advice import commands_of
 from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.archive.recipients import PublicKey
 from e2d.cluster.backups.drills import DrillSchedule, DrillView, drill_warnings
@@ -422,6 +423,43 @@ class CopyTests(DrillCase):
         self.assertEqual((self.after(60), self.drills.report().passed), ("", 1))
         self.assertEqual((self.after(90), self.drills.report().passed), ("", 2))
 
+    def test_repair(self) -> None:
+        """The record has the command that repairs the copy."""
+        self.damage()
+        self.assertNotIn("another snapshot", self.after(15))
+        (command,) = commands_of(self.record().copy_problem)
+        self.assertEqual(
+            command.line,
+            f"e2d snapshot copy --from {self.store.url} --to memory://copy",
+        )
+
+    def test_missing(self) -> None:
+        """A missing directory is not taken for a copy that lags."""
+        self.copy.content.clear()
+        self.copy.refused["objects"] = StoreError("no such directory")
+        self.after(15)
+        self.assertIn("no such directory", str(self.said(LogLevel.warn)))
+
+    def test_store_is_down(self) -> None:
+        """The copy is not blamed for that."""
+        self.damage()
+        self.after(15)
+        self.store.refusal = StoreError("refused")
+        self.after(65)
+        self.assertNotIn("copy.file: refused", str(self.said(LogLevel.warn)))
+        self.assertIn("snapshot.file cannot be read", str(self.said(LogLevel.info)))
+
+    def test_drill_by_hand(self) -> None:
+        """Both drills are only postponed."""
+        self.damage()
+        before = self.after(15)
+        self.copy.content[self.name.snapshot] = self.whole
+        other = Workspace(str(self.directory))
+        other.open()
+        self.assertEqual((self.after(190), self.said(LogLevel.warn)), (before, []))
+        other.close()
+        self.assertEqual((self.after(70), self.drills.report().passed), ("", 2))
+
     def test_not_hidden(self) -> None:
         """The copy's failure outlasts a failure and a pass of the store."""
         self.damage()
@@ -560,11 +598,14 @@ class SkipTests(DrillCase):
         self.skipped("could not be compared")
 
     def test_another_drill(self) -> None:
-        """The files of a person's drill are left alone."""
+        """The files of a person's drill are left alone. Only its hang is reported."""
+        self.drill_interval = 20
         other = Workspace(str(self.directory))
         self.addCleanup(other.close)
         work = Path(other.open())
         self.run_for(20)
+        self.assertEqual(drill_warnings(self.record()), [])
+        self.saving.pass_seconds(140)
         self.skipped("another drill")
         self.assertTrue(work.exists())
 
