@@ -131,7 +131,8 @@ class DropletTests(CloudTestCase):
             host.wait("e2d status | grep 'snapshots newest'")
         error = self.assertRaises(TofuFailed, self.tofu.run, "destroy", "-auto-approve")
         self.assertIn("BucketNotEmpty", str(error))
-        self.assertFalse(any(self.account.resources.values()))
+        left = [kind for kind, known in self.account.resources.items() if known]
+        self.assertEqual(left, ["vpcs"])  # the account had it before
         self.assertEqual(self.tofu.apply()["escrow_key"], self.outputs["escrow_key"])
         self.assert_kept()
         host = next(iter(self.hosts.values()))
