@@ -202,7 +202,7 @@ class Drill:
             if old and new and needs(old) != needs(new):
                 return behind
             try:
-                await evolve(self, store=copy)._run_newest(wall_clock, report)  # noqa: SLF001 - the same class
+                await evolve(self, store=copy).run_newest(wall_clock, report)
             except ArchiveError as error:
                 if held != name and error.failure.cause.lacks_key:
                     return behind
@@ -223,9 +223,10 @@ class Drill:
             Command("e2d snapshot copy --from", self._store.url, "--to", copy.url),
         )
 
-    async def _run_newest(
+    async def run_newest(
         self, wall_clock: Callable[[], datetime], report: ReportProgress
     ) -> None:
+        """Drill and mark the newest state; the caller sets the limits."""
         fetcher = await self._fetcher()
         backup, _ = await fetcher.choose_point(None)
         try:
