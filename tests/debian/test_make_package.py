@@ -54,7 +54,7 @@ class PackageTests(test_bundle.BundleTestCase):
 
     def test_agents_rpm(self) -> None:
         """The options choose another package, which makes the same check."""
-        host, files = self.host(), made("--agent --format rpm --lines 3.7")
+        host, files = self.bare_host(), made("--agent --format rpm --lines 3.7")
         host.install("rpm")
         install = f"rpm -U --nodeps --replacepkgs {files}/e2d-agent-*.rpm 2>&1"
         host.sh(f"{install}; mkdir {ETCDS}/3.6")
