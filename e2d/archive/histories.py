@@ -211,6 +211,13 @@ class Histories:
         for history in earlier[-MAX_WATCHED:]:
             beat = None if history.heartbeat is None else history.heartbeat.beat
             notes[str(history.folder)] = [beat, history.last_revision]
+        # A clone may not have its first snapshot yet.
+        catalogue = self._contents.catalogue
+        begun = sorted(catalogue.with_heartbeat.difference(catalogue.folders))
+        for other in begun[-MAX_WATCHED:]:
+            heartbeat = self.of(other).heartbeat if other < folder else None
+            if heartbeat is not None and heartbeat.snapshot is None:
+                notes[str(other)] = [heartbeat.beat, heartbeat.revision]
         return notes
 
     def line_of(self, lineage: str | None) -> set[ClusterFolder]:

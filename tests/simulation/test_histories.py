@@ -14,7 +14,7 @@ SEEDS = range(5000 if LONG else 22)
 
 RARE = [
     *((seed, 22) for seed in (805, 1862, 2588, 2740, 2823, 3028, 4164)),
-    *((seed, 25) for seed in (233, 1193)),
+    *((seed, 25) for seed in (233, 757, 1193)),
 ]
 """Seeds that have found rare faults, each with the number of kinds of moves then."""
 
