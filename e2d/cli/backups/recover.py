@@ -158,11 +158,11 @@ def recover(
     body = {**options.body, "stop": stop, **({} if keep is None else {"keep": keep})}
 
     async def give(daemon: DaemonClient) -> Document:
-        preview = await daemon.recover("recover/preview", body)
+        preview = shown = await daemon.recover("recover/preview", body)
         if preview.action not in _ACCEPTED_MESSAGES:
-            preview = preview.with_lines(await _precautions(daemon, preview))
+            shown = preview.with_lines(await _precautions(daemon, preview))
         harmless = stop and not options.dry_run
-        if not harmless and not options.confirm(preview):
+        if not harmless and not options.confirm(shown):
             return preview.sent
         return await order_recovery(daemon, body, preview)
 

@@ -125,7 +125,7 @@ class S3StoreTests(S3TestCase, StoreContract):
             for name in (old_backup(folder, each, 12) for each in range(12)):
                 await self.store.write(name.snapshot, b"x")
                 await self.store.write(name.manifest, b"x")
-        found = await listing.catalogue_in(self.store)
+        found = await outline.catalogue_in(self.store)
         self.assertEqual(found.claimed, {1, 2})
         self.assertLess(len(found.snapshots), 24)
         for folder in folders:
