@@ -10,6 +10,7 @@ from twisted.internet.task import Clock
 from twisted.logger import LogLevel
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.cluster.backups.scheduling import Pace
 from e2d.interfaces import StoreError
 from e2d.snapshots.stores.s3.client import MultipartUpload
 from e2d.snapshots.stores.stalls import StallWatch, WatchedUpload
@@ -148,7 +149,7 @@ class StallTests(SavingCase):
         """The failure ends soon after the hang, however long the interval is."""
         self.saving.pass_seconds(INTERVAL)
         self.saving.put()
-        self.service._interval, held = DAY / 2, Deferred[None]()
+        self.service._pace, held = Pace(DAY / 2), Deferred[None]()
         self.store.delays["remove"] = lambda: held
         self.saving.pass_seconds(DAY / 2 + 400)
         self.assertIn("300 s", self.service.report().problem or "")

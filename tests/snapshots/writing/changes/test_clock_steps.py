@@ -253,7 +253,7 @@ class RetentionTests(StepCase):
         """Start it."""
         self.begin(keep=HOUR)
         policy = RetentionPolicy(last=100, hourly=0, daily=0, weekly=0)
-        self.patch(self.saving.service, "_pruner", Pruner(self.store, policy))
+        self.patch(self.saving.service._pruning, "_pruner", Pruner(self.store, policy))
 
     def hours(self, count) -> None:
         """Each has a snapshot, and a minute of writes."""

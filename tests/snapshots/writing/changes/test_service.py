@@ -268,7 +268,7 @@ class UpkeepTests(LogCase):
         policy = RetentionPolicy(last=1, hourly=9, daily=0, weekly=0)
         self.saving.may_prune, revisions = False, []
         pruner = Pruner(self.store, policy, lambda each: log_bases(self.store, each))
-        self.patch(self.saving.service, "_pruner", pruner)
+        self.patch(self.saving.service._pruning, "_pruner", pruner)
         for _ in range(11):
             self.log.write(3)
             revisions.append(self.revision - 1)
