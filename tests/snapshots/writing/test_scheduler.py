@@ -9,7 +9,7 @@ from twisted.logger import LogLevel, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from e2d.cluster.backups.scheduling import Reason
+from e2d.cluster.backups.scheduling import Pace, Reason
 from e2d.cluster.etcd_keys import PREFIX, RANGE_END, LastSnapshot, read_keys
 from e2d.interfaces import (
     ISnapshotControl,
@@ -363,7 +363,7 @@ class ListingTests(SavingCase):
     def test_not_listed(self) -> None:
         """A snapshot that a restore would not find is a failure, until it is found."""
         self.hide()
-        self.saving.service._interval = 10 * INTERVAL
+        self.saving.service._pace = Pace(10 * INTERVAL)
         self.start()
         self.saving.pass_seconds(2 * INTERVAL)
         report = self.service.report()
