@@ -229,6 +229,10 @@ class IOldVersions(Interface):
         "How an operator restores old versions, once a listing has shown that e2d"
         " cannot; else None. Only the names in such a listing are in order."
     )
+    unlisted: str | None = Attribute(
+        "Which deleted objects the server may keep without listing them, once a listing"
+        " has shown its kind; else None."
+    )
 
     async def page(
         prefix: str, after: tuple[str, str | None], limit: int

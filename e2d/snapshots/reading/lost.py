@@ -263,6 +263,8 @@ def _way_back(
     versions: IOldVersions,
     saved: Mapping[ClusterFolder, ObjectVersion],
 ) -> Elsewhere:
+    if not saved and versions.unlisted:
+        raise NoOldVersions(f"{store.url}: {versions.unlisted}")
     if not saved:
         return Elsewhere()
     command = undelete(store.url, max(last.made_at for last in saved.values()))

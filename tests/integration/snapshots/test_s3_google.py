@@ -32,6 +32,7 @@ class GoogleBucket(Bucket):
     """
 
     old: tuple[str, ...] = ()
+    headers = (("X-GUploader-UploadID", "1"),)
 
     def versions(self, query: dict[str, str]) -> bytes:
         """The answer to ListObjectVersions."""
@@ -91,13 +92,19 @@ class GoogleTests(BucketCase, test_listing.CrowdedCase):
         """Deleted objects that are no backups do not prevent a new cluster."""
         self.bucket.store.content.clear()
         self.bucket.old = tuple("abcde")
-        self.assertEqual(self.elsewhere(), Elsewhere())
+        self.assertEqual(evolve(self.elsewhere(), unchecked=None), Elsewhere())
+
+    def test_empty(self) -> None:
+        """An empty listing does not rule out soft-deleted backups."""
+        self.bucket.store.content.clear()
+        self.bucket.old = ()
+        self.assertIn("Google's soft-deleted objects", self.elsewhere().unchecked)
 
     def test_intact(self) -> None:
         """Old versions cast no doubt on the newest backup."""
         self.assertEqual(self.survey().newest.source.name, str(self.newest))
-        found = self.successResultOf(deleted_after(self.store, self.newest))
-        self.assertEqual(found, (None, Elsewhere()))
+        doubt, lost = self.successResultOf(deleted_after(self.store, self.newest))
+        self.assertEqual((doubt, evolve(lost, unchecked=None)), (None, Elsewhere()))
 
     def test_later_generation_deleted(self) -> None:
         """The backups of a restored cluster are missed, although older ones remain."""

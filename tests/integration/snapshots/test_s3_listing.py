@@ -36,6 +36,8 @@ class Bucket(ThreadingHTTPServer):
     :ivar markers: whether it knows ``marker``.
     """
 
+    headers: tuple[tuple[str, str], ...] = ()
+
     def __init__(self, store: CrowdedStore) -> None:
         super().__init__(("127.0.0.1", 0), Exchange)
         self.store, self.most, self.starts = store, 1000, True
@@ -89,6 +91,8 @@ class Exchange(BaseHTTPRequestHandler):
             status, code = refusal or (404, "NoSuchKey")
             body = f"<Error><Code>{code}</Code><Message>no</Message></Error>".encode()
         self.send_response_only(status)
+        for header in bucket.headers:
+            self.send_header(*header)
         self.send_header("ETag", '"1"')
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

@@ -19,6 +19,7 @@ from e2d.interfaces import RemovalDenied, StoreError
 from e2d.snapshots.writing.changes.upkeep import log_bases
 from e2d.snapshots.writing.pruning import Pruner, pruned_by_command
 from e2d.snapshots.writing.scheduler import REVIEW_SECONDS
+from e2d.snapshots.writing.vanished import check
 from e2d.tap.backups.parts import store_warnings
 from tests.options import thorough
 from tests.snapshots.saved import OURS
@@ -118,6 +119,11 @@ class Case(SynchronousTestCase):
 
 class LossTests(Case):
     """Backups vanish."""
+
+    def test_too_many_to_list(self) -> None:
+        """The log says that a large store is not checked."""
+        self.patch(check, "_MAX_LOG_OBJECTS", 1)
+        self.assertIn("has too many objects to list", self.log_of(self.restart))
 
     def test_missing_mount(self) -> None:
         """Backups go on, and the real store gets all of them when it is back."""

@@ -11,6 +11,17 @@ from typing import Any
 
 from e2d.advice import ELSEWHERE, Advice, Command
 
+SOFT_DELETED = (
+    "e2d cannot list Google's soft-deleted objects; if backups were deleted, restore"
+    " them as https://cloud.google.com/storage/docs/use-soft-deleted-objects shows"
+)
+
+OWN_HEADER = "x-guploader-uploadid"
+"""
+Shows that even an empty listing is Google's:
+https://cloud.google.com/storage/docs/xml-api/reference-headers#xguploaderuploadid
+"""
+
 
 def translate_versions(
     response_dict: dict[str, Any], customized_response_dict: dict[str, Any], **_: object

@@ -64,6 +64,7 @@ class BucketVersions:
     _ask: S3Call
     read: Callable[..., Coroutine[Any, Any, Any]]
     manual_way_back: str | None = None
+    unlisted: str | None = None
     _plain_searches: int = 0
     _marked_pages: int = 0
     _last_folder: ClusterFolder | None = None
@@ -128,6 +129,8 @@ class BucketVersions:
         )
         if "Name" not in answer or "Error" in answer:
             raise self._refusal(answer)
+        if google.OWN_HEADER in answer["ResponseMetadata"]["HTTPHeaders"]:
+            self.unlisted = google.SOFT_DELETED
         if "IsGoogle" in answer:
             place = self._place
             self.manual_way_back = google.way_back(place.bucket, place.prefix)
