@@ -122,6 +122,11 @@ def require_room(directory: str, size_bytes: int, remark: str = "") -> None:
         )
 
 
+def database_in(data_directory: str) -> str:
+    """The path of etcd's database."""
+    return os.path.join(data_directory, "member", "snap", "db")
+
+
 def etcd_directories(data_directory: str) -> tuple[str, ...]:
     """The directories that etcd needs room in. Each may be on a disk of its own."""
     member = os.path.join(data_directory, "member")

@@ -12,6 +12,7 @@ from twisted.application.service import IService
 from twisted.logger import Logger
 
 from e2d.archive.retention import RetentionPolicy
+from e2d.cluster.backups.scheduling import Pace
 from e2d.cluster.policy import Policy
 from e2d.config.quantities import DAY
 from e2d.config.sections.snapshot import Compression
@@ -28,6 +29,7 @@ from e2d.snapshots.writing.heartbeats import (
     heartbeat_interval,
 )
 from e2d.snapshots.writing.pruning import Pruner
+from e2d.snapshots.writing.pruning_rounds import PruningRounds
 from e2d.snapshots.writing.scheduler import SnapshotService
 from e2d.snapshots.writing.taking import SnapshotSettings, SnapshotTaker
 from e2d.support.loop_state import LoopState
@@ -129,18 +131,18 @@ def make_backups(
         content=duties.heartbeat_content,
         log=log,
     )
+    pruner = Pruner(store, _RETENTION)
+    if logs:
+        pruner = Pruner(store, _RETENTION, partial(log_bases, store))
     snapshots = SnapshotService(
         clock=clock,
         wall_clock=daemon.wall_clock,
         taker=taker,
-        pruner=Pruner(store, _RETENTION, partial(log_bases, store))
-        if logs
-        else Pruner(store, _RETENTION),
+        pruning=PruningRounds(clock, pruner, duties.may_prune, log),
         is_responsible=duties.takes_snapshots,
-        may_prune=duties.may_prune,
         on_taken=heartbeats.beat,
         url=store.url,
-        interval=policy.snapshot_interval,
+        pace=Pace(policy.snapshot_interval),
         logged_interval=duties.snapshot_interval,
         log_bytes=lambda last: changes.bytes_since(last) if changes else None,
         log=log,

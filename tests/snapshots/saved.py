@@ -17,7 +17,7 @@ from zope.interface import implementer
 
 from e2d.archive.names import SnapshotName
 from e2d.archive.retention import RetentionPolicy
-from e2d.cluster.backups.scheduling import Reason
+from e2d.cluster.backups.scheduling import Pace, Reason
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import EtcdUnavailable, IByteSource
@@ -25,6 +25,7 @@ from e2d.model import EtcdStart, EtcdStatus, InitialState, MemberID, NodeName
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.writing.heartbeats import HeartbeatService, HeartbeatWriter
 from e2d.snapshots.writing.pruning import Pruner
+from e2d.snapshots.writing.pruning_rounds import PruningRounds
 from e2d.snapshots.writing.scheduler import SnapshotService
 from e2d.snapshots.writing.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.writing.vanished.check import InventoryCheck
@@ -204,12 +205,11 @@ class Saving:
             clock=self.clock,
             wall_clock=self.wall_clock,
             taker=self.taker,
-            pruner=self.pruner,
+            pruning=PruningRounds(self.clock, self.pruner, lambda: self.may_prune),
             is_responsible=lambda: self.appointed,
-            may_prune=lambda: self.may_prune,
             on_taken=self.heartbeats.beat,
             url="memory://",
-            interval=self.interval,
+            pace=Pace(self.interval),
             logged_interval=lambda: 3600.0,
             log_bytes=lambda last: self.log_bytes(last),  # noqa: PLW0108 - set later
         )

@@ -18,6 +18,7 @@ from attrs import frozen
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.rows import key_in
 from e2d.cluster.etcd_keys import LEADER_SUFFIX
+from e2d.support.files import database_in
 from e2d.undo.kubernetes_roots import MARKER
 
 KUBERNETES_WARNING = """\
@@ -63,7 +64,7 @@ def has_kubernetes(file: BinaryIO) -> bool | None:
 
 def member_has_kubernetes(data_dir: str) -> bool | None:
     """Apply `has_kubernetes` to the database in a data directory, if any. Blocks."""
-    with suppress(OSError), open(f"{data_dir}/member/snap/db", "rb") as file:
+    with suppress(OSError), open(database_in(data_dir), "rb") as file:
         return has_kubernetes(file)
     return None
 

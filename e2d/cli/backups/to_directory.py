@@ -56,7 +56,7 @@ from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.status.json_form import Document
 from e2d.status.sentences import RESTART_CLIENTS
 from e2d.status.text import format_size, printable
-from e2d.support.files import explain_error, require_room, sync_directory
+from e2d.support.files import database_in, explain_error, require_room, sync_directory
 from e2d.support.temporary import temporary_directory
 from e2d.tap.backups.restoring import LazyRestorer
 from e2d.tap.backups.tools import make_tools
@@ -201,7 +201,7 @@ class RestoreToDirectory:
                 own = evolve(own, token=token)
             own = evolve(own, first_index=first_index)
             line, data = await self._prepare(work, own, int(above), setup)
-            with open(f"{work.path}/member/snap/db", "rb") as file:
+            with open(database_in(work.path), "rb") as file:
                 auth = "on" if read_users(file).auth.enabled else "off"
                 found = await self._pool.run(partial(applications_in, file))
             os.rename(f"{work.path}/member", f"{directory}/member")
@@ -226,7 +226,7 @@ class RestoreToDirectory:
         async with self._fetched(directory) as work:
             own = evolve(SCRATCH_MEMBER, first_index=0)
             line, data = await self._prepare(work, own, above, setup)
-            database = f"{work.path}/member/snap/db"
+            database = database_in(work.path)
             await self._pool.run(partial(_make_snapshot, database))
             os.rename(database, snapshot)
         sync_directory(directory)

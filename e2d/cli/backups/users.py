@@ -28,6 +28,7 @@ from e2d.interfaces import (
 )
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
+from e2d.support.files import database_in
 from e2d.tap.etcd import make_client
 from e2d.tap.threads import SnapshotThreads
 from e2d.undo.sources import look_at_cluster
@@ -57,7 +58,7 @@ async def describe_clients(
     """
     auth = None if backup.manifest is None else backup.manifest.auth
     lines = []
-    database = f"{configuration.data_dir}/member/snap/db"
+    database = database_in(configuration.data_dir)
     kubernetes = await pool.run(partial(member_has_kubernetes, configuration.data_dir))
     client = make_client(configuration, pool)
     current = None

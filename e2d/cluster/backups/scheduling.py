@@ -33,7 +33,7 @@ class Reason(Enum):
     MISSING = "backups are missing from the store"
     USERS = "users or roles have changed"
     KEYS = "the keys for backups have changed"
-    UNUSABLE = "the last one is of another line of etcd, or its record was deleted"
+    UNUSABLE = "etcd's minor version has changed, or the last one's record was deleted"
     MEMBERS = "members or users have changed"
     GAP = "the change log has missed changes"
     BROKEN_LOG = "the change log is broken"

@@ -72,7 +72,7 @@ from e2d.model import (
     Swapping,
     Unreadable,
 )
-from e2d.support.files import explain_error
+from e2d.support.files import database_in, explain_error
 
 _REMEDY = (
     "repair the data directory, or move it away to start this node without its data"
@@ -219,7 +219,7 @@ class DirectoryExaminer:
         )
 
     def _revision(self) -> int | None:
-        path = os.path.join(self.path, "member", "snap", "db")
+        path = database_in(self.path)
         try:
             return summarize_database(path).revision
         except (OSError, BboltError, ValueError, RecursionError):

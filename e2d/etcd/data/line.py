@@ -17,6 +17,7 @@ from e2d.etcd.data.record_store import read_field, write_record
 from e2d.fields import string
 from e2d.interfaces import DataDirectoryError
 from e2d.model.etcd import MinorVersion, line_text, parse_line
+from e2d.support.files import database_in
 
 
 def has_data(data_dir: str) -> bool:
@@ -26,7 +27,7 @@ def has_data(data_dir: str) -> bool:
 
 def cluster_line(data_dir: str) -> MinorVersion | None:
     """The cluster's minor version in etcd's database; None if it has none. Blocks."""
-    return read_stored_line(os.path.join(data_dir, "member", "snap", "db"))
+    return read_stored_line(database_in(data_dir))
 
 
 def member_line(data_dir: str) -> MinorVersion | None:

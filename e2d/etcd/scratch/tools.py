@@ -46,7 +46,7 @@ from e2d.interfaces import (
 )
 from e2d.model import EtcdVersion, JobProgress, RestoredData, SurvivorSource
 from e2d.model.etcd import line_text, parse_line
-from e2d.support.files import RunInPool, explain_error
+from e2d.support.files import RunInPool, database_in, explain_error
 
 ADDED_REVISIONS = 1_000_000_000
 """
@@ -125,7 +125,7 @@ class EtcdTools:
             await self._chooser.record(directory, etcd.version.line)
         except DataDirectoryError as error:
             raise JobFailed(str(error)) from None
-        database = os.path.join(directory, "member", "snap", "db")
+        database = database_in(directory)
         if above_revision is not None:
             first = max(old.revision, above_revision) + ADDED_REVISIONS
             with _as_job_failure(database, "write"):
@@ -208,7 +208,7 @@ class EtcdTools:
         """Raise the Raft index of freshly restored data; see `FirstMember`. Blocks."""
         index = member.first_index
         if index is None:
-            replaced = os.path.join(self._settings.data_dir, "member", "snap", "db")
+            replaced = database_in(self._settings.data_dir)
             known = map(read_applied_index, (snapshot, replaced))
             index = choose_first_index(self._wall_clock(), above, *known)
         if index:

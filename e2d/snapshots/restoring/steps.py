@@ -53,7 +53,7 @@ from e2d.model import (
 from e2d.operations.compacting import shrink
 from e2d.snapshots.restoring.fetching import create_private_file
 from e2d.snapshots.restoring.leases import prolong_leases, put_leases
-from e2d.support.files import RunInPool, remove_file
+from e2d.support.files import RunInPool, database_in, remove_file
 
 _COMPACTION_QUOTA_FRACTION = 0.7
 """
@@ -62,11 +62,6 @@ change log was replayed onto it.
 
 See Note [Replayed history].
 """
-
-
-def database_in(directory: str) -> str:
-    """The path of the database in a data directory."""
-    return f"{directory}/member/snap/db"
 
 
 @frozen(kw_only=True)

@@ -21,6 +21,7 @@ class PruningRounds:
     """
     Removes the backups that a new snapshot has made needless, some in each round.
 
+    :param is_allowed: whether backups may be removed now, which a pause forbids.
     :ivar problem: the last error. Only a whole pass without errors clears it.
     :ivar warning: the same, but None if the store has denied all removals, as an
         append-only store does.
@@ -28,8 +29,8 @@ class PruningRounds:
 
     _clock: IReactorTime
     _pruner: Pruner
-    _may_prune: Callable[[], bool]
-    _log: Logger
+    is_allowed: Callable[[], bool]
+    _log: Logger = field(factory=Logger)
     problem: str | None = field(default=None, init=False)
     warning: str | None = field(default=None, init=False)
     _newest: SnapshotName | None = field(default=None, init=False)
@@ -50,7 +51,7 @@ class PruningRounds:
     async def run(self) -> None:
         """Run one round, unless the pruning is finished or has to wait."""
         now = self._clock.seconds()
-        if self._newest is None or not self._may_prune() or now < self._denied_until:
+        if self._newest is None or not self.is_allowed() or now < self._denied_until:
             return
         pruning = await self._pruner.prune(self._newest)
         if pruning.problem is not None and self.problem is None:

@@ -32,7 +32,6 @@ from e2d.cluster.backups.scheduling import (
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.interfaces import EtcdError, ISnapshotControl, SnapshotFailed
 from e2d.snapshots.reading.cluster_state import ClusterState
-from e2d.snapshots.writing.pruning import Pruner
 from e2d.snapshots.writing.pruning_rounds import PruningRounds
 from e2d.snapshots.writing.taking import (
     NotFound,
@@ -94,10 +93,8 @@ class SnapshotService(PeriodicService):
     at each interval, and takes a snapshot if there were changes.
 
     :param is_responsible: whether this node is responsible now.
-    :param may_prune: whether old snapshots may be removed, which a pause forbids.
     :param on_taken: writes a heartbeat; awaited before old snapshots are removed.
     :param url: the store's URL, for the status.
-    :param interval: seconds between two snapshots.
     :param logged_interval: see `Facts`, also for ``log_bytes``.
     :param has_loss: whether the cluster warns that backups have vanished.
     """
@@ -105,19 +102,16 @@ class SnapshotService(PeriodicService):
     retry_seconds = RETRY_SECONDS
     _wall_clock: Callable[[], datetime]
     _taker: SnapshotTaker
-    _pruner: Pruner
+    _pruning: PruningRounds
     _is_responsible: Callable[[], bool]
-    _may_prune: Callable[[], bool]
     _on_taken: Callable[[], Awaitable[object]]
     _url: str
-    _interval: float
+    _pace: Pace
     _logged_interval: Callable[[], float] = lambda: 0.0
     _log_bytes: Callable[[LastSnapshot], int | None] = lambda _last: None
     _has_loss: Callable[[], bool] = lambda: False
     _log: Logger = field(factory=Logger)
     _watcher: Repeater = field(init=False)
-    _pace: Pace = field(init=False)
-    _pruning: PruningRounds = field(init=False)
     _reviewed_at: float = field(default=-inf, init=False)
     _store_differs: bool = field(default=False, init=False)
     _reviewed_setbacks: int = field(default=0, init=False)
@@ -134,10 +128,6 @@ class SnapshotService(PeriodicService):
     _repeats: RepeatFilter = field(init=False)
 
     def __attrs_post_init__(self) -> None:
-        self._pace = Pace(self._interval)
-        self._pruning = PruningRounds(
-            self._clock, self._pruner, self._may_prune, self._log
-        )
         self._repeats = RepeatFilter(self._clock)
         self._watcher = Repeater(
             clock=self._clock, turn=self._watch, retry_seconds=RETRY_SECONDS
@@ -166,7 +156,7 @@ class SnapshotService(PeriodicService):
         """This node's part of the status of snapshots."""
         return SnapshotReport(
             store=self._url,
-            interval=self._interval,
+            interval=self._pace.interval,
             taking=self._taking,
             taken=self._taken,
             failures=self._failures,
@@ -348,7 +338,7 @@ class SnapshotService(PeriodicService):
         inventory = self._taker.inventory
         if inventory is None or self._problem is not None:
             return False
-        pause = min(REVIEW_SECONDS, 10 * self._interval)
+        pause = min(REVIEW_SECONDS, 10 * self._pace.interval)
         if self._has_loss() or inventory.hole:
             pause /= 10
         is_time = self._clock.seconds() >= self._reviewed_at + pause
@@ -494,7 +484,7 @@ class SnapshotService(PeriodicService):
 
     async def _prune_from_last_good(self) -> None:
         """Remove old snapshots although new ones fail, since the store may be full."""
-        if self._may_prune():
+        if self._pruning.is_allowed():
             last = await self._taker.last_good(await self._taker.observe())
             await self._pruning.run_from(last)
 

@@ -17,8 +17,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
 from math import inf
+from typing import Self
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
@@ -327,6 +328,12 @@ class UnloggedChanges:
         stored = await BackupStore(self._store).manifest_file(snapshot)
         manifest = stored.if_valid(keys.required)
         return None if manifest is None else manifest.auth
+
+    async def compared_with(self, snapshot: str) -> Self:
+        """Return a copy that has run `compare_keys`, so that no snapshot gets due."""
+        copy = evolve(self)
+        await copy.compare_keys(snapshot)
+        return copy
 
     async def compare_keys(self, snapshot: str) -> None:
         """

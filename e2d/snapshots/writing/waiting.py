@@ -92,12 +92,11 @@ class BackupChecks:
         last = state.last_snapshot
         # An agent knows only its own member's line, which may be ahead of the others.
         if last and state.stored_line and not state.has_line_of(last):
-            return "no snapshot has the present line of etcd yet"
+            return "no snapshot is of etcd's current minor version yet"
         snapshot = newest.source.snapshot
         if not await self._has_users(snapshot, goal, state):
             return "no snapshot has the last changes of users and roles yet"
-        keys = evolve(self._taker.unlogged)  # a copy, which the scheduler does not read
-        await keys.compare_keys(snapshot)
+        keys = await self._taker.unlogged.compared_with(snapshot)
         return keys.unrestorable
 
     async def _has_users(

@@ -16,6 +16,7 @@ from attrs import evolve
 from e2d import __version__
 from e2d.archive.retention import kept_hours
 from e2d.cluster.backups.drills import DrillSchedule
+from e2d.cluster.backups.scheduling import Pace
 from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.config.configuration import Configuration
 from e2d.etcd.client.etcd_client import EtcdClient
@@ -50,10 +51,12 @@ from e2d.snapshots.writing.heartbeats import (
     HeartbeatWriter,
     heartbeat_interval,
 )
+from e2d.snapshots.writing.pruning_rounds import PruningRounds
 from e2d.snapshots.writing.scheduler import SnapshotService
 from e2d.snapshots.writing.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.writing.vanished.check import InventoryCheck
 from e2d.snapshots.writing.waiting import BackupChecks
+from e2d.support.files import database_in
 from e2d.support.jobs import JobRunner
 from e2d.support.services import ResourceService
 from e2d.tap.backups.parts import BackupParts, Rechecks, store_warnings
@@ -128,12 +131,13 @@ def backup_parts(
         clock=reactor,
         wall_clock=wall_clock,
         taker=taker,
-        pruner=make_pruner(configuration, store),
+        pruning=PruningRounds(
+            reactor, make_pruner(configuration, store), duties.may_prune
+        ),
         is_responsible=duties.takes_snapshots,
-        may_prune=duties.may_prune,
         on_taken=heartbeats.beat,
         url=url,
-        interval=configuration.snapshot.shortest_interval,
+        pace=Pace(configuration.snapshot.shortest_interval),
         logged_interval=duties.snapshot_interval,
         log_bytes=lambda last: changes.bytes_since(last) if changes else None,
         has_loss=lambda: duties.loss(taker.unrecorded_inventory) is not None,
@@ -196,7 +200,7 @@ def backup_parts(
     timeline = TimelineReader(
         clock=reactor, wall_clock=wall_clock, store=searched, loop=loop
     )
-    path = os.path.abspath(f"{configuration.data_dir}/member/snap/db")
+    path = os.path.abspath(database_in(configuration.data_dir))
     database = None if agent else DatabaseChanges(path, pool.run)
     etcd = _changes_of(client, pool)
     spool = Spool(_spool_directory(configuration), prefix="last-")

@@ -52,9 +52,9 @@ from e2d.snapshots.restoring.drill.room import (
 from e2d.snapshots.restoring.drill.workspace import Workspace
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.restoring.page_checking import check_pages
-from e2d.snapshots.restoring.steps import RestoreSteps, database_in
+from e2d.snapshots.restoring.steps import RestoreSteps
 from e2d.support.deadlines import calling_later
-from e2d.support.files import RunInPool, explain_error
+from e2d.support.files import RunInPool, database_in, explain_error
 from e2d.support.services import Repeater
 from e2d.support.thread_calls import ThreadCalls
 

@@ -443,8 +443,7 @@ class LastWrites(InterruptibleService):
                 raise Gap("the change log is switched off")
             progress.stored = mark.revision
             return
-        keys = evolve(self._taker.unlogged)
-        await keys.compare_keys(snapshot.name)
+        keys = await self._taker.unlogged.compared_with(snapshot.name)
         if keys.keys_differ:  # see Note [Other keys]
             raise Gap("the keys for backups have changed since the last snapshot")
         start = await self._end(snapshot, last)

@@ -33,7 +33,7 @@ from e2d.snapshots.restoring.drill.room import RESERVE, Room
 from e2d.snapshots.restoring.drill.service import DrillService
 from e2d.snapshots.restoring.drill.trial import Drill
 from e2d.snapshots.restoring.drill.workspace import Workspace, remove_leftovers
-from e2d.snapshots.restoring.steps import database_in
+from e2d.support.files import database_in
 from e2d.support.jobs import JobRunner
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.samples import REVISION
