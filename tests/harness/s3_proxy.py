@@ -40,6 +40,7 @@ __all__ = [
 
 _KINDS = [
     ("begin", r"POST [^?]+\?uploads"),
+    ("batch", r"POST [^?]+\?delete"),
     ("part", r"PUT .*[?&]partNumber="),
     ("complete", r"POST .*[?&]uploadId="),
     ("abort", r"DELETE .*[?&]uploadId="),

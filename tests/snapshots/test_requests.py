@@ -16,6 +16,7 @@ from e2d.snapshots.stores.remembering import (
     MAX_OBJECTS,
     RememberingStore,
 )
+from e2d.snapshots.stores.wrappers import LazyStore
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.snapshots.saved import at_once
 from tests.snapshots.writing.changes.logged import result
@@ -98,6 +99,27 @@ class IdleTests(RequestCase):
     def test_clone_without_heartbeat(self) -> None:
         """One that died before its first heartbeat is noticed within a minute."""
         self.assert_clone_is_noticed(60)
+
+
+class BatchTests(RequestCase):
+    """The store deletes in batches."""
+
+    def test_merge(self) -> None:
+        """Only the parts that a batch has left are removed one by one."""
+        store, parts = self.remembering(), []
+
+        async def all_but_one(_store, names):
+            parts.extend(names)
+            return {name for name in names[1:] if self.store.content.pop(name)}
+
+        self.patch(LazyStore, "remove_at_once", all_but_one)
+        self.log.nodes[0]._upkeep._store = store
+        self.store.calls.clear()
+        self.log.write(130)
+        self.assertGreater(len(parts), 40)
+        self.assertEqual(self.store.content.keys() & parts, set())
+        self.assertLess(self.store.calls.count("remove"), 5)
+        self.assertEqual(self.log.restorable(), self.revision)
 
 
 class RememberingTests(RequestCase):

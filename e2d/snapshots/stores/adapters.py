@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 
 from e2d.archive.names import ClusterFolder
 from e2d.interfaces import (
@@ -44,6 +44,16 @@ class AdaptedStore:
             return False
         await self.store.write(name, content)
         return True
+
+    async def remove_at_once(self, _names: Sequence[str]) -> set[str]:
+        """
+        Try to delete one or more objects in any order, and return the deleted names.
+
+        The caller removes the others one by one, and so learns what is wrong.
+
+        :raises StoreError: as ``remove`` does.
+        """
+        return set()
 
     async def versions(self) -> IOldVersions | None:
         """The old versions of objects, if any are kept. May raise `NoOldVersions`."""

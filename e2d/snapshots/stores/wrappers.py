@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from typing import TypeVar
 
 from attrs import define, field
@@ -86,6 +86,10 @@ class LazyStore:
     async def remove(self, name: str) -> None:
         """Delete an object from the store."""
         await (await self._open()).store.remove(name)
+
+    async def remove_at_once(self, names: Sequence[str]) -> set[str]:
+        """Delete objects in batches if the store can, and return the deleted names."""
+        return await (await self._open()).remove_at_once(names)
 
     async def versions(self) -> IOldVersions | None:
         """Return an interface to the store's old object versions, if it keeps any."""

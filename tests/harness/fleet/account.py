@@ -138,6 +138,9 @@ class Account(Moto):
     def _calls(self, service: str, request: Request, form: Form) -> Iterator[Call]:
         target = request.headers.get("X-Amz-Target", "").rpartition(".")[2]
         match service, form.get("Action", target):
+            case "s3", _ if request.method == "POST" and "delete" in request.args:
+                for key in re.findall("<Key>(.*?)</Key>", request.get_data().decode()):
+                    yield s3_call("DELETE", f"{request.path.rstrip('/')}/{key}")
             case "s3", _:
                 yield s3_call(request.method, request.environ["RAW_URI"])
             case "ec2" | "autoscaling", action if action.startswith("Describe"):

@@ -164,6 +164,7 @@ def connect(
     _request_encryption(client, options.s3)
     events = client.meta.events
     events.register("before-sign.s3.PutObject", _send_at_once)
+    events.register("before-sign.s3.DeleteObjects", _check_by_md5)
     events.register("before-parse.s3.ListObjectVersions", google.translate_versions)
     return client
 
@@ -172,6 +173,17 @@ def _send_at_once(request: AWSRequest, **_: object) -> None:
     """Remove ``Expect: 100-continue`` from a small S3 upload, to save a round trip."""
     if determine_content_length(request.data) <= _SMALL_BYTES:
         del request.headers["Expect"]
+
+
+def _check_by_md5(request: AWSRequest, **_: object) -> None:
+    """
+    Replace botocore's checksum by ``Content-MD5``, which all servers accept.
+
+    Some accept no other: https://github.com/ovh/public-cloud-roadmap/issues/763
+    """
+    for name in [name for name in request.headers if "-checksum-" in name.lower()]:
+        del request.headers[name]
+    request.headers["Content-MD5"] = content_md5(request.body)
 
 
 def _request_encryption(client: Client, options: S3Options) -> None:

@@ -7,7 +7,7 @@ Errors of ``boto3`` become a `StoreError`, with a line that says what to do.
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Callable, Generator, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from enum import Enum, auto
 from functools import partial
@@ -49,6 +49,7 @@ from e2d.interfaces import (
 )
 from e2d.snapshots.stores.listing import all_objects
 from e2d.snapshots.stores.objects import PieceReader, read_in_pool
+from e2d.snapshots.stores.s3.batches import delete_batches
 from e2d.snapshots.stores.s3.client import (
     Client,
     MultipartUpload,
@@ -382,6 +383,12 @@ class S3Store:
                 lambda client: client.delete_object(**self._request_key(name)),
             )
             await self._notices.note_removal(answer, self.ask)
+
+    async def remove_at_once(self, names: Sequence[str]) -> set[str]:
+        """Delete objects in batches if the server can, and return the deleted names."""
+        # SeaweedFS lets a batch pass a bucket policy that denies deletions.
+        await self.remove(names[0])
+        return {names[0]} | await delete_batches(self.ask, self._location, names[1:])
 
     async def versions(self) -> BucketVersions:
         """Return an interface to the old versions of the bucket's objects."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
@@ -43,6 +43,7 @@ from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.contents import answer
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.outline import catalogue_in
+from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.snapshots.stores.listing import snapshots_in
 from e2d.snapshots.stores.objects import completing, exists
 from e2d.snapshots.stores.read_ahead import NARROW
@@ -257,7 +258,10 @@ class LogUpkeep:
         covered = [part for part in listed[begin:end] if _covers(whole, part.name)]
         if covered and not await self._is_whole(reader, whole):
             return False
-        await self._remove(covered)
+        # Only these may go in any order: expired objects would leave gaps.
+        names = [str(part.name) for part in covered]
+        gone = await AdaptedStore(self._store).remove_at_once(names) if names else ()
+        await self._remove(covered, gone)
         return True
 
     async def _expired(self, folder: ClusterFolder, listed: Sequence[LogObject]) -> int:
@@ -324,12 +328,16 @@ class LogUpkeep:
             self.damaged[name] = str(error)
             raise
 
-    async def _remove(self, objects: Iterable[LogObject]) -> None:
+    async def _remove(
+        self, objects: Iterable[LogObject], gone: Container[str] = ()
+    ) -> None:
+        """Remove objects in order, except for those that a batch has removed."""
         name = self._removed
         for part in objects:
             name = part.name
-            with suppress(ObjectMissing):
-                await self._store.remove(str(name))
+            if str(name) not in gone:
+                with suppress(ObjectMissing):
+                    await self._store.remove(str(name))
             if name == self._removed and await exists(self._store, str(name)):
                 raise StoreError(
                     f"{self._store.url} still has {name} after two removals"
