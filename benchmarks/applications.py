@@ -1,10 +1,11 @@
 """
 The time from a restored etcd's first write to PostgreSQL's.
 
-The site is that of docs/patroni.rst, with passwords and without ``failsafe_mode``. All
-three nodes lose their disks, and come back once the primary has stepped down. Nobody
-touches Patroni. The time begins with the start of the first etcdctl whose put succeeds.
-The peer is the same outage without a restore, in which the nodes keep their disks.
+The site is that of docs/guide/production/patroni.rst, with passwords and without
+``failsafe_mode``. All three nodes lose their disks, and come back once the primary has
+stepped down. Nobody touches Patroni. The time begins with the start of the first
+etcdctl whose put succeeds. The peer is the same outage without a restore, in which the
+nodes keep their disks.
 
 ``python benchmarks/applications.py [ROUNDS]`` needs root. The last line is JSON.
 """

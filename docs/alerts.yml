@@ -85,7 +85,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "etcd on {{ $labels.instance }} does not serve, and the node is not a spare."
-          manual: monitoring
+          manual: guide/production/monitoring
       - alert: E2dVotersMissing
         expr: max by (job) (e2d_etcd_members{role="voter"}) < max by (job) (e2d_cluster_size)
         for: 10m
@@ -172,7 +172,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} was restored, and may have lost writes."
-          manual: restoring
+          manual: disasters/restoring
       - alert: E2dSnapshotsFailing
         expr: >-
           sum by (job) (increase(e2d_snapshot_failures_total[15m])) > 0
@@ -181,14 +181,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No node of {{ $labels.job }} can take a snapshot."
-          manual: backups
+          manual: guide/backups/backups
       - alert: E2dSnapshotOld
         expr: time() - max by (job) (e2d_snapshot_last_success_timestamp_seconds) > 25 * 3600
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has had no snapshot for more than a day."
-          manual: backups
+          manual: guide/backups/backups
       - alert: E2dClientsRefused
         # The warning outlasts the refusals by five minutes.
         expr: e2d_warning_code{code="E2D-W64"} > 0
@@ -242,14 +242,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No agent of {{ $labels.job }} finds its backups current: run e2d status."
-          manual: monitoring
+          manual: guide/production/monitoring
       - alert: E2dAgentFailing
         expr: e2d_backups_current == 0 and on (job) e2d_backups_current == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The agent on {{ $labels.instance }} fails, and others go on: run e2d status there."
-          manual: monitoring
+          manual: guide/production/monitoring
       - alert: E2dRestoreSlow
         # Set this to the time for which your service may be down. The estimate includes
         # e2d's own waits, which are about 40 seconds for a single voter. New machines at
@@ -259,20 +259,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A restore of {{ $labels.job }} would take {{ $value | humanizeDuration }}."
-          manual: continuous-backup
+          manual: guide/backups/continuous-backup
       - alert: E2dDrillFailed
         expr: max by (job) (e2d_drill_failed) == 1
         labels: {severity: warning}
         annotations:
           summary: "A backup of {{ $labels.job }} failed its test restore."
-          manual: drill
+          manual: guide/backups/drill
       - alert: E2dDrillOverdue
         expr: time() - max by (job) (e2d_drill_last_success_timestamp_seconds) > 2 * 86400
         for: 6h
         labels: {severity: warning}
         annotations:
           summary: "No backup of {{ $labels.job }} has passed a test restore in the last two days."
-          manual: drill
+          manual: guide/backups/drill
       - alert: E2dPaused
         expr: e2d_paused == 1
         for: 6h
@@ -286,14 +286,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A configured peer of {{ $labels.job }} does not answer gossip."
-          manual: gossip-ring
+          manual: guide/maintenance/gossip-ring
       - alert: E2dGossipKeysDiffer
         expr: rate(e2d_gossip_packets_dropped_total{reason="sealed"}[10m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} receives gossip that it cannot decrypt: a node has other keys."
-          manual: gossip-ring
+          manual: guide/maintenance/gossip-ring
       - alert: E2dCertificateEndsSoon
         # Lower this if certs.lifetime is less than 60 days.
         expr: e2d_certificate_expiry_timestamp_seconds - time() < 20 * 86400
@@ -301,11 +301,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.kind }} certificate of {{ $labels.instance }} expires soon."
-          manual: tls
+          manual: guide/security/tls
       - alert: E2dDiscoveryFails
         expr: e2d_discovery_failing == 1
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot query discovery; a new node could not either."
-          manual: discovery
+          manual: reference/network/discovery

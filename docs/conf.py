@@ -5,8 +5,8 @@ from pathlib import Path
 
 from e2d import __version__
 
-sys.path.append(str(Path(__file__).parent))
-extensions = ["command_reference"]
+sys.path.append(str(Path(__file__).parent / "tools"))
+extensions = ["command_reference", "redirects"]
 
 project = "e2d"
 author = "The e2d maintainers"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs or upgrades e2d, and starts nothing: see docs/installing.rst.
+# Installs or upgrades e2d, and starts nothing: see docs/guide/setup/installing.rst.
 #
 # Nothing runs before the last line, so a script that was cut off in a pipe does nothing.
 

@@ -1,4 +1,4 @@
-"""How much a run tests, and how long it waits. See ``docs/testing.rst``."""
+"""How much a run tests, and how long it waits. See ``docs/internals/testing.rst``."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ def named_modules(tree: Path) -> set[str]:
             if (path / "__init__.py").exists() or path.with_suffix(".py").exists():
                 modules.add(module)
                 break
-    if (tree / "docs/discovery-plugins.rst").exists():
+    if (tree / "docs/reference/programming/discovery-plugins.rst").exists():
         modules.add("e2d.discovery.context")  # that page describes its objects
     return modules - {"e2d"}  # as in e2d.yaml
 

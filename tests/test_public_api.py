@@ -10,7 +10,7 @@ from e2d import interfaces
 from e2d.interfaces import Compare, CompareTarget
 from tests.public_api import broken, describe, recorded, still_fits
 
-PAGE = Path(__file__).parents[1] / "docs/python-api.rst"
+PAGE = Path(__file__).parents[1] / "docs/reference/programming/python-api.rst"
 
 LOST_IN_1_1 = [
     "e2d.interfaces:IChangeSource.changes async(first, last, most_bytes)",

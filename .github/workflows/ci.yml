@@ -1,5 +1,5 @@
 # Runs what a contributor runs: .ci/run for each change, and longer targets once a week
-# or on request. See docs/testing.rst.
+# or on request. See docs/internals/testing.rst.
 name: CI
 
 on:

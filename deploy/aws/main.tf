@@ -1,4 +1,4 @@
-# Three nodes of e2d in an Auto Scaling group. The manual's page is docs/aws.rst.
+# Three nodes of e2d in an Auto Scaling group. The manual's page is docs/guide/clouds/aws.rst.
 
 terraform {
   required_version = ">= 1.6"

@@ -1,4 +1,4 @@
-# Three nodes of e2d on droplets. The manual's page is docs/digitalocean.rst.
+# Three nodes of e2d on droplets. The manual's page is docs/guide/clouds/digitalocean.rst.
 
 terraform {
   required_version = ">= 1.6"

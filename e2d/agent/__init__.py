@@ -1,1 +1,1 @@
-"""The backup agent, for an etcd that e2d does not run: see docs/agent-reference.rst."""
+"""The backup agent: see docs/reference/backups/agent-reference.rst."""

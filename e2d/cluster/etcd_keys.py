@@ -105,7 +105,7 @@ class SizeInForce:
     """
     The cluster's target number of voters, as recorded in etcd.
 
-    See "One target size" in docs/safety.rst.
+    See "One target size" in docs/internals/safety.rst.
 
     :param configured: the value of ``requiredClusterSize`` when the target was set.
         Nodes that are still configured with this value do not try to change the target.
@@ -123,7 +123,7 @@ class JoiningRecord:
     A record in etcd that says which node may start a member that was added but has not
     started yet.
 
-    See "A member has one owner" in docs/safety.rst.
+    See "A member has one owner" in docs/internals/safety.rst.
 
     :param peer_url: its peer URL, which identifies the member in etcd's list.
     :param untaken_seats: how many times in a row the node has failed to join.

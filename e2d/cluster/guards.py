@@ -7,14 +7,15 @@ kinds of steps, so that a new kind cannot forget a guard.
 Note [Two clusters under one name]
 
 While nodes of one cluster name hold data of two clusters, e2d does not choose between
-them. See "Two clusters, one name" in docs/safety.rst.
+them. See "Two clusters, one name" in docs/internals/safety.rst.
 
 Note [Keys that cannot be decoded]
 
 The keys below ``/.e2d/`` may have been written by a newer version, or by hand and with
 a mistake. They are not overwritten, since they may be right. Nor is the membership
 changed without them: e2d would have to make up the size from the configuration of one
-node. The lineage is the exception: see "Identity is on the disks" in docs/safety.rst.
+node. The lineage is the exception: see "Identity is on the disks" in
+docs/internals/safety.rst.
 
 Note [Who may be paused]
 
@@ -337,7 +338,7 @@ def must_not_run(
     """
     Forbid running etcd for a cluster that a restore replaces or has replaced.
 
-    See "Fencing" in docs/safety.rst.
+    See "Fencing" in docs/internals/safety.rst.
     """
     view = situation.recovery
     promised = view.promise_against(cluster_id)
@@ -419,7 +420,7 @@ etcd.
 def _claims_unread(situation: Situation) -> Wait | None:
     """
     Delay the start of etcd briefly, to check in the snapshot store whether a restore
-    has replaced this cluster. See "Ask before serving" in docs/safety.rst.
+    has replaced this cluster. See "Ask before serving" in docs/internals/safety.rst.
     """
     observation = situation.observation
     left = observation.started + CLAIMS_SECONDS - observation.now

@@ -1,7 +1,7 @@
 """
 Tracks which nodes and etcd members ran on cloud instances that have been terminated.
 
-See "Only instances are gone" in docs/safety.rst.
+See "Only instances are gone" in docs/internals/safety.rst.
 
 Note [A disk may outlive its instance]
 

@@ -209,7 +209,8 @@ class Membership:
         The member whose node changes the membership; None if no node can.
 
         It is the leader, if its e2d is alive and can act; else the voter with the
-        lowest id of which that is true. See "One change at a time" in docs/safety.rst.
+        lowest id of which that is true. See "One change at a time" in
+        docs/internals/safety.rst.
         """
         able = sorted(
             view.member_id for view in self.voters if self.can_coordinate(view)

@@ -88,7 +88,8 @@ class RemoveMember:
     :param joining: the record of the node that failed to join as this member, if any.
     :param vacated: the member's peer URLs; empty if a live node uses them and could be
         added at once.
-    :param without_lock: etcd is full; see "One change at a time" in docs/safety.rst.
+    :param without_lock: etcd is full; see "One change at a time" in
+        docs/internals/safety.rst.
     """
 
     member_id: MemberID
@@ -342,7 +343,7 @@ class Halt:
     """
     Wait for an operator to decide. The daemon stays up, reports, and checks again.
 
-    See "A halt is not an exit" in docs/safety.rst.
+    See "A halt is not an exit" in docs/internals/safety.rst.
 
     :param remedy: what to do about it.
     """

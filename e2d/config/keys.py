@@ -12,8 +12,8 @@ to `e2d.config.configuration.Configuration`::
     )
 
 Reading, ``e2d config show``, the JSON Schema and the reference follow from it; write
-``docs/configuration.rst`` anew with ``docs/config_reference.py``. What must hold
-between several keys is in `e2d.config.checks`.
+``docs/reference/configuration.rst`` anew with ``docs/tools/config_reference.py``. What
+must hold between several keys is in `e2d.config.checks`.
 
 To add a section, add a class of such attributes, an attribute of that class to the
 section above, and a line to `e2d.config.configuration.SECTIONS`.

@@ -107,7 +107,8 @@ _INTRODUCTION = f"""\
 Configuration
 =============
 
-.. This file is generated: ``python -m docs.config_reference > docs/configuration.rst``
+.. This file is generated:
+   ``python -m docs.tools.config_reference > docs/reference/configuration.rst``
 
 e2d reads one YAML file: ``-c FILE``, ``-c -`` for standard input, or else
 ``config.yaml`` in the working directory. Without a file, it runs a single node on
@@ -132,9 +133,9 @@ Versions
 --------
 
 ``apiVersion`` is ``e2d.crit.sh/v1beta1``, or ``e2d.crit.sh/v1alpha1`` for files of
-:doc:`Go e2d <from-the-original>`; without it, a file is v1alpha1. Every key may be used
-in both, and is new in v1beta1 unless noted. A v1alpha1 file keeps the old default where
-the new one would change data or membership.
+:doc:`Go e2d </guide/migrating/from-the-original>`; without it, a file is v1alpha1.
+Every key may be used in both, and is new in v1beta1 unless noted. A v1alpha1 file keeps
+the old default where the new one would change data or membership.
 
 A file with ``kind: BackupAgent`` is v1beta1, needs ``snapshot.file``, and takes only
 {", ".join(f"``{path}``" for path in AGENT_KEYS)}.
@@ -149,9 +150,9 @@ Values
 *Sizes* are bytes, or have a unit: ``1.5GiB``, ``2G``. An *endpoint* is ``host:port`` or
 a mapping of ``host``, ``port`` and ``advertise``, the host (or ``host:port``) that
 others connect to; an IPv6 address needs brackets. For ``0.0.0.0`` or ``::``
-without ``advertise``, e2d listens on one :doc:`address of this host <addresses>`,
-and advertises it. Numbers and booleans may be quoted. A
-value of ``null`` counts as not given; so do ``0`` and an empty text for the keys that
+without ``advertise``, e2d listens on one :doc:`address of this host
+</reference/network/addresses>`, and advertises it. Numbers and booleans may be quoted.
+A value of ``null`` counts as not given; so do ``0`` and an empty text for the keys that
 Go e2d has.
 
 Anchors, aliases and merge keys (``<<``) work. A file is UTF-8, UTF-16 or UTF-32. It may

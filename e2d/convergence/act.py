@@ -259,7 +259,7 @@ class StepRunner:
                 raise StepRefused(_DATA_CHANGED)
         await self._directory.record_name(step.name)
         # On disk before the first exec: from here on, empty means lost.
-        # See "Lost is not new" in docs/safety.rst.
+        # See "Lost is not new" in docs/internals/safety.rst.
         await self._directory.record_bootstrap(evolve(step.record, proposal=proposal))
         peers = proposal.peers
         token = proposal.proposal_id

@@ -249,8 +249,8 @@ class EtcdQueries:
         """
         Whether a member was removed, as a quorum of its own cluster says.
 
-        See "Quorum is proved" in docs/safety.rst. The id of a removed member never
-        comes back, so one list of members without it is enough.
+        See "Quorum is proved" in docs/internals/safety.rst. The id of a removed member
+        never comes back, so one list of members without it is enough.
 
         :param client_urls: the URLs of other nodes that hold data of the same cluster.
         """

@@ -1,7 +1,7 @@
 """
 Checks the cluster identity that is stored in etcd against the one on this node's disk.
 
-See "Identity is on the disks" in docs/safety.rst.
+See "Identity is on the disks" in docs/internals/safety.rst.
 """
 
 from __future__ import annotations

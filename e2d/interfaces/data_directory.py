@@ -35,7 +35,7 @@ class IEtcdDataDirectory(Interface):
     """
     The data directory of etcd, with e2d's own records in ``<dataDir>/e2d/``.
 
-    See "Records live with the data" in docs/safety.rst.
+    See "Records live with the data" in docs/internals/safety.rst.
 
     Records are replaced atomically, and are on disk when a call returns.
 

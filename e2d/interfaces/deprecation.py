@@ -1,4 +1,4 @@
-"""Warns of the use of deprecated names; see docs/python-api.rst."""
+"""Warns of deprecated names; see docs/reference/programming/python-api.rst."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """
 The interfaces for finding the other nodes. Other packages may provide them: see
-docs/discovery-plugins.rst.
+docs/reference/programming/discovery-plugins.rst.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ class DiscoveryFailed(Exception):
 
     :ivar reason: where and why it failed, and what to do, in one line.
     :ivar seeds: the other machines that it found before it failed. They are contacted,
-        and prove nothing: see "Only instances are gone" in docs/safety.rst.
+        and prove nothing: see "Only instances are gone" in docs/internals/safety.rst.
     """
 
     def __init__(self, reason: str, seeds: Sequence[Instance] = ()) -> None:

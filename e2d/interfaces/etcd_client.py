@@ -59,7 +59,7 @@ class EtcdDenied(EtcdRefused):
     """
     Etcd denied access: there was no login, or the user lacks the right.
 
-    See "Denied is not dead" in docs/safety.rst.
+    See "Denied is not dead" in docs/internals/safety.rst.
     """
 
 
@@ -442,7 +442,7 @@ class IEtcdPeers(Interface):
         take part. A peer that was never heard is left out. After a restart of the
         member its counts start again.
 
-        See "Frozen members look connected" in docs/hazards.rst.
+        See "Frozen members look connected" in docs/internals/hazards.rst.
 
         :raises EtcdUnavailable: there was no complete answer in time.
         """

@@ -35,7 +35,7 @@ class Lost:
     etcd once ran in this data directory, and its data is gone. Such a node never counts
     as new.
 
-    See "Lost is not new" in docs/safety.rst.
+    See "Lost is not new" in docs/internals/safety.rst.
 
     :param member_id: the member that ran; None: it never served, or its record is gone.
     :param cluster_id: that member's cluster; None in the same cases.
@@ -53,7 +53,8 @@ class Missing:
     The data directory is empty, but a record outside it says that this host held a
     member.
 
-    Perhaps the disk is not mounted. See "Missing is not empty" in docs/safety.rst.
+    Perhaps the disk is not mounted. See "Missing is not empty" in
+    docs/internals/safety.rst.
 
     :param breadcrumb: the path of that record.
     :param since: when this e2d first saw the directory empty, in seconds of the

@@ -9,7 +9,7 @@ from enum import StrEnum
 
 
 class EventKind(StrEnum):
-    """The kind of a cluster event; ``docs/events.rst`` describes each kind."""
+    """The kind of a cluster event: see ``docs/reference/programming/events.rst``."""
 
     ENDPOINTS_CHANGED = "endpoints-changed"
     LEADER_CHANGED = "leader-changed"

@@ -1,5 +1,6 @@
 """
-The values of the protocol that restores a cluster: see docs/recovery-protocol.rst.
+The values of the protocol that restores a cluster: see
+docs/internals/recovery-protocol.rst.
 """
 
 from __future__ import annotations

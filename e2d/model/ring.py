@@ -73,7 +73,7 @@ class RingView:
     :param unreached_seeds: addresses of seeds and of discovery that this node has not
         reached: they did not answer the last time, or the node that answered is lost
         since. It is not enough that the ring lists a node there. See "All nodes
-        answer first" in docs/safety.rst.
+        answer first" in docs/internals/safety.rst.
     :param failed_discovery: sources of discovery that have not answered yet, a line
         each.
     :param encrypted: whether gossip is encrypted.

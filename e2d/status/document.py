@@ -1,9 +1,10 @@
 """
 ``/status`` and ``/decisions`` as types, which the daemon writes and commands read.
 
-Users write scripts against the JSON, so names never change; ``docs/api.rst`` describes
-them. IDs are strings in the form that etcd's tools print, and durations are seconds.
-Unknown values are ``null``, and never left out.
+Users write scripts against the JSON, so names never change;
+``docs/reference/programming/api.rst`` describes them. IDs are strings in the form that
+etcd's tools print, and durations are seconds. Unknown values are ``null``, and never
+left out.
 
 A command may talk to an older daemon. So each new field needs a default, here and in
 the classes of `e2d.status.report` that are used here. It may also talk to a newer one.

@@ -1,4 +1,4 @@
-# e2d's backup agent on a control plane node of kubeadm: see docs/agent-reference.rst.
+# e2d's backup agent on a control plane node of kubeadm: see docs/reference/backups/agent-reference.rst.
 # Write /etc/e2d/e2d.yaml, set the image, and copy this file to
 # /etc/kubernetes/manifests/e2d-agent.yaml.
 apiVersion: v1

@@ -25,7 +25,7 @@ UNNOTICED_SECONDS = MAX_DECISION_AGE + TRAVEL_SECONDS
 @define(eq=False)
 class MaintenanceInvariants:
     """
-    "Maintenance never costs quorum or a key" in docs/safety.rst.
+    "Maintenance never costs quorum or a key" in docs/internals/safety.rst.
 
     A voter is *away* from when e2d stops its etcd until that serves again, and while it
     defragments online. It is *down* if a fault keeps it from serving with a leader.

@@ -15,7 +15,8 @@ most.
 
 A node that is frozen or down counts as alive until the ring has settled without it. It
 need not always be the same node: the rule asks for *a* live node, so one may take over
-from another that is not missed yet. See "Removal needs evidence" in docs/safety.rst.
+from another that is not missed yet. See "Removal needs evidence" in
+docs/internals/safety.rst.
 
 Note [A removal is judged when it is sent]
 ------------------------------------------

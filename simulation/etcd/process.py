@@ -8,8 +8,8 @@ With a log on its disk, etcd is the member that wrote the log, and ignores its
 (``new``), or takes the id that belongs to its URL in the member list of the first peer
 that answers (``existing``). With ``new`` it exits if a peer answers that knows this
 member as started; with ``existing`` it never checks. That is how acknowledged writes
-can be lost: see "A wiped first member votes again" in docs/hazards.rst. Observed with
-etcd 3.4.23, 3.5.16 and 3.6.14.
+can be lost: see "A wiped first member votes again" in docs/internals/hazards.rst.
+Observed with etcd 3.4.23, 3.5.16 and 3.6.14.
 """
 
 from __future__ import annotations

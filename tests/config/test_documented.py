@@ -44,14 +44,14 @@ class DocumentedTests(SynchronousTestCase):
 
     def test_every_flag_of_the_original(self) -> None:
         """The page about the original has each of its flags."""
-        page = (ROOT / "docs/from-the-original.rst").read_text()
+        page = (ROOT / "docs/guide/migrating/from-the-original.rst").read_text()
         missing = [flag for flag in FLAGS if f"``--{flag}``" not in page]
         self.assertEqual([], missing)
 
     def test_forming_a_cluster(self) -> None:
         """The example of three nodes, and the one behind NAT."""
-        (three,) = shown(RST, "docs/forming-a-cluster.rst")
-        shared, translated = shown(RST, "docs/addresses.rst")
+        (three,) = shown(RST, "docs/guide/setup/forming-a-cluster.rst")
+        shared, translated = shown(RST, "docs/reference/network/addresses.rst")
         self.assertEqual(str(shared.network), "10.9.0.0/24")
         self.assert_three(three)
         self.assertEqual(str(translated.gossip.advertise), "192.0.2.3:17980")

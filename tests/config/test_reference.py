@@ -17,7 +17,7 @@ from e2d.config.reference import reference, schema, written_default
 from tests.config.golden import FIXTURES, valid_files
 from tests.config.loading import HOST, beta, loaded
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "configuration.rst"
+DOCUMENT = Path(__file__).parents[2] / "docs" / "reference/configuration.rst"
 
 
 class SchemaTests(SynchronousTestCase):
@@ -98,12 +98,12 @@ def _paths(document: dict[str, object], prefix: str = "") -> set[str]:
 
 
 class ReferenceTests(SynchronousTestCase):
-    """``docs/configuration.rst``."""
+    """``docs/reference/configuration.rst``."""
 
     maxDiff = None
 
     def test_is_generated(self) -> None:
-        """The page is what the table says: run ``python -m docs.config_reference``."""
+        """The page is up to date: run ``python -m docs.tools.config_reference``."""
         self.assertEqual(DOCUMENT.read_text("utf-8"), reference())
 
     def test_every_key(self) -> None:

@@ -1,4 +1,4 @@
-"""Follows docs/debian-package.rst."""
+"""Follows docs/guide/setup/debian-package.rst."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from tests.debian.hosts import Host, package
 from tests.docs.pages import blocks
 from tests.packaging.tree import ROOT
 
-_, *_PARTS = re.split(r"(?m)^(.+)\n-+$", (ROOT / "docs/debian-package.rst").read_text())
+_, *_PARTS = re.split(
+    r"(?m)^(.+)\n-+$", (ROOT / "docs/guide/setup/debian-package.rst").read_text()
+)
 _SECTIONS = dict(zip(_PARTS[::2], _PARTS[1::2], strict=True))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 from textwrap import dedent
 
 from attrs import frozen
@@ -36,9 +37,17 @@ class Command:
         return re.fullmatch(pattern, printed) is not None
 
 
+def _file_of(page: str) -> Path:
+    if (path := DOCS / f"{page}.rst").exists():
+        return path
+    found = list(DOCS.rglob(f"{page}.rst"))
+    assert len(found) == 1, f"the manual has {len(found)} pages named {page}"
+    return found[0]
+
+
 def blocks(page: str, language: str) -> list[str]:
-    """The code blocks of a page, which is named as in ``:doc:``."""
-    text = (DOCS / f"{page}.rst").read_text(encoding="utf-8")
+    """The code blocks of a page, given by its path or by a unique name."""
+    text = _file_of(page).read_text(encoding="utf-8")
     block = rf"^( *)\.\. code-block:: {language}\n((?:\1 .*\n|\n)+)"
     found = re.findall(block, text, re.MULTILINE)
     return [dedent(body).strip("\n") + "\n" for _, body in found]

@@ -1,4 +1,4 @@
-"""What ``docs/architecture.rst`` names is in the tree."""
+"""What ``docs/internals/architecture.rst`` names is in the tree."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs" / "architecture.rst").read_text()
+PAGE = (ROOT / "docs" / "internals/architecture.rst").read_text()
 LITERALS = frozenset(" ".join(each.split()) for each in re.findall(r"``(.+?)``", PAGE))
 OURS = re.compile(r"[A-Z]\w+(\.\w+)?|[a-z]+(_[a-z]+)+|_[a-z_]+")
 """Classes, their methods, constants and functions: not keys, such as ``evictAfter``."""

@@ -60,7 +60,7 @@ class CommandLineTests(SynchronousTestCase):
         pages = [str(n.relative_to(DOCS).with_suffix("")) for n in DOCS.rglob("*.rst")]
         lines = {(page, line) for page in pages for line in shown(page)}
         self.assertIn(("disasters/quorum-lost", "recover --gone n2,n3"), lines)
-        lines.remove(("protocol", "gossip ring v1"))  # the label of a derived key
+        lines.remove(("internals/protocol", "gossip ring v1"))  # a derived key's label
         refused = {each: why for each in lines if (why := refusal(each[1]))}
         self.assertEqual(refused, {})
 

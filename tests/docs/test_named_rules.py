@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parents[2]
 PLACES = ("benchmarks", "e2d", "simulation", "tests")
-CITED = re.compile(r'See "([^"]+)" in docs/(\w+)\.rst')
+CITED = re.compile(r'See "([^"]+)" in (docs/[\w/-]+\.rst)')
 HEADING = re.compile(r"^(.+)\n([-~])\2+$", re.MULTILINE)
 
 
@@ -27,9 +27,9 @@ class NamedRulesTests(SynchronousTestCase):
         paths = [path for place in PLACES for path in (ROOT / place).rglob("*.py")]
         names = {name for path in paths for name in cited(path)}
         there = {
-            (page.stem, match[1])
-            for page in (ROOT / "docs").glob("*.rst")
+            (str(page.relative_to(ROOT)), match[1])
+            for page in (ROOT / "docs").rglob("*.rst")
             for match in HEADING.finditer(page.read_text())
         }
-        self.assertIn(("safety", "Lost is not new"), names)
+        self.assertIn(("docs/internals/safety.rst", "Lost is not new"), names)
         self.assertEqual(names - there, set())

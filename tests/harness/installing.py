@@ -1,4 +1,4 @@
-"""Reads the commands of docs/installing.rst."""
+"""Reads the commands of docs/guide/setup/installing.rst."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ __all__ = ["commands", "script"]
 
 def commands(name: str) -> list[str]:
     """The commands of the block with this name, each on one line."""
-    page = (ROOT / "docs/installing.rst").read_text(encoding="utf-8")
+    page = (ROOT / "docs/guide/setup/installing.rst").read_text(encoding="utf-8")
     (block,) = re.findall(rf":name: {name}\n\n((?: {{3}}.*\n)+)", page)
     return re.findall(r"(?m)^ {3}[$#] (.*)", re.sub(r"\\\n +", "", block))
 

@@ -1,4 +1,4 @@
-"""Patroni and its PostgreSQL, configured as ``docs/patroni.rst`` says."""
+"""Patroni and PostgreSQL, set up as ``docs/guide/production/patroni.rst`` says."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """
-Mutants of recoveries: one rule of docs/recovery-protocol.rst is changed in each.
+Mutants of recoveries: one rule of docs/internals/recovery-protocol.rst is changed in each.
 
 Where two rules keep the same promise, a mutant changes both: see Note [Rules that other
 rules repeat] in `tests.simulation.cluster_mutants`.

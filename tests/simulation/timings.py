@@ -1,5 +1,6 @@
 """
-The table of ``docs/timings.rst``: memberlist's formulas beside simulated rings.
+The table of ``docs/reference/network/timings.rst``: memberlist's formulas beside
+simulated rings.
 
 ``python -m tests.simulation.timings`` prints it.
 """

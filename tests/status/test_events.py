@@ -641,5 +641,5 @@ class EventTests(SynchronousTestCase):
 
     def test_documented(self) -> None:
         """The manual's table has all kinds, and no others."""
-        page = (DOCS / "events.rst").read_text()
+        page = (DOCS / "reference/programming/events.rst").read_text()
         self.assertEqual(re.findall(r"\* - ``(.+)``", page), list(EventKind))

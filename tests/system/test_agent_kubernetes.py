@@ -76,7 +76,9 @@ class Case(KubeadmTestCase):
 
 @long
 class PageTests(Case):
-    """``docs/agent.rst`` and ``docs/agent-reference.rst``."""
+    """
+    ``docs/guide/setup/agent.rst`` and ``docs/reference/backups/agent-reference.rst``.
+    """
 
     def test_guide(self) -> None:
         """From the install to an undone delete, and to a restore of three members."""

@@ -51,7 +51,10 @@ class SiteTestCase(SynchronousTestCase):
 
 @long
 class PageTests(SiteTestCase):
-    """``docs/patroni.rst``. `ApplicationTests` types its part about passwords."""
+    """
+    ``docs/guide/production/patroni.rst``. `ApplicationTests` types its part about
+    passwords.
+    """
 
     def test_page(self) -> None:
         """Three empty machines get a primary and a replica."""

@@ -31,7 +31,10 @@ OF_THE_MACHINE = re.compile(r"E2D-W5[012]|known bugs")
 
 
 class GettingStartedTests(SynchronousTestCase):
-    """``docs/getting-started.rst``: nothing but ``e2d init`` configures the nodes."""
+    """
+    ``docs/guide/setup/getting-started.rst``: nothing but ``e2d init`` configures the
+    nodes.
+    """
 
     skip = namespaces_missing()
 
@@ -134,7 +137,10 @@ class GettingStartedTests(SynchronousTestCase):
 
     @long
     def test_with_users(self) -> None:
-        """``docs/security.rst`` shuts other clients out, also after a restore."""
+        """
+        ``docs/guide/security/security.rst`` shuts other clients out, also after a
+        restore.
+        """
         reader = Reader(self, "security")
         reader.blanks["snapshot save"] = "snapshot save -c node/e2d.yaml"
         reader.type_next(self.shells[0])

@@ -1,4 +1,6 @@
-"""Real clusters that switch to TLS, as docs/switching-to-tls.rst says."""
+"""
+Real clusters that switch to TLS, as docs/guide/security/switching-to-tls.rst says.
+"""
 
 from __future__ import annotations
 

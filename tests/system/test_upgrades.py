@@ -15,7 +15,9 @@ from tests.harness.lines import line_at_hand
 from tests.harness.watching import get, until
 from tests.options import long
 
-MANUAL = (Path(__file__).parents[2] / "docs/upgrading-etcd.rst").read_text()
+MANUAL = (
+    Path(__file__).parents[2] / "docs/guide/upgrading/upgrading-etcd.rst"
+).read_text()
 
 
 def commands() -> str:

@@ -1,4 +1,7 @@
-"""Follows docs/upgrading-e2d.rst from each old release, while a client writes."""
+"""
+Follows docs/guide/upgrading/upgrading-e2d.rst from each old release, while a client
+writes.
+"""
 
 import re
 from collections import defaultdict

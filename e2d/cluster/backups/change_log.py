@@ -71,7 +71,7 @@ _RESTORE_REVISIONS_PER_SECOND = 50_000
 """
 The speed at which a restore replays changes from a directory, on two cores.
 
-See docs/benchmarks.rst.
+See docs/internals/benchmarks.rst.
 """
 
 _REQUEST_SECONDS = 0.004

@@ -9,7 +9,7 @@ If a node without a configured name is killed before the bootstrap, it restarts 
 another name. Gossip lists both names until it declares the first dead. Both have the
 same disk id and address, so this node waits instead of halting for an operator. Two
 machines with the same disk id at different addresses are copies. See
-"One disk, one member" in docs/safety.rst.
+"One disk, one member" in docs/internals/safety.rst.
 """
 
 from __future__ import annotations

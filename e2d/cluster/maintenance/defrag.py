@@ -2,7 +2,7 @@
 Decides when and how an etcd member is defragmented. The rules in
 `e2d.cluster.restarts.rules` ensure that members are defragmented one at a time.
 
-See "Maintenance never costs quorum or a key" in docs/safety.rst.
+See "Maintenance never costs quorum or a key" in docs/internals/safety.rst.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """
 This node's next step in the repair of a full database.
 
-See "Maintenance never costs quorum or a key" in docs/safety.rst.
+See "Maintenance never costs quorum or a key" in docs/internals/safety.rst.
 
 Note [The alarms are the queue]
 -------------------------------

@@ -126,7 +126,7 @@ def removal_when_full(situation: Situation) -> RemoveMember | None:
     """
     The member removal that is safe under a NOSPACE alarm, when no lock can be taken.
 
-    See "One change at a time" in docs/safety.rst.
+    See "One change at a time" in docs/internals/safety.rst.
     """
     membership = situation.membership
     step = change_membership(situation)

@@ -187,7 +187,7 @@ class RaftTraffic:
     """
     Which members take part in raft, by what the leader has received from each.
 
-    See "Frozen members look connected" in docs/hazards.rst.
+    See "Frozen members look connected" in docs/internals/hazards.rst.
 
     :ivar silent_since: the inactive members, and since when; None if unknown.
     :ivar linked_since: the active members, and since when without interruption.

@@ -5,7 +5,7 @@ Each restore makes a new *generation* of a cluster. A cluster's *heartbeat* is a
 that it keeps rewriting in the snapshot store while it has quorum.
 
 A cluster is fenced when a majority of its voters is accounted for: there is a reason
-why each of them will not run again. See "Fencing" in docs/safety.rst.
+why each of them will not run again. See "Fencing" in docs/internals/safety.rst.
 `e2d.cluster.recovery.watching` decides how long their heartbeats are then watched.
 
 Note [Which clusters]

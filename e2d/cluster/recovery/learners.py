@@ -4,7 +4,7 @@ Restarts a new learner of a restored cluster if that makes it serve sooner.
 The Raft log of a restored cluster begins with a snapshot, so the leader sends one to
 each new member. That can delay the member by seconds, and by default clients are kept
 out until the first new member has joined. See "A snapshot delays a new member" in
-docs/hazards.rst.
+docs/internals/hazards.rst.
 """
 
 from __future__ import annotations

@@ -235,7 +235,7 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
     members' data, if the backup is or may be newer; None if nothing has to change.
 
     The step cancels the restore instead if an operator has to choose. See "Survivors or
-    backup" in docs/recovery-protocol.rst.
+    backup" in docs/internals/recovery-protocol.rst.
 
     :param revision: the revision of the data that this node has prepared for the
         restore.

@@ -1,7 +1,7 @@
 """
 The last steps of a restore, including the quarantine that keeps clients out of etcd.
 
-See "Quarantine" in docs/safety.rst.
+See "Quarantine" in docs/internals/safety.rst.
 
 Note [Data that fills the quota]
 

@@ -1,5 +1,6 @@
 """
-Plans the steps of the node that restores a cluster: see docs/recovery-protocol.rst.
+Plans the steps of the node that restores a cluster: see
+docs/internals/recovery-protocol.rst.
 
 The node builds the new data beside the data directory, and waits until the old cluster
 is proved or assumed to stay down. Then it proposes the restore, and gathers the other
@@ -457,7 +458,8 @@ def _old_serves(situation: Situation) -> bool:
     """
     Whether the cluster that a restore replaces is still serving clients.
 
-    An election is no interruption. See "A trial start comes first" in docs/safety.rst.
+    An election is no interruption. See "A trial start comes first" in
+    docs/internals/safety.rst.
     """
     observation = situation.observation
     view = situation.recovery

@@ -1,10 +1,11 @@
 """
 Decides when a node restarts or defragments an etcd that serves.
 
-Members take turns through a lock; see "One restart at a time" in docs/safety.rst. The
-only state is a record in etcd, which has the lock and the pid of the etcd to restart.
-The lock's holder compares pids to see whether its etcd has been restarted yet. If the
-new process happens to get the same pid, it is restarted again.
+Members take turns through a lock; see "One restart at a time" in
+docs/internals/safety.rst. The only state is a record in etcd, which has the lock and
+the pid of the etcd to restart. The lock's holder compares pids to see whether its etcd
+has been restarted yet. If the new process happens to get the same pid, it is restarted
+again.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """
 The breadcrumb: a small file outside the data volume that names this host's member.
 
-See "Missing is not empty" in docs/safety.rst.
+See "Missing is not empty" in docs/internals/safety.rst.
 
 A data directory looks empty while its volume is not mounted. The breadcrumb tells such
 a directory from an empty one, so it must be on another volume. There are two places:

@@ -1,7 +1,7 @@
 """
 Moves etcd's ``member/`` directory aside, in a way that survives a kill at any point.
 
-See "Nothing is deleted" in docs/safety.rst.
+See "Nothing is deleted" in docs/internals/safety.rst.
 
 A record of the intended move is written to disk before anything moves, and removed when
 the move is on disk. Each step can be repeated, so after a kill `finish_swap` does what

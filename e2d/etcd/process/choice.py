@@ -1,6 +1,6 @@
 """
 Chooses among the etcd binaries bundled with e2d. See "Which etcd runs" in
-docs/upgrading-etcd.rst.
+docs/guide/upgrading/upgrading-etcd.rst.
 
 Only `BinaryChooser.for_upgrade` ever moves existing data to another minor version of
 etcd. With ``etcd.binary``, or without bundled binaries, each method finds the same

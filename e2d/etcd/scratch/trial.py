@@ -2,7 +2,7 @@
 Rehearses the last steps of a restore on a temporary etcd, before the real one is
 started.
 
-See "A trial start comes first" in docs/safety.rst.
+See "A trial start comes first" in docs/internals/safety.rst.
 """
 
 from __future__ import annotations

@@ -94,7 +94,7 @@ class CertificateTests(DaemonTestCase):
 
     def test_those_of_the_manual(self) -> None:
         """What its lines make is fit for the node that they are for."""
-        manual = (ROOT / "docs/tls.rst").read_text(encoding="utf-8")
+        manual = (ROOT / "docs/guide/security/tls.rst").read_text(encoding="utf-8")
         blocks = re.findall(r"code-block:: sh\n\n((?: {3}.*\n|\n)+)", manual)
         self.assertEqual(len(blocks), 5)
         node = self.daemon(newest())

@@ -1,4 +1,4 @@
-"""Follows docs/withdrawing-a-certificate.rst on each line of etcd."""
+"""Follows docs/guide/security/withdrawing-a-certificate.rst on each line of etcd."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""packaging/Containerfile is built and run as docs/installing.rst says."""
+"""packaging/Containerfile is built and run as docs/guide/setup/installing.rst says."""
 
 from __future__ import annotations
 

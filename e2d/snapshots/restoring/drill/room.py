@@ -22,7 +22,10 @@ _ETCD_BYTES = 128 * _MIB
 """The bytes of memory that a scratch etcd needs without any keys."""
 
 _BYTES_PER_KEY = 400
-"""The bytes of memory that etcd needs for each key in its index: see docs/drill.rst."""
+"""
+The bytes of memory that etcd needs for each key in its index: see
+docs/guide/backups/drill.rst.
+"""
 
 
 @frozen
