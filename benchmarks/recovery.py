@@ -76,6 +76,9 @@ RESTORE_FLAGS = (
     "--initial-advertise-peer-urls=",
 )
 
+RESTORER = re.compile(r"Starting n(\d) on its data .*closed to clients")
+"""A line that only the restorer logs."""
+
 PART_ENDS = {
     "start and choose": "Fetching snapshot",
     "fetch and replay": r"Fetched snapshot \w+ with the changes",
@@ -249,7 +252,7 @@ def restorer_writes(machines: Path) -> bool:
     the restorer's etcd is restarted.
     """
     log = (machines / "log").read_text()
-    found = re.search(r"Starting n(\d) on its data .*closed to clients", log)
+    found = RESTORER.search(log)
     return found is not None and writes(NODES[int(found[1])])
 
 

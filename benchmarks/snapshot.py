@@ -92,9 +92,9 @@ def objects(size: int) -> Iterator[tuple[str, str]]:
         size -= len(value)
 
 
-def fill(size: int, port: int = PORTS[0]) -> None:
+def fill(size: int, port: int = PORTS[0], **tls: str) -> None:
     """Have so many bytes in etcd."""
-    client = etcd3.client(port=port, timeout=60)
+    client = etcd3.client("127.0.0.1", port, timeout=60, **tls)
     puts = []
     for key, value in objects(size):
         puts.append(client.transactions.put(key, value))

@@ -6,6 +6,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"flag"
 	"fmt"
 	"os"
@@ -34,16 +35,24 @@ func say(kind string, value any) {
 	fmt.Printf("%.3f %s %v\n", float64(time.Now().UnixMilli())/1e3, kind, value)
 }
 
-func runApplication() {
+// certificatesIn returns nil, for plain text, if no directory is given.
+func certificatesIn(directory string) *tls.Config {
+	if directory == "" {
+		return nil
+	}
 	config, err := transport.TLSInfo{
-		TrustedCAFile: *application + "/ca.crt",
-		CertFile:      *application + "/client.crt",
-		KeyFile:       *application + "/client.key",
+		TrustedCAFile: directory + "/ca.crt",
+		CertFile:      directory + "/client.crt",
+		KeyFile:       directory + "/client.key",
 	}.ClientConfig()
 	check(err)
+	return config
+}
+
+func runApplication() {
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:            flag.Args(),
-		TLS:                  config,
+		TLS:                  certificatesIn(*application),
 		Username:             os.Getenv("ETCD_USER"),
 		Password:             os.Getenv("ETCD_PASSWORD"),
 		AutoSyncInterval:     5 * time.Second,

@@ -37,6 +37,7 @@ var (
 	rate    = flag.Int("rate", 200, "requests a second")
 	timeout = flag.Duration("timeout", 5*time.Second, "for each attempt")
 	watch   = flag.Bool("watch", false, "also watch the puts, and print their delays")
+	certs   = flag.String("certs", "", "a directory with ca.crt, client.crt and client.key")
 	fill    = flag.Int64("fill", 0, "the size that the database shall have, in bytes")
 )
 
@@ -155,7 +156,7 @@ func main() {
 	if *application != "" {
 		runApplication()
 	}
-	client, err := clientv3.New(clientv3.Config{Endpoints: flag.Args(), Logger: zap.NewNop()})
+	client, err := clientv3.New(clientv3.Config{Endpoints: flag.Args(), TLS: certificatesIn(*certs), Logger: zap.NewNop()})
 	check(err)
 	switch {
 	case *fill > 0:

@@ -15,7 +15,15 @@ from tests.harness.daemon import Daemon
 from tests.packaging.tree import ROOT
 from tests.tarballs import extract
 
-__all__ = ["FIRST", "LAST", "RELEASE_1_2", "install", "roll_back", "upgrade"]
+__all__ = [
+    "FIRST",
+    "LAST",
+    "RELEASE_1_2",
+    "install",
+    "old_source",
+    "roll_back",
+    "upgrade",
+]
 
 FIRST = "91e9ebc"
 """The first release. It takes no snapshots, and has no ``e2d reexec``."""
@@ -27,7 +35,7 @@ RELEASE_1_2 = "fb4ffc6"
 
 
 @cache
-def _old_source(release: str) -> Path:
+def old_source(release: str) -> Path:
     """Where the packages of a release are; git unpacks them once."""
     source = ROOT / "build/releases" / release
     if source.exists():
@@ -58,7 +66,7 @@ def install(node: Daemon, release: str | None = None) -> None:
 
     :param release: None for this e2d.
     """
-    source = ROOT if release is None else _old_source(release)
+    source = ROOT if release is None else old_source(release)
     installed, new = node.root / "installed", node.root / "installed.new"
     new.symlink_to(source)
     new.replace(installed)

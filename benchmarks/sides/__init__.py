@@ -1,0 +1,1 @@
+"""The parts of ``footprint.py``, each for this e2d and for a release."""
