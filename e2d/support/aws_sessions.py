@@ -11,6 +11,7 @@ from pathlib import Path
 from subprocess import TimeoutExpired
 
 from botocore import credentials
+from botocore.awsrequest import AWSResponse
 from botocore.httpsession import get_cert_path
 from botocore.session import Session
 
@@ -109,12 +110,40 @@ def _trust_host_cas(session: Session) -> None:
             session.set_config_variable("ca_bundle", _file_with("\n".join(cas)))
 
 
+def keep_loaded_cas(http_response: AWSResponse, **_: object) -> None:
+    """
+    Have a client's further connections load the file of CAs only if it has changed.
+
+    They share one TLS context, into which urllib3 loads the file again for each. That
+    takes as long as dozens of requests.
+
+    :param http_response: a download, which still has its connection.
+    """
+    with suppress(AttributeError, OSError):  # no TLS, or no connection
+        connection = http_response.raw.connection
+        context = connection.ssl_context
+        if "load_verify_locations" in vars(context):
+            return
+        load = context.load_verify_locations
+        path = connection.ca_certs
+        loaded = os.stat(path).st_ctime_ns if path else None
+
+        def load_if_changed(*args: object, **kwargs: object) -> None:
+            nonlocal loaded
+            changed = os.stat(path).st_ctime_ns
+            if changed != loaded:
+                load(*args, **kwargs)
+                loaded = changed
+
+        context.load_verify_locations = load_if_changed
+
+
 @cache
 def _file_with(text: str) -> str:
     """
     Write a text to a file in memory, and return the file's path.
 
-    There may be no writable disk. The file stays open, since each connection reads it.
+    There may be no writable disk. The file stays open, since each client reads it.
     """
     # A Python that was built for an old C library has no `os.memfd_create`.
     path = f"/proc/self/fd/{ctypes.CDLL(None).memfd_create(b'cas', _MFD_CLOEXEC)}"

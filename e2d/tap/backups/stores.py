@@ -171,13 +171,13 @@ def unmounted(url: str) -> str | None:
 
 
 def is_s3(url: str) -> bool:
-    """Whether a store's URL is accessed through the S3 API, and so needs boto3."""
+    """Whether a store's URL is accessed through the S3 API, and needs botocore."""
     return not url.startswith("file://") and other_scheme(url) is None
 
 
 def load_library(url: str) -> None:
     """
-    Import boto3 now if the backup store at this URL needs it.
+    Import botocore now if the backup store at this URL needs it.
 
     Before starting etcd, e2d waits up to 3 seconds for the store to answer. A later
     import would use up that time.

@@ -47,7 +47,7 @@ WITH_HTTP_CLIENT = {"OpenSSL", "cryptography", "cryptography.x509"}
 """Twisted's client, which reads etcd's metrics, loads them even without TLS."""
 
 NOT_CONFIGURED = {
-    "boto3",
+    "botocore",
     "e2d.api.systemd",
     "e2d.discovery.service",
     "e2d.etcd.certs",
@@ -66,7 +66,7 @@ RING_AND_BACKUPS = {
 }
 
 NOT_IN_AN_AGENT = {
-    "boto3",
+    "botocore",
     "e2d.cluster.planning",
     "e2d.convergence",
     "e2d.discovery.service",

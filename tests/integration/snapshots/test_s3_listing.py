@@ -104,6 +104,8 @@ class Exchange(BaseHTTPRequestHandler):
 class BucketCase(SynchronousTestCase):
     """Starts the server."""
 
+    scheme = "http"
+
     def serve(self, store: CrowdedStore, kind: type[Bucket] = Bucket) -> None:
         """Serve these objects."""
         self.patch(os, "environ", {**os.environ, **CREDENTIALS})
@@ -114,7 +116,8 @@ class BucketCase(SynchronousTestCase):
 
     def open(self, path: str = "/"):
         """A store in the bucket."""
-        url, endpoint = f"s3://b{path}", f"http://127.0.0.1:{self.bucket.server_port}"
+        url = f"s3://b{path}"
+        endpoint = f"{self.scheme}://127.0.0.1:{self.bucket.server_port}"
         keys = f"endpoint: '{endpoint}', region: us-east-1, pathStyle: true"
         options = loaded(f"snapshot: {{file: '{url}', s3: {{{keys}}}}}").snapshot
         return open_s3_store(url, options, at_once, S3Timeouts(attempts=1))

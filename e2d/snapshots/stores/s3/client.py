@@ -1,4 +1,4 @@
-"""Connects to S3 by ``boto3``, uploads large objects in parts, and lists buckets."""
+"""Connects to S3 by botocore, uploads large objects in parts, and lists buckets."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from typing import Any, Protocol, TypeAlias, TypeVar
 from attrs import define, evolve, field, frozen
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
-from botocore.exceptions import ClientError, PaginationError
+from botocore.exceptions import ClientError
 from botocore.loaders import Loader
 from botocore.utils import determine_content_length
 
@@ -25,10 +25,12 @@ from zope.interface import implementer
 from e2d.config.sections.snapshot import S3Options, Snapshots
 from e2d.interfaces import IUpload, ObjectMissing, ObjectPage, StoredObject, StoreError
 from e2d.snapshots.stores.s3 import google
+from e2d.snapshots.stores.s3.quick import SMALL_BYTES, QuickClient
 from e2d.snapshots.stores.s3.session import open_session
+from e2d.support.aws_sessions import keep_loaded_cas
 
 Client: TypeAlias = Any
-"""An S3 client. It is untyped, because ``boto3`` makes its classes at run time."""
+"""An S3 client. It is untyped, because botocore makes its classes at run time."""
 
 _DEFAULT_KEY = "etcd.snapshot"
 """The object key that Go e2d uses if the URL has none."""
@@ -119,14 +121,6 @@ The size of the S3 client's connection pool.
 It exceeds the number of a store's threads, or requests would have to connect again.
 """
 
-_SMALL_BYTES = 64 * 1024
-"""
-The size in bytes up to which an object is sent without ``Expect: 100-continue``.
-
-A server may refuse a larger object while it is sent, which would look like a network
-error.
-"""
-
 _ADDRESSING_STYLES = {None: "auto", True: "path", False: "virtual"}
 """
 The addressing style of botocore for each value of ``snapshot.s3.pathStyle``.
@@ -158,7 +152,7 @@ def connect(
         response_checksum_validation="when_required",
     )
     session, region = open_session(url, place.region, options, config, models)
-    client = session.client(
+    client = session.create_client(
         "s3", endpoint_url=place.endpoint, region_name=region, config=config
     )
     _request_encryption(client, options.s3)
@@ -166,12 +160,13 @@ def connect(
     events.register("before-sign.s3.PutObject", _send_at_once)
     events.register("before-sign.s3.DeleteObjects", _check_by_md5)
     events.register("before-parse.s3.ListObjectVersions", google.translate_versions)
-    return client
+    events.register("after-call.s3.GetObject", keep_loaded_cas)
+    return QuickClient(client, session.get_credentials())
 
 
 def _send_at_once(request: AWSRequest, **_: object) -> None:
     """Remove ``Expect: 100-continue`` from a small S3 upload, to save a round trip."""
-    if determine_content_length(request.data) <= _SMALL_BYTES:
+    if determine_content_length(request.data) <= SMALL_BYTES:
         del request.headers["Expect"]
 
 
@@ -266,7 +261,7 @@ class MultipartUpload:
     Uploads an object to S3 in parts. The object appears only on completion.
 
     :param url: the store's URL, for messages.
-    :param key: the arguments of ``boto3`` that name the object.
+    :param key: the arguments of botocore that name the object.
     :param upload_id: the store's ID of this upload.
     :param part_bytes: the size of all parts except the last.
     :ivar blocks_sent: rises for as long as the network takes data.
@@ -464,24 +459,29 @@ def _pages(
     A server that gives no continuation token is asked again with the older call:
     https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjects.html
     """
-    for call, start in (("list_objects_v2", "StartAfter"), ("list_objects", "Marker")):
-        pages = client.get_paginator(call).paginate(
-            Bucket=bucket,
-            Prefix=prefix,
-            PaginationConfig={"PageSize": size},
-            **({start: after} if after else {}),
-        )
-        with suppress(PaginationError):  # the server repeats a page
-            for page in pages:
-                if "Name" not in page:  # it would look like an empty bucket
-                    raise ValueError(
-                        "the server is not an S3 service: check snapshot.s3.endpoint"
-                    )
-                if not page.get("IsTruncated"):
-                    yield page
-                    return
-                if start == "Marker" or page.get("NextContinuationToken"):
-                    yield page
+    for call, start, resume in (
+        (client.list_objects_v2, "StartAfter", "ContinuationToken"),
+        (client.list_objects, "Marker", "Marker"),
+    ):
+        position = {start: after} if after else {}
+        while True:
+            page = call(Bucket=bucket, Prefix=prefix, MaxKeys=size, **position)
+            if "Name" not in page:  # it would look like an empty bucket
+                raise ValueError(
+                    "the server is not an S3 service: check snapshot.s3.endpoint"
+                )
+            if not page.get("IsTruncated"):
+                yield page
+                return
+            following = page.get(f"Next{resume}")
+            if resume == "Marker" and not following and page.get("Contents"):
+                following = page["Contents"][-1]["Key"]
+            if not following:
+                break
+            yield page
+            if following == position.get(resume):  # the server repeats a page
+                break
+            position[resume] = following
     raise ValueError("the listing does not advance: check the S3 service")
 
 

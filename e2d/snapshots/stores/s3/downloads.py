@@ -1,5 +1,5 @@
 """
-Downloads an object of S3. All of it blocks, and raises the errors of ``boto3``.
+Downloads an object of S3. All of it blocks, and raises the errors of botocore.
 
 One connection has a limited rate, so a large object is read by several ranges at once:
 https://docs.aws.amazon.com/AmazonS3/latest/userguide/optimizing-performance-guidelines.html

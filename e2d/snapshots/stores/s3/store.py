@@ -1,7 +1,7 @@
 """
 A store in a bucket of S3, or of a service with the same API.
 
-Errors of ``boto3`` become a `StoreError`, with a line that says what to do.
+Errors of botocore become a `StoreError`, with a line that says what to do.
 """
 
 from __future__ import annotations
@@ -155,7 +155,7 @@ _BOTO_REMEDIES: tuple[tuple[type[BotoCoreError], str], ...] = (
 @contextmanager
 def as_store_error(url: str, action: str) -> Iterator[None]:
     """
-    Turn errors of ``boto3`` into `StoreError`, or `ObjectMissing`.
+    Turn errors of botocore into `StoreError`, or `ObjectMissing`.
 
     :param action: what is being done, as in "could not *write*".
     """
