@@ -42,7 +42,9 @@ from e2d.status.ring_report import RingClash
 from e2d.status.warnings import StatusWarning
 from simulation.fake_daemon import FakeDaemon, gossiping_report
 
-MANUAL = (Path(__file__).parents[2] / "docs/reference/programming/api.rst").read_text()
+CHAPTER = Path(__file__).parents[2] / "docs/reference/programming"
+PAGES = ("api.rst", "metrics.rst", "control-socket.rst")
+MANUAL = "".join((CHAPTER / page).read_text() for page in PAGES)
 LITERALS = set(re.findall(r"``([^`]+)``", MANUAL))
 WORDS = {word for literal in LITERALS for word in re.findall(r"\w+", literal)}
 METRICS = set(re.findall(r"^``(e2d_\w+)`` +\S", MANUAL, re.MULTILINE))
@@ -135,7 +137,7 @@ def keys(document: Any) -> Iterator[str]:  # noqa: ANN401 - whatever JSON holds
 
 
 class DocumentedNamesTests(SynchronousTestCase):
-    """``docs/reference/programming/api.rst`` and the answers have the same names."""
+    """The manual and the answers have the same names."""
 
     def test_json(self) -> None:
         """Every key of what is read is in the manual."""

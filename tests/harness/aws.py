@@ -33,7 +33,7 @@ from tests.docs.pages import blocks
 from tests.harness.machines import HERE, Machine
 
 REGION = "eu-west-1"
-POLICY = blocks("aws-discovery", "json")[0]
+POLICY = blocks("discovery", "json")[0]
 IMAGE = "ami-12c6146b"
 TAGS = {"cluster": "orders", "role": "etcd & more"}
 

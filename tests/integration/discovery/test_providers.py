@@ -116,7 +116,7 @@ class DropletTests(DiscoveryContract, ProviderTestCase):
 
     async def test_scopes(self) -> None:
         """Those of the manual are enough, and a refusal names the missing one."""
-        page = (DOCS / "guide/clouds/digitalocean.rst").read_text()
+        page = (DOCS / "reference/network/discovery.rst").read_text()
         scopes = self.cloud.scopes = set(re.findall(r"\w+:read", page))
         discovery = self.make([FIRST])
         self.assertEqual(await self.found(discovery), {FIRST})
