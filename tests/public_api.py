@@ -1,5 +1,5 @@
 """
-Records what the modules that the manual names export, and compares it with the code.
+Records what the public modules export, and compares it with the code.
 
 To record a release, run this in its source tree::
 
@@ -36,19 +36,10 @@ _PROTOCOLS = re.compile(
 _VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
 
-def named_modules(tree: Path) -> set[str]:
-    """The modules that the manual of a source tree names."""
-    text = "".join(page.read_text() for page in tree.glob("docs/**/*.rst"))
-    modules = set()
-    for name in re.findall(r"\be2d(?:\.\w+)+", text.replace("e2d import ", "e2d.")):
-        for module in (name, name.rpartition(".")[0]):
-            path = tree / module.replace(".", "/")
-            if (path / "__init__.py").exists() or path.with_suffix(".py").exists():
-                modules.add(module)
-                break
-    if (tree / "docs/reference/programming/discovery-plugins.rst").exists():
-        modules.add("e2d.discovery.context")  # that page describes its objects
-    return modules - {"e2d"}  # as in e2d.yaml
+def public_modules(tree: Path) -> set[str]:
+    """The modules that ``python-api.rst`` lists before its first section."""
+    page = (tree / "docs/reference/programming/python-api.rst").read_text()
+    return set(re.findall(r"``(e2d(?:\.\w+)+)``", page.partition("\n---")[0]))
 
 
 @cache
@@ -207,7 +198,7 @@ def record(version: str) -> None:
     """Write the record of the e2d in the current directory. Never replaces one."""
     known = recorded()
     sections = []
-    for path in sorted(named_modules(Path())):
+    for path in sorted(public_modules(Path())):
         module = import_module(path)
         assert Path(inspect.getfile(module)).is_relative_to(Path.cwd()), module
         facts = {

@@ -1,6 +1,7 @@
-"""Whatever a module named in the manual of a release has exported keeps working."""
+"""Whatever a public module of a release has exported keeps working."""
 
 import warnings
+from importlib.util import find_spec
 from pathlib import Path
 from pkgutil import resolve_name
 
@@ -8,9 +9,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d import interfaces
 from e2d.interfaces import Compare, CompareTarget
-from tests.public_api import broken, describe, recorded, still_fits
+from tests.public_api import broken, describe, public_modules, recorded, still_fits
 
-PAGE = Path(__file__).parents[1] / "docs/reference/programming/python-api.rst"
+ROOT = Path(__file__).parents[1]
+UPGRADES = ROOT / "docs/guide/upgrading/upgrade-reference.rst"
 
 LOST_IN_1_1 = [
     "e2d.interfaces:IChangeSource.changes async(first, last, most_bytes)",
@@ -42,9 +44,11 @@ class ReleaseTests(SynchronousTestCase):
 
     def test_manual(self) -> None:
         """The manual lists each module with a promise, and each loss."""
-        names = {fact.partition(":")[0] for fact in recorded()}
-        names |= {fact.partition(":")[2].split()[0] for fact in LOST_IN_1_1}
-        text = PAGE.read_text()
+        listed = public_modules(ROOT)
+        self.assertEqual({fact.split(":")[0] for fact in recorded()} - listed, set())
+        self.assertEqual({name for name in listed if not find_spec(name)}, set())
+        names = {fact.partition(":")[2].split()[0] for fact in LOST_IN_1_1}
+        text = UPGRADES.read_text()
         self.assertEqual({name for name in names if f"``{name}``" not in text}, set())
 
     def test_changed_signatures(self) -> None:
