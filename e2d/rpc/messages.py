@@ -11,6 +11,13 @@ member lists and what 3.4 added to the status. The few messages that changed sin
 are defined here with protobuf's run-time descriptors. Only the numbers of the fields
 are sent, so the name of the package does not matter. The descriptors have a pool of
 their own and can't clash with those of ``etcd3``.
+
+Note [Events as columns]
+------------------------
+If a field that is not repeated occurs many times, protobuf merges its messages, and
+joins their repeated fields. So a watch's events can be decoded as one list for each
+field, without a Python object for each event. Zeros are not sent, so the lists of types
+and leases only tell whether there are any deletes or leases.
 """
 
 from __future__ import annotations
@@ -84,7 +91,18 @@ _FIELDS: dict[str, dict[str, tuple[int, str]]] = {
         "create_request": (1, "WatchCreateRequest"),
         "cancel_request": (2, "WatchCancelRequest"),
     },
-    "Fragment": {"fragment": (7, "bool")},  # the newer field of a WatchResponse
+    # Two views of a WatchResponse: see Note [Events as columns].
+    "EventRows": {"type": (1, "*int64"), "kv": (2, "*bytes")},
+    "WatchRows": {
+        "canceled": (4, "bool"),
+        "compact_revision": (5, "int64"),
+        "cancel_reason": (6, "string"),
+        "fragment": (7, "bool"),
+        "events": (11, "EventRows"),
+    },
+    "RowNumbers": {"mod_revision": (3, "*int64"), "lease": (6, "*int64")},
+    "EventNumbers": {"kv": (2, "RowNumbers")},
+    "WatchNumbers": {"events": (11, "EventNumbers")},
 }
 
 

@@ -24,14 +24,12 @@ arrives. Only above 2 GiB (``maxSendBytes``) does etcd refuse to send it that wa
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from attrs import define, field
 
-from e2d.archive.bbolt.reader import BboltError
-from e2d.archive.rows import read_varint
 from e2d.etcd.client.connection import Connection
 from e2d.etcd.client.errors import error_of
 from e2d.interfaces import EtcdRefused, EtcdUnavailable
@@ -69,6 +67,11 @@ Protobuf's wire type for length-delimited fields.
 
 The other fields of a watch response are varints.
 """
+
+_GOES_ON = 0x80
+"""The bit that is set in each byte of a varint but the last."""
+
+_revision = attrgetter("revision")
 
 
 async def read_changes(
@@ -110,7 +113,7 @@ async def _open_watches(
         fields = {"key": b"\0", "range_end": b"\0", "start_revision": start}
         stream.send(_request(create_request={**fields, "fragment": fragment}))
         watches.append(_Watch(connection.current_endpoint, stream))
-        await watches[-1].next_events()  # none: it says that the watch was created
+        await watches[-1].next_changes()  # none: it says that the watch was created
         if stream.channel.is_full():
             break
     for watch in watches:
@@ -147,19 +150,21 @@ class _Watch:
         """
         reached = 0
         while reached <= last and (self._bytes_left or self._is_fragment):
-            if not (events := await self.next_events()):
+            changes, leases = await self.next_changes()
+            if not changes:
                 continue
-            reached = _revision(events[-1])
-            end = bisect_left(events, last + 1, key=_revision)
+            reached = changes[-1].revision
+            end = bisect_left(changes, last + 1, key=_revision)
             # The last revision may go on in the next piece.
-            border = bisect_left(events, reached, hi=end, key=_revision)
-            for part in filter(None, (events[:border], events[border:end])):
-                await take(_changes_of(part))
+            border = bisect_left(changes, reached, hi=end, key=_revision)
+            for part in (slice(border), slice(border, end)):
+                if batch := changes[part]:
+                    await take(Changes(batch, frozenset(leases[part]) - {0}))
         if not reached:
             raise EtcdUnavailable(self._endpoint, "the watch has sent no changes")
         return min(reached, last)
 
-    async def next_events(self) -> Sequence[Reply]:
+    async def next_changes(self) -> tuple[list[Change], list[int]]:
         """Read a piece of the watch response, and decode the events it completes."""
         if not self._bytes_left:
             self._bytes_left = await self.stream.next_message()
@@ -169,14 +174,15 @@ class _Watch:
         data = self._undecoded + piece
         end = _end_of_whole_fields(data) if self._bytes_left else len(data)
         self._undecoded = data[end:]
-        answer = message_class("WatchResponse").FromString(data[:end])
+        whole = data[:end]
+        answer = message_class("WatchRows").FromString(whole)
         if answer.compact_revision:
             compacted = "etcdserver: mvcc: required revision has been compacted"
             raise EtcdRefused("OUT_OF_RANGE", compacted)
         if answer.canceled:
             raise error_of(self._endpoint, *split_status(answer.cancel_reason))
-        self._is_fragment |= message_class("Fragment").FromString(data[:end]).fragment
-        return list(answer.events)
+        self._is_fragment |= answer.fragment
+        return _changes_of(whole, answer.events)
 
 
 def _end_of_whole_fields(data: bytes) -> int:
@@ -186,30 +192,43 @@ def _end_of_whole_fields(data: bytes) -> int:
     Any run of fields is a message: https://protobuf.dev/programming-guides/encoding
     """
     end = 0
-    with suppress(BboltError):  # the data ends within a number
+    with suppress(IndexError):  # the data ends within a number
         while True:
-            number, field_end = read_varint(data, end + 1)  # each tag has one byte
+            at = end + 1  # each tag has one byte
+            number = shift = 0
+            while (byte := data[at]) >= _GOES_ON:
+                number += (byte - _GOES_ON) << shift
+                shift += 7
+                at += 1
+            field_end = at + 1
             if data[end] & 7 == _LENGTH_DELIMITED:
-                field_end += number
+                field_end += number + (byte << shift)
             if field_end > len(data):
                 break
             end = field_end
     return end
 
 
-def _revision(event: Reply) -> int:
-    return int(event.kv.mod_revision)
+def _changes_of(response: bytes, columns: Reply) -> tuple[list[Change], list[int]]:
+    """
+    The changes in a watch response, and the lease of each if any has one.
+
+    See Note [Events as columns] in ``e2d/rpc/messages.py``.
+    """
+    numbers = message_class("WatchNumbers").FromString(response).events.kv
+    if not columns.type and not numbers.lease:
+        pairs = zip(numbers.mod_revision, columns.kv, strict=True)
+        return [Change(revision, False, row) for revision, row in pairs], []
+    events = list(message_class("WatchResponse").FromString(response).events)
+    rows = zip(events, numbers.mod_revision, columns.kv, strict=True)
+    changes = [
+        _delete_of(event.kv) if event.type else Change(revision, False, row)
+        for event, revision, row in rows
+    ]
+    return changes, [event.kv.lease for event in events] if numbers.lease else []
 
 
-def _changes_of(events: Sequence[Reply]) -> Changes:
-    changes = []
-    leases = set()
-    for event in events:
-        row = event.kv
-        revision = row.mod_revision
-        is_delete = bool(event.type)
-        if is_delete:  # the database has only the key of a delete
-            row.mod_revision = 0
-        changes.append(Change(revision, is_delete, row.SerializeToString()))
-        leases.add(row.lease)
-    return Changes(changes, frozenset(leases - {0}))
+def _delete_of(row: Reply) -> Change:
+    revision = row.mod_revision
+    row.mod_revision = 0  # the database has only the key of a delete
+    return Change(revision, True, row.SerializeToString())

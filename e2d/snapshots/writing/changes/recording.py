@@ -76,6 +76,13 @@ Unwrapping each key with a passphrase takes 0.3 s.
 FAILURES = (EtcdError, StoreError, ArchiveError, SnapshotFailed, OSError)
 """The exceptions that recording and storing changes may raise."""
 
+_QUICK_BYTES = 1024 * 1024
+"""
+How many bytes of a segment are compressed in the reactor's thread.
+
+That is quicker than decoding them was, and a draft of this size is still in memory.
+"""
+
 _LEASES_AT_ONCE = 16
 
 _HOLE = "etcd's watch has left out a revision"
@@ -269,7 +276,11 @@ class Recorder:
             run.leases = set()
             follows = fingerprint(run.last_put, after)
         part = Records(changes, await self._ttls(sorted(leases - run.leases)), follows)
-        await self._run_in_pool(partial(run.writer.add, part, after))
+        size = sum(map(len, map(attrgetter("row"), changes)))
+        if run.writer.records_bytes + size <= _QUICK_BYTES:
+            run.writer.add(part, after)
+        else:
+            await self._run_in_pool(partial(run.writer.add, part, after))
         run.leases |= leases
         run.note(changes)
 
@@ -297,7 +308,8 @@ class Recorder:
         async def ask(lease: int) -> None:
             ttls[lease] = await self._source.granted_ttl(LeaseID(lease))
 
-        await for_each(leases, ask, min(len(leases), _LEASES_AT_ONCE))
+        if leases:
+            await for_each(leases, ask, min(len(leases), _LEASES_AT_ONCE))
         return ttls
 
     def forget_keys(self) -> None:
