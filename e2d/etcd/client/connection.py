@@ -8,6 +8,15 @@ its Deferred is cancelled, and a member that hangs can't use up the thread pool.
 functions that block run in the pool: loading gRPC, reading credentials, and reading a
 stream. A stream that waits for data uses one thread of the pool.
 
+Note [Reads beside the watch]
+-----------------------------
+gRPC starts a thread for each future, and the writer of the change log makes several
+small reads a second. So they use the connection that its watches have opened, which
+needs no thread. After any failure there, the read is repeated through gRPC within the
+same time limit, so errors have one source. A name or a load balancer may lead the two
+connections to different members. So a reply counts only while gRPC is connected, and
+if it comes from the member that gRPC has last heard from.
+
 Note [New channel after a failure]
 ----------------------------------
 After a failed attempt to connect, gRPC waits at least 100 ms, and longer each time. But
@@ -89,6 +98,8 @@ _NO_VALID_TOKEN = (("token", "e2d-asks-whether-authentication-is-on"),)
 _NO_USER = (("grpcgateway-accept", "*/*"),)
 _CHECKS_ALL_TOKENS = re.compile(r"3\.(4\.(1?\d|2[0-7])|5\.\d)\b")
 
+_SMALL_READS = (methods.STATUS, methods.MEMBER_LIST, methods.LEASE_TIME_TO_LIVE)
+
 Redirect = Callable[[], Address | None]
 """
 A function that returns the temporary address of this node's etcd, or None if etcd
@@ -164,6 +175,7 @@ class Connection:
     _http2_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _session: Session | None = field(default=None, init=False)
     _cluster_id: int | None = field(default=None, init=False)
+    _last_sender: tuple[int, int] | None = field(default=None, init=False)
     _closed: bool = field(default=False, init=False)
     _snapshots: set[SnapshotStream] = field(factory=set, init=False)
     _streams: WeakSet[SnapshotStream] = field(factory=WeakSet, init=False)
@@ -330,6 +342,31 @@ class Connection:
         seconds: float,
         metadata: Metadata,
     ) -> Reply:
+        try:
+            left = seconds
+            if (http2 := self._watch_channel()) and _is_small_read(method, fields):
+                deadline = self._reactor.seconds() + seconds
+                reply = await http2.call(method, fields, seconds, metadata)
+                if reply is not None and _sender(reply) == self._last_sender:
+                    return reply
+                http2.is_proven = False
+                left = max(0.0, deadline - self._reactor.seconds())
+            return await self._call_by_grpc(method, fields, left, metadata)
+        except TimedOut:
+            reason = f"no answer within {seconds:g} s"
+            raise EtcdUnavailable(self.current_endpoint, reason) from None
+
+    def _watch_channel(self) -> Http2Channel | None:
+        """The connection for Note [Reads beside the watch], if it can be used now."""
+        http2 = self._http2
+        if http2 is None or not http2.is_proven or self._channel is None:
+            return None
+        has_moved = http2.address != (self._redirect() or self._address)
+        return None if has_moved or self._channel.has_lost_connection() else http2
+
+    async def _call_by_grpc(
+        self, method: Method, fields: Fields, seconds: float, metadata: Metadata
+    ) -> Reply:
         channel = await self._open_channel()
 
         def settled(code: str | None, details: str, reply: Reply) -> None:
@@ -341,11 +378,7 @@ class Connection:
         cancel = channel.call(
             method, fields, seconds + GRPC_EXTRA_SECONDS, metadata, settled
         )
-        try:
-            return await within(self._reactor, seconds, answer)
-        except TimedOut:
-            reason = f"no answer within {seconds:g} s"
-            raise EtcdUnavailable(self.current_endpoint, reason) from None
+        return await within(self._reactor, seconds, answer)
 
     async def _log_in(self, login: Login) -> str:
         self._check_not_closed()
@@ -376,6 +409,7 @@ class Connection:
             self._channel = None
         if code is None or broken:
             self.tls_error = tls_error_in(details)
+        self._last_sender = _sender(reply)
         if answer.called:
             return  # cancelled meanwhile
         if code is None:
@@ -433,3 +467,15 @@ class Connection:
             raise NoCredentials(
                 self.current_endpoint, f"credentials: {problem}"
             ) from problem
+
+
+def _is_small_read(method: Method, fields: Fields) -> bool:
+    if method == methods.RANGE:
+        return bool(fields.get("key", b"").startswith(PROBE_KEY))
+    return method in _SMALL_READS
+
+
+def _sender(reply: Reply | None) -> tuple[int, int] | None:
+    """The IDs of the cluster and the member that a reply names, if it has a header."""
+    header = getattr(reply, "header", None)
+    return None if header is None else (header.cluster_id, header.member_id)

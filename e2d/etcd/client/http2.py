@@ -10,30 +10,32 @@ Importing this module loads an HTTP client, so it is done late, and in a thread.
 from __future__ import annotations
 
 import struct
-from contextlib import suppress
+from contextlib import closing
+from functools import lru_cache
 from typing import Any
 from urllib.parse import unquote
 
 import grpc
 from attrs import define, field
-from h2 import events
-from h2.connection import H2Connection
-from h2.errors import ErrorCodes
-from h2.exceptions import ProtocolError
+from google.protobuf.message import DecodeError
+from hpack import Decoder, HPACKError
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.endpoints import connectProtocol
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 
+from e2d.etcd.client import frames
 from e2d.etcd.client.endpoints import endpoint_of, tls_options
 from e2d.etcd.client.errors import error_of
+from e2d.etcd.client.frames import FrameReader, InvalidFrame, frame
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdError, EtcdUnavailable, IDaemonReactor
 from e2d.model import Address
-from e2d.rpc.methods import Metadata, Method
+from e2d.rpc.messages import message_class
+from e2d.rpc.methods import Fields, Metadata, Method, Reply
 from e2d.support.connections import REQUEST_ERRORS, error_text, is_cancellation
-from e2d.support.deadlines import calling_later
+from e2d.support.deadlines import calling_later, within
 
 WINDOW_BYTES = 512 * 1024
 """The flow-control window of an HTTP/2 stream: the unread bytes that it may hold."""
@@ -50,9 +52,12 @@ _PREFIX = struct.Struct(">?I")
 
 _CODES = {b"%d" % code.value[0]: code.name for code in grpc.StatusCode}
 
+_MAX_REQUEST_BYTES = 1024
+_SPARE_STREAMS = 16
+"""The streams that calls leave to watches, which have no other connection."""
 
-class _State(H2Connection):
-    MAX_CLOSED_STREAMS = 1000  # h2 would remember 65,536
+_CACHED_HEADERS = 8
+"""How many encoded headers of requests are kept: one for each method in use."""
 
 
 class Http2Channel(Protocol):
@@ -63,6 +68,7 @@ class Http2Channel(Protocol):
 
     :param stall: for how many seconds a reader waits. Then the connection ends.
     :ivar error: why the connection has ended; None until then.
+    :ivar is_proven: whether a stream has got a message since the last failed `call`.
     """
 
     transport: Any
@@ -78,9 +84,15 @@ class Http2Channel(Protocol):
         self._reactor = reactor
         self._stall = stall
         self._options = None if tls is None else tls_options(address.host, tls, [b"h2"])
-        self._state = _State()
+        self._reader = FrameReader()
+        self._decoder = Decoder()
+        self._headers = lru_cache(_CACHED_HEADERS)(frames.header_block)
+        self._next_number = 1
+        self._max_streams = frames.MAX_STREAM
+        self._may_send_bytes = self._may_receive_bytes = frames.FIRST_WINDOW_BYTES
         self._streams: dict[int, Http2Stream] = {}
         self.error: EtcdError | None = None
+        self.is_proven = False
 
     async def connect(self) -> None:
         """
@@ -96,8 +108,6 @@ class Http2Channel(Protocol):
                 raise CancelledError from error
             raise EtcdUnavailable(str(self.address), error_text(error)) from None
         self.transport.setTcpNoDelay(True)
-        self._state.initiate_connection()
-        self._flush()
 
     def open(self, method: Method, metadata: Metadata) -> Http2Stream:
         """
@@ -105,27 +115,54 @@ class Http2Channel(Protocol):
 
         :raises EtcdUnavailable: the connection takes no further stream.
         """
-        headers = [
+        headers = (
             (":method", "POST"),
             (":scheme", "http" if self._options is None else "https"),
             (":authority", str(self.address)),
             (":path", method.path),
             ("content-type", "application/grpc"),
             ("te", "trailers"),
-        ]
-        try:
-            number = self._state.get_next_available_stream_id()
-            self._state.send_headers(number, [*headers, *metadata])
-        except ProtocolError as error:
-            self.abort(f"HTTP/2: {error}")
-            raise EtcdUnavailable(str(self.address), f"HTTP/2: {error}") from None
-        self.allow(number, WINDOW_BYTES)
+            *metadata,
+        )
+        number = self._next_number
+        if number > frames.MAX_STREAM or self.is_full():
+            self.abort("HTTP/2: the connection takes no further stream")
+        if self.error is not None:
+            raise self.error
+        self._next_number += 2
+        self._write(frames.header_frames(number, self._headers(headers)))
         stream = self._streams[number] = Http2Stream(self, number)
         return stream
 
+    async def call(
+        self, method: Method, fields: Fields, seconds: float, metadata: Metadata
+    ) -> Reply | None:
+        """
+        Try a call with a small request and a small reply; return None if that fails.
+
+        :raises TimedOut: there was no answer within ``seconds``.
+        """
+        request = message_class(method.request)(**fields).SerializeToString()
+        is_crowded = len(self._streams) + _SPARE_STREAMS >= self._max_streams
+        if is_crowded or len(request) > _MAX_REQUEST_BYTES:
+            return None
+        reply = None
+        try:
+            with closing(self.open(method, metadata)) as stream:
+                stream.send(request, frames.END_STREAM)
+                answered = stream.until_received(WINDOW_BYTES // 2)
+                await within(self._reactor, seconds, answered)
+            if (message := stream.only_message()) is not None:
+                reply = message_class(method.response).FromString(message)
+        except (EtcdUnavailable, DecodeError):
+            return None
+        finally:
+            self.is_proven &= reply is not None
+        return reply
+
     def is_full(self) -> bool:
         """Whether the connection has reached etcd's ``--max-concurrent-streams``."""
-        return len(self._streams) >= self._state.remote_settings.max_concurrent_streams
+        return len(self._streams) >= self._max_streams
 
     def abort(self, reason: str) -> None:
         """End the HTTP/2 connection and its streams. Idempotent."""
@@ -136,26 +173,28 @@ class Http2Channel(Protocol):
 
     # -- called by streams, which etcd may have ended ---------------------------
 
-    def send(self, number: int, data: bytes) -> None:
-        """Send a few bytes on the HTTP/2 stream with this number."""
-        with suppress(ProtocolError):
-            self._state.send_data(number, data)
-        self._flush()
+    def send(self, number: int, data: bytes, flags: int) -> None:
+        """
+        Send a few bytes on the HTTP/2 stream with this number.
+
+        They never wait for a window: a server that works renews it long before its end.
+        """
+        self._may_send_bytes -= len(data)
+        if self._may_send_bytes < 0:
+            self.abort("HTTP/2: etcd does not read the requests")
+        self._write(frame(frames.DATA, flags, number, data))
 
     def allow(self, number: int, size_bytes: int) -> None:
         """
         Let etcd send ``size_bytes`` more bytes on the HTTP/2 stream with this number.
         """
-        with suppress(ProtocolError, KeyError):
-            self._state.increment_flow_control_window(size_bytes, number)
-        self._flush()
+        self._write(frame(frames.WINDOW_UPDATE, 0, number, size_bytes.to_bytes(4)))
 
     def reset(self, number: int) -> None:
-        """Cancel the HTTP/2 stream with this number."""
-        if self._streams.pop(number, None) is not None:
-            with suppress(ProtocolError):
-                self._state.reset_stream(number, ErrorCodes.CANCEL)
-            self._flush()
+        """Cancel the HTTP/2 stream with this number, unless it has ended."""
+        stream = self._streams.pop(number, None)
+        if stream is not None and (stream.is_sending or stream.is_receiving):
+            self._write(frame(frames.RST_STREAM, 0, number, frames.CANCEL))
 
     async def wait(self, waiter: Deferred[None]) -> None:
         """
@@ -168,20 +207,27 @@ class Http2Channel(Protocol):
 
     # -- called by Twisted ------------------------------------------------------
 
+    def connectionMade(self) -> None:
+        """Start HTTP/2."""
+        settings = frames.SETTING.pack(frames.ENABLE_PUSH, 0)
+        settings += frames.SETTING.pack(frames.INITIAL_WINDOW_SIZE, WINDOW_BYTES)
+        self._write(frames.PREFACE + frame(frames.SETTINGS, 0, 0, settings))
+
     def dataReceived(self, data: bytes) -> None:
         """Decode HTTP/2 frames, and pass each stream its data and its status."""
+        if self.error is not None:
+            return
         try:
-            for event in self._state.receive_data(data):
-                if isinstance(event, events.ConnectionTerminated):
-                    self.abort("etcd has closed the connection")
-                elif stream := self._streams.get(getattr(event, "stream_id", 0)):
-                    stream.take(event)
-            used = _CONNECTION_WINDOW_BYTES - self._state.inbound_flow_control_window
-            if used > WINDOW_BYTES:
-                self._state.increment_flow_control_window(used)
-        except ProtocolError as error:
+            for kind, flags, number, body in self._reader.feed(data):
+                if number:
+                    self._take_for_stream(kind, flags, number, body)
+                else:
+                    self._take_for_connection(kind, flags, body)
+        except (InvalidFrame, HPACKError, struct.error) as error:
             self.abort(f"HTTP/2: {error}")
-        self._flush()
+        if self._may_receive_bytes < _CONNECTION_WINDOW_BYTES // 2:
+            self.allow(0, _CONNECTION_WINDOW_BYTES - self._may_receive_bytes)
+            self._may_receive_bytes = _CONNECTION_WINDOW_BYTES
         self._wake_readers()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
@@ -189,9 +235,36 @@ class Http2Channel(Protocol):
         assert reason.value is not None
         self.abort(error_text(reason.value))
 
-    def _flush(self) -> None:
+    def _take_for_connection(self, kind: int, flags: int, body: bytes) -> None:
+        if kind == frames.WINDOW_UPDATE:
+            self._may_send_bytes += int.from_bytes(body)
+        elif kind == frames.PING and not flags & frames.ACK:
+            self._write(frame(kind, frames.ACK, 0, body))
+        elif kind == frames.SETTINGS and not flags & frames.ACK:
+            settings = dict(frames.SETTING.iter_unpack(body))
+            limit = settings.get(frames.MAX_CONCURRENT_STREAMS, self._max_streams)
+            self._max_streams = limit
+            self._write(frame(kind, frames.ACK, 0, b""))
+        elif kind == frames.GOAWAY:
+            self.abort("etcd has closed the connection")
+
+    def _take_for_stream(self, kind: int, flags: int, number: int, body: bytes) -> None:
+        # The frames of a cancelled stream still change the state of the connection.
+        stream = self._streams.get(number)
+        if kind == frames.DATA:
+            self._may_receive_bytes -= len(body)
+            if stream is not None:
+                stream.take_data(flags, body)
+        elif kind == frames.HEADERS:
+            headers = self._decoder.decode(body, raw=True)
+            if stream is not None:
+                stream.take_headers(flags, dict(headers))
+        elif kind == frames.RST_STREAM and stream is not None:
+            stream.is_sending = stream.is_receiving = False
+
+    def _write(self, data: bytes) -> None:
         if self.error is None:
-            self.transport.write(self._state.data_to_send())
+            self.transport.write(data)
 
     def _wake_readers(self) -> None:
         for stream in tuple(self._streams.values()):
@@ -206,56 +279,90 @@ class Http2Stream:
     _number: int
     _received: bytearray = field(factory=bytearray, init=False)
     _read_bytes: int = field(default=0, init=False)
-    _error: EtcdError | None = field(default=None, init=False)
+    is_sending: bool = field(default=True, init=False)
+    is_receiving: bool = field(default=True, init=False)
+    _headers: dict[bytes, bytes] = field(factory=dict, init=False)
+    _wanted_bytes: int = field(default=0, init=False)
     _waiter: Deferred[None] | None = field(default=None, init=False)
 
-    def send(self, message: bytes) -> None:
-        """Send a small gRPC message on this stream."""
-        self.channel.send(self._number, _PREFIX.pack(False, len(message)) + message)
+    def send(self, message: bytes, flags: int = 0) -> None:
+        """Send a small gRPC message on this stream, unless etcd has reset it."""
+        if self.is_sending:
+            self.is_sending = not flags & frames.END_STREAM
+            data = _PREFIX.pack(False, len(message)) + message
+            self.channel.send(self._number, data, flags)
 
     async def next_message(self) -> int:
         """
         Wait until the stream's next gRPC message begins, and return its size in bytes.
         """
         _compressed, length = _PREFIX.unpack(await self.read(_PREFIX.size))
+        self.channel.is_proven = True
         return int(length)
+
+    def only_message(self) -> bytes | None:
+        """The reply to a call; None unless the call has succeeded with exactly one."""
+        message = bytes(self._received[_PREFIX.size :])
+        is_whole = self._received.startswith(_PREFIX.pack(False, len(message)))
+        has_succeeded = self._headers.get(b"grpc-status") == b"0"
+        return message if is_whole and has_succeeded else None
 
     async def read(self, size_bytes: int) -> bytes:
         """
         Read exactly ``size_bytes`` of a gRPC message: 1 to half of `WINDOW_BYTES`.
         """
         while len(self._received) < size_bytes:
-            if error := self._error or self.channel.error:
+            if error := self._error():
                 raise error
-            self._waiter = Deferred()
-            await self.channel.wait(self._waiter)
+            await self.channel.wait(self.until_received(size_bytes))
         piece = bytes(self._received[:size_bytes])
         del self._received[:size_bytes]
-        self._read_bytes += size_bytes
-        if self._read_bytes >= WINDOW_BYTES // 2:
-            self.channel.allow(self._number, self._read_bytes)
-            self._read_bytes = 0
+        self._renew_window(size_bytes)
         return piece
 
     def close(self) -> None:
         """End this stream's gRPC call. Idempotent."""
         self.channel.reset(self._number)
 
-    def take(self, event: events.Event) -> None:
-        """Handle an HTTP/2 event of this stream: data, a gRPC status, or its end."""
-        endpoint = str(self.channel.address)
-        match event:
-            case events.DataReceived():
-                self._received += event.data
-            case events.ResponseReceived() | events.TrailersReceived():
-                headers = dict(event.headers)
-                if code := _CODES.get(headers.get(b"grpc-status", b"")):
-                    details = unquote(headers.get(b"grpc-message", b""))
-                    self._error = error_of(endpoint, code, details)
-            case events.StreamEnded() | events.StreamReset() if self._error is None:
-                self._error = EtcdUnavailable(endpoint, "etcd has ended the stream")
+    def until_received(self, size_bytes: int) -> Deferred[None]:
+        """Wait until so many bytes are unread, or until no more can arrive."""
+        self._wanted_bytes = size_bytes
+        self._waiter = Deferred()
+        self.wake()
+        return self._waiter
+
+    def take_data(self, flags: int, body: bytes) -> None:
+        """Keep the content of a frame for the reader. Raises `InvalidFrame`."""
+        data = frames.without_padding(flags, body)
+        if not self.is_receiving or len(self._received) + len(data) > WINDOW_BYTES:
+            raise InvalidFrame("more data has arrived than was allowed")
+        self._received += data
+        self._renew_window(len(body) - len(data))
+        self.is_receiving = not flags & frames.END_STREAM
+
+    def take_headers(self, flags: int, headers: dict[bytes, bytes]) -> None:
+        """Keep the latest headers: the last ones have the gRPC status."""
+        self._headers = headers
+        self.is_receiving &= not flags & frames.END_STREAM
 
     def wake(self) -> None:
-        """Wake the reader that waits for this stream's data, if there is one."""
-        if self._waiter is not None and not self._waiter.called:
+        """Wake this stream's reader, if its wait is over."""
+        has_ended = not self.is_receiving or self.channel.error is not None
+        is_over = has_ended or len(self._received) >= self._wanted_bytes
+        if is_over and self._waiter is not None and not self._waiter.called:
             self._waiter.callback(None)
+
+    def _renew_window(self, size_bytes: int) -> None:
+        self._read_bytes += size_bytes
+        if self._read_bytes >= WINDOW_BYTES // 2 and self.is_receiving:
+            self.channel.allow(self._number, self._read_bytes)
+            self._read_bytes = 0
+
+    def _error(self) -> EtcdError | None:
+        if self.is_receiving:
+            return self.channel.error
+        endpoint = str(self.channel.address)
+        if code := _CODES.get(self._headers.get(b"grpc-status", b"")):
+            details = unquote(self._headers.get(b"grpc-message", b""))
+            return error_of(endpoint, code, details)
+        return EtcdUnavailable(endpoint, "etcd has ended the stream")

@@ -58,6 +58,7 @@ class Header:
     """Says which cluster answers."""
 
     cluster_id: int
+    member_id: int = 1
 
 
 @frozen

@@ -140,6 +140,37 @@ class PlainContract(ClientTestCase, EtcdClientContract):
         self.assertEqual(reached, last)
         self.assertTrue([value for key, value, _ in rows if key == b"parts"] == values)
 
+    @driven
+    async def test_changes_of_each_kind(self) -> None:
+        """A delete has only its key, and the leases of later puts are left out."""
+        leases = [await self.client.grant_lease(600) for _ in range(2)]
+        first, parts = await self.client.put(b"kinds", b"1", None), []
+        await self.client.put(b"kinds", b"2", leases[0])
+        await self.client.delete(b"kinds", None)
+        await self.client.put(b"kinds", b"3", leases[1])
+        await self.client.changes(first, first + 2, partial(execute, parts.append))
+        for lease in leases:
+            await self.client.revoke_lease(lease)
+        *puts, delete = [change for part in parts for change in part.changes]
+        self.assertEqual([split_row(put.row)[1] for put in puts], [b"1", b"2"])
+        self.assertEqual(delete, (first + 2, True, b"\x0a\x05kinds"))
+        self.assertEqual([part.leases for part in parts], [{leases[0]}])
+
+    @driven
+    async def test_reads_beside_the_watch(self) -> None:
+        """After a watch, small reads need no call of gRPC, however many they are."""
+        revision = await self.client.put(b"beside", b"", None)
+        await self.client.changes(revision, revision, succeed)
+        patch = self.patch(GrpcChannel, "call", lambda *_: self.fail("gRPC was called"))
+        for _ in range(80):  # more than the first window of a connection
+            self.assertIsNone(await self.client.get(b"/.e2d/" + bytes(1000)))
+        self.assertGreaterEqual((await self.client.status()).revision, revision)
+        self.assertEqual(len(await self.client.members()), 1)
+        self.assertEqual(await self.client.granted_ttl(12345), 0)
+        patch.restore()
+        code, _ = await self.refusal_of(self.client.has_history(revision + 1000))
+        self.assertEqual(code, "OUT_OF_RANGE")
+
 
 class TLSContract(PlainContract):
     """The contract, both sides with certificates."""

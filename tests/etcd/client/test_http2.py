@@ -1,0 +1,246 @@
+"""E2d's HTTP/2 against a server of the library h2, which checks what it receives."""
+
+from __future__ import annotations
+
+from typing import Any, cast
+
+from h2.config import H2Configuration
+from h2.connection import H2Connection
+from h2.events import PingAckReceived, RequestReceived
+from h2.settings import SettingCodes
+from hypothesis import given
+from hypothesis import strategies as st
+
+from twisted.internet.defer import Deferred, ensureDeferred
+from twisted.internet.testing import StringTransport
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.etcd.client import frames
+from e2d.etcd.client.http2 import WINDOW_BYTES, Http2Channel, Http2Stream
+from e2d.interfaces import EtcdDenied, EtcdUnavailable
+from e2d.model import Address
+from e2d.rpc import methods
+from e2d.rpc.messages import message_class
+from simulation.network.reactor import MemoryDaemonReactor
+from tests.etcd.client.test_connection import AtOnce, SilentChannel, SilentConnection
+
+ADDRESS = Address("127.0.0.1", 2379)
+OK = [(":status", "200")]
+
+
+class ServerCase(SynchronousTestCase):
+    """A server in memory."""
+
+    def serve(self, channel: Http2Channel) -> None:
+        """Connect a channel to a new server."""
+        self.channel = channel
+        self.server = H2Connection(H2Configuration(client_side=False))
+        self.server.initiate_connection()
+        channel.makeConnection(StringTransport())
+        self.exchange()
+
+    def exchange(self, piece_bytes: int = 65536) -> list[Any]:
+        """Deliver the server's bytes, then the client's; return the server's events."""
+        data = self.server.data_to_send()
+        for start in range(0, len(data), piece_bytes):
+            self.channel.dataReceived(data[start : start + piece_bytes])
+        sent = self.channel.transport.value()
+        self.channel.transport.clear()
+        return self.server.receive_data(sent)
+
+
+class StreamTests(ServerCase):
+    """`Http2Channel` and `Http2Stream`."""
+
+    def setUp(self) -> None:
+        """Given the open stream 1."""
+        self.serve(Http2Channel(MemoryDaemonReactor(), ADDRESS, None, 60))
+        self.stream = self.open()
+        self.server.send_headers(1, OK)
+
+    def open(self) -> Http2Stream:
+        """Open the next stream."""
+        stream = self.channel.open(methods.WATCH, ())
+        self.exchange()
+        return stream
+
+    def test_padding_and_pieces(self) -> None:
+        """Frames may be padded, and cut anywhere."""
+        self.server.send_data(1, b"abc", pad_length=7)
+        self.server.send_data(1, b"def")
+        self.exchange(piece_bytes=1)
+        self.assertEqual(self.successResultOf(self.stream.read(6)), b"abcdef")
+
+    def test_long_headers(self) -> None:
+        """Headers may take several frames, in both directions."""
+        stream = self.channel.open(methods.WATCH, (("token", "x" * 40_000),))
+        (request,) = (e for e in self.exchange() if isinstance(e, RequestReceived))
+        self.assertIn((b"token", b"x" * 40_000), request.headers)
+        status = [("grpc-status", "7"), ("grpc-message", "permission%20denied")]
+        self.server.send_headers(3, [*OK, ("x", "~" * 11_000), *status], True)
+        self.exchange()
+        self.failureResultOf(stream.read(1), EtcdDenied)
+
+    def test_headers_of_a_cancelled_stream(self) -> None:
+        """Later headers may refer to those that nobody has waited for."""
+        status = [("grpc-status", "7"), ("grpc-message", "permission denied")]
+        other = self.open()
+        self.server.send_headers(1, status, True)
+        self.server.send_headers(3, OK + status, True)
+        self.stream.close()
+        self.exchange()
+        self.failureResultOf(other.read(1), EtcdDenied)
+
+    def test_window(self) -> None:
+        """Only reading lets the server send more than one window."""
+        for _ in range(32):
+            self.server.send_data(1, bytes(WINDOW_BYTES // 32))
+        self.exchange()
+        self.assertEqual(self.server.local_flow_control_window(1), 0)
+        self.successResultOf(self.stream.read(WINDOW_BYTES // 2))
+        self.exchange()
+        self.assertEqual(self.server.local_flow_control_window(1), WINDOW_BYTES // 2)
+
+    def test_window_is_enforced(self) -> None:
+        """A server that sends more loses the connection."""
+        self.channel.dataReceived(frames.frame(frames.DATA, 0, 1, bytes(16384)) * 33)
+        self.assertIn("allowed", str(self.channel.error))
+
+    def test_ping(self) -> None:
+        """A ping is answered."""
+        self.server.ping(b"12345678")
+        self.assertIsInstance(self.exchange()[-1], PingAckReceived)
+
+    def test_reset(self) -> None:
+        """A reset wakes the reader, and leaves the connection open."""
+        reading = ensureDeferred(self.stream.read(1))
+        self.server.reset_stream(1)
+        self.exchange()
+        self.failureResultOf(reading, EtcdUnavailable)
+        self.assertIsNone(self.channel.error)
+
+    def test_other_protocol(self) -> None:
+        """An answer in HTTP/1.1 is an error at once."""
+        self.channel.dataReceived(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+        self.failureResultOf(self.stream.read(1), EtcdUnavailable)
+
+    @given(
+        st.lists(
+            st.tuples(
+                st.integers(0, 10), st.integers(0, 63), st.integers(0, 2), st.binary()
+            )
+        )
+    )
+    def test_any_frames(self, received: list[tuple[int, int, int, bytes]]) -> None:
+        """No frame raises an exception, or leaves a broken connection open."""
+        self.setUp()
+        for parts in received:
+            self.channel.dataReceived(frames.frame(*parts))
+        self.assertEqual(bool(self.channel.error), self.channel.transport.disconnected)
+
+
+class ConnectedChannel(SilentChannel):
+    """A fake of `GrpcChannel` that can lose its connection."""
+
+    is_lost = False
+
+    def has_lost_connection(self) -> bool:
+        """As the test says."""
+        return self.is_lost
+
+
+def status_from(member_id: int, version: str) -> methods.Reply:
+    """A member's reply."""
+    header = {"cluster_id": 1, "member_id": member_id}
+    return message_class("StatusResponse")(header=header, version=version)
+
+
+class SmallReadTests(ServerCase):
+    """Note [Reads beside the watch]."""
+
+    def setUp(self) -> None:
+        """Given that member 1 has answered a call of gRPC, and a watch."""
+
+        async def connect(channel: Http2Channel) -> None:
+            self.serve(channel)
+
+        self.patch(Http2Channel, "connect", connect)
+        self.reactor = MemoryDaemonReactor()
+        self.connection = SilentConnection(self.reactor, cast("Any", AtOnce()), ADDRESS)
+        self.connection.channel = self.grpc = ConnectedChannel()
+        self.assert_uses_grpc(self.ask())
+        watch = self.successResultOf(self.connection.open_http2(methods.WATCH))
+        self.answer(stream=1)
+        self.successResultOf(watch.next_message())
+
+    def ask(self) -> Deferred[Any]:
+        """Ask for the status."""
+        return ensureDeferred(self.connection.call(methods.STATUS, {}))
+
+    def answer(self, stream: int = 3, member_id: int = 1, status: str = "0") -> None:
+        """Answer on the watch's connection."""
+        message = status_from(member_id, "beside").SerializeToString()
+        self.exchange()
+        self.server.send_headers(stream, OK)
+        self.server.send_data(stream, len(message).to_bytes(5) + message)
+        self.server.send_headers(stream, [("grpc-status", status)], True)
+        self.exchange()
+
+    def assert_uses_grpc(self, call: Deferred[Any]) -> None:
+        """The call returns what gRPC answers."""
+        _, settled = self.grpc.calls.pop()
+        settled(None, "", status_from(1, "grpc"))
+        self.reactor.advance(0)
+        self.assertEqual(self.successResultOf(call).version, "grpc")
+
+    def test_read(self) -> None:
+        """A small read needs no call of gRPC."""
+        call = self.ask()
+        self.answer()
+        self.assertEqual(self.successResultOf(call).version, "beside")
+
+    def test_write(self) -> None:
+        """A write, which must not be repeated, does."""
+        call = self.connection.call(methods.PUT, {"key": b"/.e2d/clock"})
+        self.assert_uses_grpc(ensureDeferred(call))
+
+    def test_other_member(self) -> None:
+        """The reply of another member does not count."""
+        call = self.ask()
+        self.answer(member_id=2)
+        self.assert_uses_grpc(call)
+        self.assert_uses_grpc(self.ask())
+
+    def test_error_after_the_reply(self) -> None:
+        """Nor does the reply of a call that has failed."""
+        call = self.ask()
+        self.answer(status="13")
+        self.assert_uses_grpc(call)
+
+    def test_grpc_is_not_connected(self) -> None:
+        """A read finds out which member gRPC reaches next."""
+        self.grpc.is_lost = True
+        self.assert_uses_grpc(self.ask())
+
+    def test_few_streams(self) -> None:
+        """Scarce streams are left to watches."""
+        self.server.update_settings({SettingCodes.MAX_CONCURRENT_STREAMS: 10})
+        self.exchange()
+        self.assert_uses_grpc(self.ask())
+
+    def test_silence(self) -> None:
+        """A silent connection fails only one read."""
+        call = self.ask()
+        self.reactor.advance(5)
+        self.failureResultOf(call, EtcdUnavailable)
+        self.assert_uses_grpc(self.ask())
+
+    def test_one_time_limit(self) -> None:
+        """A read that is repeated gets no more time."""
+        call = self.ask()
+        self.reactor.advance(4)
+        self.server.close_connection()
+        self.channel.dataReceived(self.server.data_to_send())
+        self.assertEqual(len(self.grpc.calls), 1)
+        self.reactor.advance(1)
+        self.failureResultOf(call, EtcdUnavailable)
