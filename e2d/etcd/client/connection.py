@@ -344,7 +344,7 @@ class Connection:
     ) -> Reply:
         try:
             left = seconds
-            if (http2 := self._watch_channel()) and _is_small_read(method, fields):
+            if (http2 := self.watch_channel()) and _is_small_read(method, fields):
                 deadline = self._reactor.seconds() + seconds
                 reply = await http2.call(method, fields, seconds, metadata)
                 if reply is not None and _sender(reply) == self._last_sender:
@@ -356,7 +356,7 @@ class Connection:
             reason = f"no answer within {seconds:g} s"
             raise EtcdUnavailable(self.current_endpoint, reason) from None
 
-    def _watch_channel(self) -> Http2Channel | None:
+    def watch_channel(self) -> Http2Channel | None:
         """The connection for Note [Reads beside the watch], if it can be used now."""
         http2 = self._http2
         if http2 is None or not http2.is_proven or self._channel is None:

@@ -30,7 +30,12 @@ from e2d.etcd.client.connection import (
     no_redirect,
 )
 from e2d.etcd.client.errors import NoMetrics
-from e2d.etcd.client.metrics import Gauge, NamedMetrics, read_metrics
+from e2d.etcd.client.metrics import (
+    METRICS_TIMEOUT_SECONDS,
+    Gauge,
+    NamedMetrics,
+    read_metrics,
+)
 from e2d.etcd.client.session import ClusterSessions, Login
 from e2d.etcd.client.tls import ClientTLS
 from e2d.etcd.client.translation import (
@@ -69,8 +74,11 @@ from e2d.model.etcd import parse_line
 from e2d.rpc import methods
 from e2d.rpc.errors import is_compacted
 from e2d.rpc.methods import Fields, Method, Reply
+from e2d.support.deadlines import TimedOut
 
 _MAX_PAGE = 10_000
+
+_AUTH_REVISION = b"etcd_debugging_auth_revision"
 
 
 @frozen
@@ -224,8 +232,13 @@ class EtcdClient:
 
         See Note [Revision of users and roles] of `e2d.etcd.client.metrics`.
         """
-        with suppress(EtcdUnavailable, EtcdRefused):
-            revision = await self.gauge(b"etcd_debugging_auth_revision")
+        with suppress(EtcdUnavailable, EtcdRefused, TimedOut):
+            if http2 := self._connection.watch_channel():
+                gauge = Gauge((_AUTH_REVISION,))
+                gauge.feed(await http2.start_of_metrics(METRICS_TIMEOUT_SECONDS))
+                if gauge.has_all():
+                    return int(gauge.values[_AUTH_REVISION.decode()])
+            revision = await self.gauge(_AUTH_REVISION)
             return await self._auth_revision_by_raft() if revision is None else revision
         return None
 

@@ -61,15 +61,16 @@ def header_block(headers: Sequence[tuple[str, str]]) -> bytes:
     return encoder.encode([(*header, True) for header in headers], huffman=False)
 
 
-def header_frames(stream: int, block: bytes) -> bytes:
+def header_frames(flags: int, stream: int, block: bytes) -> bytes:
     """Encode the frames that open a stream with a `header_block`."""
     frames = b""
-    for start in range(0, len(block), _MAX_BODY_BYTES):
-        end = start + _MAX_BODY_BYTES
-        kind = _CONTINUATION if start else HEADERS
-        flags = _END_HEADERS if end >= len(block) else 0
-        frames += frame(kind, flags, stream, block[start:end])
-    return frames
+    kind = HEADERS
+    while len(block) > _MAX_BODY_BYTES:
+        frames += frame(kind, flags, stream, block[:_MAX_BODY_BYTES])
+        block = block[_MAX_BODY_BYTES:]
+        kind = _CONTINUATION
+        flags = 0
+    return frames + frame(kind, flags | _END_HEADERS, stream, block)
 
 
 @define(eq=False, repr=False)

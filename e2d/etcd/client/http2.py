@@ -10,7 +10,7 @@ Importing this module loads an HTTP client, so it is done late, and in a thread.
 from __future__ import annotations
 
 import struct
-from contextlib import closing
+from contextlib import suppress
 from functools import lru_cache
 from typing import Any
 from urllib.parse import unquote
@@ -35,10 +35,17 @@ from e2d.model import Address
 from e2d.rpc.messages import message_class
 from e2d.rpc.methods import Fields, Metadata, Method, Reply
 from e2d.support.connections import REQUEST_ERRORS, error_text, is_cancellation
-from e2d.support.deadlines import calling_later, within
+from e2d.support.deadlines import TimedOut, calling_later, within
 
 WINDOW_BYTES = 512 * 1024
 """The flow-control window of an HTTP/2 stream: the unread bytes that it may hold."""
+
+_FIRST_BYTES = 2048
+"""
+The window with which a stream begins, and so the part of the metrics that is sent.
+
+They are sorted by name, and the revision of users is in the first kilobyte.
+"""
 
 _CONNECTION_WINDOW_BYTES = 1 << 30
 """
@@ -87,6 +94,7 @@ class Http2Channel(Protocol):
         self._reader = FrameReader()
         self._decoder = Decoder()
         self._headers = lru_cache(_CACHED_HEADERS)(frames.header_block)
+        self._serves_metrics = tls is not None
         self._next_number = 1
         self._max_streams = frames.MAX_STREAM
         self._may_send_bytes = self._may_receive_bytes = frames.FIRST_WINDOW_BYTES
@@ -115,23 +123,9 @@ class Http2Channel(Protocol):
 
         :raises EtcdUnavailable: the connection takes no further stream.
         """
-        headers = (
-            (":method", "POST"),
-            (":scheme", "http" if self._options is None else "https"),
-            (":authority", str(self.address)),
-            (":path", method.path),
-            ("content-type", "application/grpc"),
-            ("te", "trailers"),
-            *metadata,
-        )
-        number = self._next_number
-        if number > frames.MAX_STREAM or self.is_full():
-            self.abort("HTTP/2: the connection takes no further stream")
-        if self.error is not None:
-            raise self.error
-        self._next_number += 2
-        self._write(frames.header_frames(number, self._headers(headers)))
-        stream = self._streams[number] = Http2Stream(self, number)
+        headers = ("content-type", "application/grpc"), ("te", "trailers"), *metadata
+        stream = self._request("POST", method.path, headers)
+        self.allow(stream.number, WINDOW_BYTES - _FIRST_BYTES)
         return stream
 
     async def call(
@@ -143,22 +137,69 @@ class Http2Channel(Protocol):
         :raises TimedOut: there was no answer within ``seconds``.
         """
         request = message_class(method.request)(**fields).SerializeToString()
-        is_crowded = len(self._streams) + _SPARE_STREAMS >= self._max_streams
-        if is_crowded or len(request) > _MAX_REQUEST_BYTES:
+        if self._is_crowded() or len(request) > _MAX_REQUEST_BYTES:
             return None
-        reply = None
-        try:
-            with closing(self.open(method, metadata)) as stream:
-                stream.send(request, frames.END_STREAM)
-                answered = stream.until_received(WINDOW_BYTES // 2)
-                await within(self._reactor, seconds, answered)
+        with suppress(EtcdUnavailable, DecodeError):
+            stream = self.open(method, metadata)
+            stream.send(request, frames.END_STREAM)
+            await self._finish(stream, WINDOW_BYTES // 2, seconds)
             if (message := stream.only_message()) is not None:
-                reply = message_class(method.response).FromString(message)
-        except (EtcdUnavailable, DecodeError):
-            return None
+                return message_class(method.response).FromString(message)
+        return None
+
+    async def start_of_metrics(self, seconds: float) -> bytes:
+        """
+        Try to get the first bytes of ``/metrics``; return none if that fails.
+
+        With TLS, etcd serves gRPC and HTTP on one connection (``grpcHandlerFunc`` in
+        its ``embed/serve.go``). That saves the handshake of a new one.
+
+        :raises TimedOut: there was no answer within ``seconds``.
+        """
+        if not self._serves_metrics or self._is_crowded():
+            return b""
+        with suppress(EtcdUnavailable):
+            stream = self._request("GET", "/metrics", (), frames.END_STREAM)
+            await self._finish(stream, _FIRST_BYTES, seconds)
+            is_found = stream.headers.get(b":status") == b"200"
+            self._serves_metrics = is_found and b"grpc-status" not in stream.headers
+            if self._serves_metrics:
+                return await stream.read(_FIRST_BYTES)
+        return b""
+
+    async def _finish(self, stream: Http2Stream, limit: int, seconds: float) -> None:
+        """Wait for the end of an answer or ``limit`` bytes, and close the stream."""
+        try:
+            await within(self._reactor, seconds, stream.until_received(limit))
+        except (TimedOut, CancelledError):
+            self.is_proven = False
+            raise
         finally:
-            self.is_proven &= reply is not None
-        return reply
+            stream.close()
+
+    def _is_crowded(self) -> bool:
+        return len(self._streams) + _SPARE_STREAMS >= self._max_streams
+
+    def _request(
+        self, verb: str, path: str, more: Metadata, flags: int = 0
+    ) -> Http2Stream:
+        headers = (
+            (":method", verb),
+            (":scheme", "http" if self._options is None else "https"),
+            (":authority", str(self.address)),
+            (":path", path),
+            *more,
+        )
+        number = self._next_number
+        if number > frames.MAX_STREAM or self.is_full():
+            self.abort("HTTP/2: the connection takes no further stream")
+        if self.error is not None:
+            raise self.error
+        self._next_number += 2
+        self._write(frames.header_frames(flags, number, self._headers(headers)))
+        stream = self._streams[number] = Http2Stream(self, number)
+        stream.is_sending = not flags & frames.END_STREAM
+        return stream
 
     def is_full(self) -> bool:
         """Whether the connection has reached etcd's ``--max-concurrent-streams``."""
@@ -210,7 +251,7 @@ class Http2Channel(Protocol):
     def connectionMade(self) -> None:
         """Start HTTP/2."""
         settings = frames.SETTING.pack(frames.ENABLE_PUSH, 0)
-        settings += frames.SETTING.pack(frames.INITIAL_WINDOW_SIZE, WINDOW_BYTES)
+        settings += frames.SETTING.pack(frames.INITIAL_WINDOW_SIZE, _FIRST_BYTES)
         self._write(frames.PREFACE + frame(frames.SETTINGS, 0, 0, settings))
 
     def dataReceived(self, data: bytes) -> None:
@@ -276,12 +317,12 @@ class Http2Stream:
     """The HTTP/2 stream of one gRPC call. A read raises `EtcdError` after its end."""
 
     channel: Http2Channel
-    _number: int
+    number: int
     _received: bytearray = field(factory=bytearray, init=False)
     _read_bytes: int = field(default=0, init=False)
     is_sending: bool = field(default=True, init=False)
     is_receiving: bool = field(default=True, init=False)
-    _headers: dict[bytes, bytes] = field(factory=dict, init=False)
+    headers: dict[bytes, bytes] = field(factory=dict, init=False)
     _wanted_bytes: int = field(default=0, init=False)
     _waiter: Deferred[None] | None = field(default=None, init=False)
 
@@ -290,7 +331,7 @@ class Http2Stream:
         if self.is_sending:
             self.is_sending = not flags & frames.END_STREAM
             data = _PREFIX.pack(False, len(message)) + message
-            self.channel.send(self._number, data, flags)
+            self.channel.send(self.number, data, flags)
 
     async def next_message(self) -> int:
         """
@@ -304,7 +345,7 @@ class Http2Stream:
         """The reply to a call; None unless the call has succeeded with exactly one."""
         message = bytes(self._received[_PREFIX.size :])
         is_whole = self._received.startswith(_PREFIX.pack(False, len(message)))
-        has_succeeded = self._headers.get(b"grpc-status") == b"0"
+        has_succeeded = self.headers.get(b"grpc-status") == b"0"
         return message if is_whole and has_succeeded else None
 
     async def read(self, size_bytes: int) -> bytes:
@@ -322,7 +363,7 @@ class Http2Stream:
 
     def close(self) -> None:
         """End this stream's gRPC call. Idempotent."""
-        self.channel.reset(self._number)
+        self.channel.reset(self.number)
 
     def until_received(self, size_bytes: int) -> Deferred[None]:
         """Wait until so many bytes are unread, or until no more can arrive."""
@@ -342,7 +383,7 @@ class Http2Stream:
 
     def take_headers(self, flags: int, headers: dict[bytes, bytes]) -> None:
         """Keep the latest headers: the last ones have the gRPC status."""
-        self._headers = headers
+        self.headers = headers
         self.is_receiving &= not flags & frames.END_STREAM
 
     def wake(self) -> None:
@@ -355,14 +396,14 @@ class Http2Stream:
     def _renew_window(self, size_bytes: int) -> None:
         self._read_bytes += size_bytes
         if self._read_bytes >= WINDOW_BYTES // 2 and self.is_receiving:
-            self.channel.allow(self._number, self._read_bytes)
+            self.channel.allow(self.number, self._read_bytes)
             self._read_bytes = 0
 
     def _error(self) -> EtcdError | None:
         if self.is_receiving:
             return self.channel.error
         endpoint = str(self.channel.address)
-        if code := _CODES.get(self._headers.get(b"grpc-status", b"")):
-            details = unquote(self._headers.get(b"grpc-message", b""))
+        if code := _CODES.get(self.headers.get(b"grpc-status", b"")):
+            details = unquote(self.headers.get(b"grpc-message", b""))
             return error_of(endpoint, code, details)
         return EtcdUnavailable(endpoint, "etcd has ended the stream")

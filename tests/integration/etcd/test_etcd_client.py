@@ -215,6 +215,17 @@ class AuthContract(PlainContract):
             await nobody.changes(1, 1, self.fail)
 
     @driven
+    async def test_users_beside_the_watch(self) -> None:
+        """After a watch, a change of roles is seen without a new connection."""
+        before = await self.client.auth_revision()
+        revision = await self.client.put(b"beside", b"", None)
+        await self.client.changes(revision, revision, succeed)
+        self.patch(EtcdClient, "gauge", lambda *_: self.fail("it has connected"))
+        self.assertEqual(await self.client.auth_revision(), before)
+        _with_auth(self.line).etcdctl("role", "add", "beside")
+        self.assertEqual(await self.client.auth_revision(), before + 1)
+
+    @driven
     async def test_expired_token_is_renewed(self) -> None:
         """A token that the member has forgotten costs no failed call."""
         await self.client.put(b"token", b"1", None)
