@@ -136,6 +136,20 @@ class RememberingTests(RequestCase):
         self.assertEqual(calls["read"], calls["complete"])
         self.assertEqual(self.log.restorable(), self.revision)
 
+    def test_copy(self) -> None:
+        """The copy downloads only what has changed, and leaves the rest to a merge."""
+        node = self.remembering()
+        copy = node.shared_with(self.store, at_once)
+        result(node.write("same", b"old"))
+        result(node.write("changed", b"old"))
+        self.store.content["changed"] = b"new"
+        result(copy.objects_after("", 1000))
+        self.store.calls.clear()
+        self.assertEqual(result(read_document(copy, "same")), b"old")
+        self.assertEqual(result(read_document(node, "same")), b"old")
+        self.assertEqual(result(read_document(copy, "changed")), b"new")
+        self.assertEqual(self.store.calls, ["read"])
+
     def test_limits(self) -> None:
         """Old and large objects are downloaded, and any without a new listing."""
         node = self.remembering()

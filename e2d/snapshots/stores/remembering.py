@@ -12,8 +12,9 @@ from typing import TypeVar
 
 from attrs import define, field
 
-from e2d.interfaces import BlockingReader, ObjectPage
+from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectPage
 from e2d.snapshots.stores.wrappers import LazyStore
+from e2d.support.files import RunInPool
 
 _T = TypeVar("_T")
 
@@ -39,13 +40,24 @@ class _Content:
 class RememberingStore(LazyStore):
     """
     A snapshot store that caches the small objects it writes, since they are read again
-    when the change log's objects are merged into larger ones.
+    when the change log's objects are copied, or merged into larger ones.
 
     Once a listing shows that a cached object's MD5 is unchanged, its next read is
     served from memory. So this class is unfit to check whether a backup can be read.
+
+    :param is_last_reader: whether an object is dropped from the cache once it is read.
     """
 
-    _known: dict[str, _Content] = field(factory=dict, init=False)
+    _known: dict[str, _Content] = field(factory=dict)
+    _is_last_reader: bool = True
+
+    def shared_with(
+        self, store: ISnapshotStore, run_in_pool: RunInPool
+    ) -> RememberingStore:
+        """Let another client of the same store read the cache before a merge."""
+        return RememberingStore(
+            self.url, run_in_pool, lambda: store, self._known, is_last_reader=False
+        )
 
     async def objects_after(self, name: str, limit: int) -> ObjectPage:
         """
@@ -63,7 +75,9 @@ class RememberingStore(LazyStore):
 
     async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
         """Read an object, from the cache if a listing has shown it to be unchanged."""
-        known = self._known.pop(name, None)
+        known = self._known.get(name)
+        if self._is_last_reader:
+            self._known.pop(name, None)
         if known is None or not known.is_listed:
             return await super().read(name, consume)
         return await self._run_in_pool(lambda: consume(BytesIO(known.data)))

@@ -252,7 +252,7 @@ def backup_parts(
         ),
         can_merge=lambda: not (upkeep.denied and duties.takes_snapshots()),
     )
-    return _with_copy(parts, configuration, copy_pool, loop, duties)
+    return _with_copy(parts, configuration, copy_pool, loop, duties, upkeep.parts_store)
 
 
 def _reconnect(*stores: LazyStore | None) -> None:
@@ -274,12 +274,13 @@ def _with_copy(
     pool: StoreThreads,
     loop: ILoop,
     duties: SnapshotDuties,
+    log_store: ISnapshotStore,
 ) -> BackupParts:
     if configuration.snapshot.copy.file is None:
         return parts
     from e2d.tap.backups.copying import make_copy_service
 
-    copy = make_copy_service(configuration, pool, loop, duties)
+    copy = make_copy_service(configuration, pool, loop, duties, log_store)
     threads = ResourceService(pool.threads.start, pool.stop)
     last_run = ResourceService(lambda: None, copy.finish)
     return evolve(parts, services=(threads, last_run, *parts.services, copy), copy=copy)

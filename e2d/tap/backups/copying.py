@@ -7,7 +7,8 @@ from functools import partial
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.backups.snapshots import own_snapshot
 from e2d.config.configuration import Configuration
-from e2d.interfaces import ILoop
+from e2d.interfaces import ILoop, ISnapshotStore
+from e2d.snapshots.stores.remembering import RememberingStore
 from e2d.snapshots.stores.wrappers import RateLimitedUpload
 from e2d.snapshots.writing.copy.run import CopyRun
 from e2d.snapshots.writing.copy.service import CopyService
@@ -37,6 +38,7 @@ def make_copy_service(
     pool: StoreThreads,
     loop: ILoop,
     duties: SnapshotDuties,
+    log_store: ISnapshotStore,
 ) -> CopyService:
     """
     Create the service that copies the backups to a second store.
@@ -45,8 +47,12 @@ def make_copy_service(
         backup.
     :param duties: says whether this node is the one that makes backups, and whether it
         may delete old ones.
+    :param log_store: the store through which this node writes the change log.
     """
     source = make_store(configuration, pool.run, by_ranges=False)
+    cached: ISnapshotStore = source
+    if isinstance(log_store, RememberingStore):
+        cached = log_store.shared_with(source, pool.run)
     target = make_copy_store(configuration, pool.run)
     assert target is not None
     load_library(target.url)
@@ -55,7 +61,7 @@ def make_copy_service(
     async def make_run() -> CopyRun:
         await pool.run(partial(require_apart, configuration, source.url, target.url))
         transfers = Transfers(
-            source=source,
+            source=cached,
             target=target,
             at_once=_CONCURRENT_TRANSFERS,
             reactor=pool.reactor,
