@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from typing import cast
 
-from twisted.internet.defer import CancelledError
+from attrs import frozen
+
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.error import (
     ConnectError,
     ConnectingCancelledError,
@@ -15,6 +17,8 @@ from twisted.internet.error import (
     DNSLookupError,
 )
 from twisted.internet.interfaces import (
+    IOpenSSLClientConnectionCreator,
+    IProtocol,
     IProtocolFactory,
     IStreamClientEndpoint,
     ITCPTransport,
@@ -22,6 +26,7 @@ from twisted.internet.interfaces import (
 from twisted.protocols.policies import ProtocolWrapper, WrappingFactory
 from twisted.web import client
 from twisted.web.http import PotentialDataLoss
+from zope.interface import implementer
 
 _NOT_SENT: type[Exception] = getattr(client, "RequestNotSent", client.ResponseFailed)
 """The error ``RequestNotSent``, which ``twisted.web.client`` does not export."""
@@ -94,6 +99,30 @@ async def connect_limited(
     connection = cast("LimitedConnection", await endpoint.connect(_Factory(factory)))
     connection.limit = limit
     return connection
+
+
+@implementer(IStreamClientEndpoint)
+@frozen(eq=False, repr=False)
+class TLSEndpoint:
+    """
+    Adds TLS to a client endpoint.
+
+    Twisted's ``wrapClientTLS`` refuses that in a daemon that started without OpenSSL.
+    """
+
+    _options: IOpenSSLClientConnectionCreator
+    _endpoint: IStreamClientEndpoint
+
+    def connect(self, protocolFactory: IProtocolFactory) -> Deferred[IProtocol]:
+        """Connect, and begin the handshake. Fires with the factory's own protocol."""
+        from twisted.protocols.tls import TLSMemoryBIOFactory  # noqa: PLC0415 - OpenSSL
+
+        factory = TLSMemoryBIOFactory(
+            self._options, isClient=True, wrappedFactory=protocolFactory
+        )
+        return self._endpoint.connect(factory).addCallback(
+            lambda secured: cast("ProtocolWrapper", secured).wrappedProtocol
+        )
 
 
 def is_cancellation(error: BaseException) -> bool:

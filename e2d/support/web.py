@@ -22,7 +22,7 @@ from OpenSSL.crypto import Error as BadCertificate
 import treq
 from treq.client import HTTPClient
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.endpoints import HostnameEndpoint, wrapClientTLS
+from twisted.internet.endpoints import HostnameEndpoint
 from twisted.internet.interfaces import (
     IOpenSSLClientConnectionCreator,
     IProtocol,
@@ -44,6 +44,7 @@ from e2d.pki.certificates import certificates_in
 from e2d.support.connections import (
     REQUEST_ERRORS,
     LimitedConnection,
+    TLSEndpoint,
     connect_limited,
     error_text,
     is_cancellation,
@@ -171,7 +172,7 @@ class _Endpoint:
             self._servers.reactor, host, self._uri.port
         )
         if self._uri.scheme == b"https":
-            endpoint = wrapClientTLS(await self._servers.tls_options(host), endpoint)
+            endpoint = TLSEndpoint(await self._servers.tls_options(host), endpoint)
         connection = await connect_limited(endpoint, factory, _MAX_CONNECTION_BYTES)
         self._connections.append(connection)
         return connection.wrappedProtocol

@@ -520,10 +520,18 @@ def makeService(options: Options, reactor: IDaemonReactor | None = None) -> ISer
 
     :param reactor: None: the global one.
     """
+    if reactor is None and getattr(options, "parent", None) is not None:
+        _install_small_reactor()  # as twistd's subcommand, e2d is the only service
     daemon = Daemon(reactor or _installed_reactor(), options["config"])
     # twistd adds its own observer later.
     globalLogPublisher.addObserver(cast("ILogObserver", daemon.complete_advice))
     return daemon
+
+
+def _install_small_reactor() -> None:
+    # Any reactor loads OpenSSL, for ``listenSSL`` and ``startTLS``. e2d uses neither,
+    # and saves a tenth of the time until etcd starts.
+    import_without("twisted.internet.reactor", optional="OpenSSL")
 
 
 def _installed_reactor() -> IDaemonReactor:
@@ -569,9 +577,7 @@ def run_foreground(
     :param flags: flags of Go e2d, by name.
     :return: the exit code.
     """
-    # Any reactor loads OpenSSL, for ``listenSSL`` and ``startTLS``. e2d uses neither,
-    # and saves a tenth of the time until etcd starts.
-    import_without("twisted.internet.reactor", optional="OpenSSL")
+    _install_small_reactor()
     reactor = _installed_reactor()
     daemon = Daemon(reactor, config, flags, own_program())
     line = json_line if log_format == "json" else text_line

@@ -18,7 +18,7 @@ from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, coded
 from e2d.tap.feature import Feature
-from e2d.tap.footprint import clean_up_after_start, import_without
+from e2d.tap.footprint import HeapTrimmer, clean_up_after_start, import_without
 
 if TYPE_CHECKING:
     from e2d.api.service import ApiService
@@ -70,6 +70,8 @@ def api_parts(
     if configuration.snapshot.file is None:
         # The API speaks HTTP/1.1. Only backups use h2, and import it in a thread.
         import_without("twisted.web.server", optional="h2")
+    if not _may_use_tls(configuration):
+        import_without("twisted.web.client", optional="OpenSSL")  # 13 MB less
     from e2d.api.service import ApiService
     from e2d.tap.kept_code import KeptCode
 
@@ -78,7 +80,13 @@ def api_parts(
     socket = socket_of(configuration)
     links = link_directories(os.geteuid(), os.environ.get("XDG_RUNTIME_DIR"))
     service = ApiService(reactor, view, commands, address, socket, links, target)
-    return ApiParts([service, KeptCode(reactor)], service)
+    return ApiParts([service, KeptCode(reactor), HeapTrimmer(reactor)], service)
+
+
+def _may_use_tls(configuration: Configuration) -> bool:
+    """Whether a thread may be loading OpenSSL, or a plugin may need Twisted's HTTPS."""
+    has_store = configuration.snapshot.file is not None
+    return configuration.tls or has_store or configuration.discovery.is_asked
 
 
 def _commands_of(

@@ -22,6 +22,18 @@ from importlib import import_module
 from types import ModuleType
 from typing import cast
 
+from attrs import define, field
+
+from twisted.application.service import Service
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from e2d.support.deadlines import cancel_timer
+
+TRIM_SECONDS = 15.0
+"""The seconds between two returns of freed memory to the system."""
+
+_C_LIBRARY = ctypes.CDLL(None)
+
 _M_ARENA_MAX = -8
 """
 The ``mallopt`` parameter that limits the number of arenas, from ``<malloc.h>``.
@@ -36,9 +48,36 @@ def share_one_arena() -> None:
 
     Call it before any thread starts. ``MALLOC_ARENA_MAX`` takes precedence.
     """
-    mallopt = getattr(ctypes.CDLL(None), "mallopt", None)  # not every C library has it
+    mallopt = getattr(_C_LIBRARY, "mallopt", None)  # not every C library has it
     if mallopt is not None and "MALLOC_ARENA_MAX" not in os.environ:
         mallopt(_M_ARENA_MAX, 1)
+
+
+@define(eq=False, repr=False)
+class HeapTrimmer(Service):
+    """
+    Returns freed memory to the system, such as the buffers of a snapshot.
+
+    By itself, the GNU C library only shortens the heap's end: ``man 3 malloc_trim``.
+    """
+
+    _clock: IReactorTime
+    _timer: IDelayedCall | None = field(default=None, init=False)
+
+    def startService(self) -> None:
+        """Trim the heap now and at intervals, if the C library can."""
+        super().startService()
+        if hasattr(_C_LIBRARY, "malloc_trim"):
+            self._trim()
+
+    def stopService(self) -> None:
+        """Stop trimming the heap."""
+        super().stopService()
+        cancel_timer(self._timer)
+
+    def _trim(self) -> None:
+        self._timer = self._clock.callLater(TRIM_SECONDS, self._trim)
+        _C_LIBRARY.malloc_trim(ctypes.c_size_t(0))
 
 
 def import_without(name: str, *, optional: str) -> None:

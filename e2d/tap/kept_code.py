@@ -2,8 +2,9 @@
 Lets a daemon go on with its old code after pip or dpkg has replaced the files.
 
 Many modules are imported at their first use, such as a restore. Loading them ahead
-would cost memory for good, so their compressed source is kept instead. Libraries that
-are compiled, or too large for that, are loaded soon after the start.
+would cost memory for good, so their compressed source is kept instead. The file of a
+compiled module is held open. Libraries that every node needs are loaded soon after the
+start.
 """
 
 from __future__ import annotations
@@ -14,8 +15,14 @@ import zlib
 from collections.abc import Mapping
 from contextlib import suppress
 from importlib import import_module
-from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.machinery import (
+    EXTENSION_SUFFIXES,
+    ExtensionFileLoader,
+    ModuleSpec,
+    SourceFileLoader,
+)
 from importlib.util import find_spec, spec_from_loader
+from inspect import getmodulename
 from typing import Any
 
 from attrs import define, field
@@ -36,8 +43,7 @@ PRELOADED_MODULES = (
 """
 The modules that are imported soon after startup, before an upgrade can replace them.
 
-They bring in gRPC, OpenSSL and cryptography's compiled part. Most nodes have loaded
-them by then.
+They bring in gRPC and Twisted's HTTP client. Most nodes have loaded them by then.
 """
 
 KEPT_LIBRARIES = (
@@ -54,6 +60,15 @@ The libraries whose source the daemon keeps in memory, so that it can still impo
 old code after a package upgrade has replaced the files.
 """
 
+TLS_LIBRARIES = (
+    "OpenSSL",
+    "_cffi_backend",
+    "service_identity",
+    "twisted.internet",
+    "twisted.protocols",
+)
+"""Also kept while Twisted's TLS is not loaded: a reload may add a hook with a URL."""
+
 SKIPPED_PACKAGES = ("e2d.cli", "e2d.e2db", "e2d.undo")
 """
 The packages whose source is not kept in memory, as no running daemon imports them.
@@ -66,6 +81,9 @@ upgrade.
 
 etcd usually serves by then.
 """
+
+_SUFFIXES = (".py", *EXTENSION_SUFFIXES)
+_SKIPPED_FOLDERS = ("/__pycache__", "/test")
 
 
 class _KeptSource(SourceFileLoader):
@@ -102,6 +120,22 @@ class _KeptSource(SourceFileLoader):
         return stats
 
 
+class _KeptExtension:
+    """Holds a compiled module's file open, so that it outlasts its name."""
+
+    def __init__(self, name: str, path: str) -> None:
+        self._name = name
+        self._path = path
+        self._held = f"/proc/self/fd/{os.open(path, os.O_RDONLY)}"
+
+    def loader(self) -> ExtensionFileLoader:
+        """Prefer the file's own path, by which it finds the libraries beside it."""
+        with suppress(OSError):
+            if os.path.samefile(self._path, self._held):
+                return ExtensionFileLoader(self._name, self._path)
+        return ExtensionFileLoader(self._name, self._held)
+
+
 @define(eq=False, repr=False)
 class KeptCode(Service):
     """
@@ -110,7 +144,7 @@ class KeptCode(Service):
 
     _log = Logger()
     _clock: IReactorTime
-    _loaders: dict[str, _KeptSource] = field(factory=dict, init=False)
+    _loaders: dict[str, _KeptSource | _KeptExtension] = field(factory=dict, init=False)
     _timer: IDelayedCall | None = field(default=None, init=False)
 
     def startService(self) -> None:
@@ -138,10 +172,9 @@ class KeptCode(Service):
         cancel_timer(self._timer)
 
     def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
-        """
-        Return the import spec of a module whose source is kept in memory, or None.
-        """
-        loader = self._loaders.get(name)
+        """Return the import spec of a module that is kept, or None."""
+        kept = self._loaders.get(name)
+        loader = kept.loader() if isinstance(kept, _KeptExtension) else kept
         return None if loader is None else spec_from_loader(name, loader)
 
     def keep(self, name: str) -> None:
@@ -153,19 +186,22 @@ class KeptCode(Service):
 
     def _keep(self, name: str, path: str) -> None:
         with suppress(OSError):  # such as a file of another kind
-            if path.endswith(".py"):
+            if path.endswith(_SUFFIXES):
+                kind = _KeptSource if path.endswith(".py") else _KeptExtension
                 if name not in sys.modules and name not in self._loaders:
-                    self._loaders[name] = _KeptSource(name, path)
-            elif name not in SKIPPED_PACKAGES and not path.endswith("__pycache__"):
+                    self._loaders[name] = kind(name, path)
+            elif name not in SKIPPED_PACKAGES and not path.endswith(_SKIPPED_FOLDERS):
                 for entry in os.listdir(path):
-                    inner = f"{name}.{entry}".removesuffix(".py")
+                    inner = f"{name}.{getmodulename(entry) or entry}"
                     self._keep(inner.removesuffix(".__init__"), f"{path}/{entry}")
 
     def _keep_others(self) -> None:
         for name in PRELOADED_MODULES:
             import_module(name)
-        for name in KEPT_LIBRARIES:
+        has_tls = "twisted.internet.ssl" in sys.modules
+        for name in KEPT_LIBRARIES + (() if has_tls else TLS_LIBRARIES):
             self.keep(name)
         for loader in self._loaders.values():
-            loader.compress()
+            if isinstance(loader, _KeptSource):
+                loader.compress()
         self._log.debug("Kept the code that an upgrade may replace")

@@ -2,6 +2,9 @@
 
 import gc
 import linecache
+import platform
+import subprocess
+import sys
 import weakref
 
 from attrs import frozen
@@ -9,6 +12,41 @@ from attrs import frozen
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.tap.footprint import clean_up_after_start
+from tests.options import thorough
+from tests.packaging.tree import ROOT
+
+TRIMMING = """
+import mmap, pathlib
+from twisted.internet.task import Clock
+from e2d.tap.footprint import TRIM_SECONDS, HeapTrimmer
+
+def resident():
+    return int(pathlib.Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE
+
+clock = Clock()
+trimmer = HeapTrimmer(clock)
+trimmer.startService()
+last = [b"x" * 100_000 for _ in range(200)][-1]
+before = resident()
+clock.advance(TRIM_SECONDS)
+trimmer.stopService()
+print(before - resident(), len(clock.getDelayedCalls()))
+"""
+
+
+class HeapTrimmerTests(SynchronousTestCase):
+    """`HeapTrimmer`."""
+
+    if platform.libc_ver()[0] != "glibc":
+        skip = "needs glibc"
+
+    @thorough
+    def test_returns_freed_memory(self) -> None:
+        """Memory below a buffer that is still in use goes back to the system."""
+        output = subprocess.check_output([sys.executable, "-c", TRIMMING], cwd=ROOT)  # noqa: S603
+        returned, timers = map(int, output.split())
+        self.assertGreater(returned, 10_000_000)
+        self.assertEqual(timers, 0)
 
 
 class CleanUpTests(SynchronousTestCase):

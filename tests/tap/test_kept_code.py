@@ -12,6 +12,7 @@ import sys
 from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 from pkgutil import iter_modules
 
@@ -164,6 +165,20 @@ class KeptCodeTests(SynchronousTestCase):
         self.file.write_text("VERSION = 2")
         import_module("upgraded.late")
         self.assertEqual(list(self.site.rglob("late*.pyc")), [])
+
+    @thorough
+    def test_compiled(self) -> None:
+        """A compiled module loads from the old file after that was replaced."""
+        compiled = Path(shutil.copy(find_spec("_cffi_backend").origin, self.site))
+        program = (
+            "import pathlib, sys; from e2d.tap.kept_code import KeptCode;"
+            "file = pathlib.Path(sys.argv[1]); sys.path.insert(0, str(file.parent));"
+            "kept = KeptCode(None); sys.meta_path.insert(0, kept);"
+            "kept.keep('_cffi_backend'); file.unlink(); file.touch();"
+            "import _cffi_backend; print(_cffi_backend.__file__)"
+        )
+        command = [sys.executable, "-c", program, compiled]
+        self.assertIn(b"/proc/self/fd/", subprocess.check_output(command, cwd=ROOT))  # noqa: S603
 
     def test_stop(self) -> None:
         """No timer is left, and the services that stop later still get old code."""

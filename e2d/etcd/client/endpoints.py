@@ -17,7 +17,7 @@ from OpenSSL.SSL import (
 from OpenSSL.SSL import Error as SSLError
 
 from twisted.internet.abstract import isIPAddress, isIPv6Address
-from twisted.internet.endpoints import HostnameEndpoint, wrapClientTLS
+from twisted.internet.endpoints import HostnameEndpoint
 from twisted.internet.interfaces import (
     IOpenSSLClientConnectionCreator,
     IStreamClientEndpoint,
@@ -29,9 +29,7 @@ from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import IDaemonReactor
 from e2d.model import Address
 from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_host, names_of
-from e2d.support.connections import (
-    error_text,
-)
+from e2d.support.connections import TLSEndpoint, error_text
 
 _CIPHERS = b"HIGH:!aNULL:@SECLEVEL=1"
 """
@@ -94,7 +92,7 @@ def endpoint_of(
     :param options: from `tls_options`; None for plain text.
     """
     endpoint = HostnameEndpoint(reactor, address.host, address.port)
-    return endpoint if options is None else wrapClientTLS(options, endpoint)
+    return endpoint if options is None else TLSEndpoint(options, endpoint)
 
 
 @implementer(IOpenSSLClientConnectionCreator)

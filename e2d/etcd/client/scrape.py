@@ -7,8 +7,7 @@ Note [Agent, not treq]
 ----------------------
 ``treq`` accepts compressed answers, in which a few bytes can become any length, and it
 follows redirects. So this uses Twisted's ``Agent``. That does not limit the headers, so
-all bytes that the connection receives are counted. ``Agent`` loads OpenSSL even on a
-node without TLS, but the protocol below it is private.
+all bytes that the connection receives are counted.
 
 Note [Abort the connection]
 ---------------------------
@@ -25,7 +24,7 @@ from attrs import define, field
 
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.endpoints import TCP4ClientEndpoint
+from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint
 from twisted.internet.interfaces import (
     IProtocol,
     IProtocolFactory,
@@ -38,7 +37,6 @@ from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory
 from zope.interface import implementer
 
-from e2d.etcd.client.endpoints import endpoint_of, tls_options
 from e2d.etcd.client.errors import UnreadableMetrics
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import IDaemonReactor
@@ -63,11 +61,15 @@ def endpoint_for(
 
     Blocks, and raises, as `e2d.etcd.client.endpoints.tls_options` does.
     """
-    if tls is None and (isIPAddress(address.host) or isIPv6Address(address.host)):
+    if tls is not None:
+        # Imported late: a node without TLS does not load OpenSSL.
+        from e2d.etcd.client.endpoints import endpoint_of, tls_options  # noqa: PLC0415
+
+        return endpoint_of(reactor, address, tls_options(address.host, tls))
+    if isIPAddress(address.host) or isIPv6Address(address.host):
         # This one takes both kinds of address, and needs no thread of the resolver.
         return TCP4ClientEndpoint(reactor, address.host, address.port)
-    options = None if tls is None else tls_options(address.host, tls)
-    return endpoint_of(reactor, address, options)
+    return HostnameEndpoint(reactor, address.host, address.port)
 
 
 @implementer(IAgentEndpointFactory, IStreamClientEndpoint)

@@ -44,7 +44,7 @@ AFTER_ETCD = {
 """They are loaded unasked: an upgrade may replace their files before an emergency."""
 
 WITH_HTTP_CLIENT = {"OpenSSL", "cryptography", "cryptography.x509"}
-"""Twisted's client, which reads etcd's metrics, loads them even without TLS."""
+"""Twisted's reactor and its HTTP client would load them even without TLS."""
 
 NOT_CONFIGURED = {
     "botocore",
@@ -100,7 +100,7 @@ class LoadingTests(DaemonTestCase):
         """The API and maintenance follow etcd; features that are off never load."""
         early, loaded = modules_of(self.daemon(etcd), "e2d_etcd_recent_leader_changes")
         self.assertEqual(AFTER_ETCD & (loaded - early), AFTER_ETCD)
-        self.assertEqual(early & WITH_HTTP_CLIENT, set())
+        self.assertEqual(loaded & WITH_HTTP_CLIENT, set())
         self.assertEqual(loaded & {*NOT_CONFIGURED, *RING_AND_BACKUPS, "h2"}, set())
 
     def test_command_hook(self, etcd: EtcdLine) -> None:

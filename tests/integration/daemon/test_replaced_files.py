@@ -5,9 +5,12 @@ from __future__ import annotations
 import os
 import shutil
 import signal
+import ssl
+from datetime import UTC, datetime
 from importlib.util import find_spec
 from pathlib import Path
 
+from simulation.certificates import TestAuthority
 from tests.harness.agents import SECONDS, AgentTestCase
 from tests.harness.bundle import bundle_folder
 from tests.harness.daemon import E2D, TWISTD, Daemon, DaemonTestCase
@@ -62,7 +65,11 @@ class ReplacedFilesTests(AgentTestCase):
 
     def upgraded(self, node: Daemon) -> None:
         """Start it, and replace e2d and its libraries."""
-        node.start(program=(*E2D, "run", "-v"), env=install(node, LIBRARIES))
+        directory = node.root / "chat"
+        directory.mkdir()
+        self.authority = TestAuthority.make(directory, datetime.now(UTC))  # noqa: TID251
+        env = {**install(node, LIBRARIES), "SSL_CERT_FILE": str(self.authority.ca)}
+        node.start(program=(*E2D, "run", "-v"), env=env)
         until("all is kept", lambda: "Kept the code" in node.log(), SECONDS)
         node.wait_ready()
         replace_files(node.root / "site")
@@ -75,8 +82,11 @@ class ReplacedFilesTests(AgentTestCase):
         self.assertNotRegex(node.log(), "the next version|Traceback")
 
     def gets_hooks(self, node: Daemon) -> None:
-        """A reload adds the first hooks, which then get an event."""
-        chat, file = Webhook(), node.root / "events"
+        """A reload adds the first hooks, which then get an event, also by HTTPS."""
+        leaf = self.authority.issue("chat", names=["127.0.0.1"])
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(leaf.cert, leaf.key)
+        chat, file = Webhook(tls), node.root / "events"
         self.addCleanup(chat.close)
         hooks = [{"url": chat.url}, {"command": appending_to(file)}]
         node.configure(hooks=[{**e, "events": ["endpoints-changed"]} for e in hooks])
