@@ -25,10 +25,7 @@ from attrs import frozen
 
 
 class Place(Enum):
-    """
-    Where the operator should run a command that a message recommends. It is not used
-    for a command that is meant for one node with a known name.
-    """
+    """Where a command is to be run, unless that is one node with a known name."""
 
     HERE = 0
     """Marks a recommended command as meant for the daemon that recommends it."""
@@ -162,7 +159,7 @@ def parts_of(message: object) -> tuple[str | Command, ...]:
 
 
 def commands_of(message: object) -> list[Command]:
-    """The shell commands that a message suggests to the operator."""
+    """The commands that a message advises."""
     return [part for part in parts_of(message) if isinstance(part, Command)]
 
 

@@ -1,7 +1,4 @@
-"""
-Finds the recommended shell commands in messages from e2d 1.1 and earlier. Those
-versions send plain text, in which commands are not marked.
-"""
+"""Finds commands in the messages of e2d 1.1 and earlier, which sends only text."""
 
 from __future__ import annotations
 
@@ -27,10 +24,7 @@ scanned twice.
 """
 
 _FOR_ITS_DAEMON = re.compile(r"e2d (recover --(gone|keep) |gossip keys use \w|etcdctl)")
-"""
-Matches the command lines that, when a daemon's message recommends them, are to be run
-against that same daemon and not on another node.
-"""
+"""Matches the commands that are always meant for the daemon that recommends them."""
 
 _UNMARKED_WITH_CONFIG = re.compile(
     r"(?<!`)e2d snapshot (?:restore|save)(?: [\w-]+){0,8} -c CONFIG"
@@ -59,10 +53,7 @@ def split(text: str) -> list[str]:
 
 
 def read(text: str) -> str:
-    """
-    Return a plain-text message from e2d 1.1 or earlier as a string in which the command
-    lines that it recommends are marked as `Command` objects.
-    """
+    """Parse the commands in a plain message of an older e2d into `Command` objects."""
     pieces = split(_UNMARKED_WITH_CONFIG.sub(r"`\g<0>`", text))
     parts: list[str | Command] = [*pieces]
     # Every second piece is code between two backquotes.
@@ -124,10 +115,5 @@ def unmark_gap(problem: str) -> str:
 
 
 def mark_gap(problem: str) -> str:
-    """
-    Put backquotes around the recommended restore command in an error about a gap in the
-    change log.
-
-    This reverses `unmark_gap`, which removes them for compatibility with e2d 1.0.
-    """
+    """Put back the backquotes that `unmark_gap` removed from a restore command."""
     return re.sub(f"(?<=changes, run )({_BEFORE_GAP} -c CONFIG)", r"`\1`", problem)

@@ -1,7 +1,4 @@
-"""
-Adds ``-c`` or ``--socket`` to the e2d commands that messages recommend, so that the
-commands reach the right daemon.
-"""
+"""Adds ``-c`` or ``--socket`` to advised commands, so that they find their daemon."""
 
 from __future__ import annotations
 

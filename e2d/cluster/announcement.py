@@ -75,16 +75,15 @@ def announcement(
     lineage: str | None = None,
 ) -> Announcement | None:
     """
-    Build what this node gossips about itself, such as its name, status and etcd member.
-    This changes rarely while etcd serves, since each change goes to all nodes.
+    Build this node's gossip announcement. It changes rarely while etcd serves, since
+    each change goes to all nodes.
 
     :param etcd_version: the version of the binary; None if it is not known yet.
     :param before: the last announcement; None if there was none.
     :param state: the part that is sent only to the nodes of this cluster.
-    :param lineage: the id that this node's cluster keeps through restores; None if it
-        has none.
-    :return: None while this node does not know its own id, which is kept on its disk:
-        then it announces nothing new.
+    :param lineage: the lineage of this node's cluster; None if it has none.
+    :return: None while this node does not know its node id: then it announces nothing
+        new.
     """
     node_id = observation.node_id
     if node_id is None and before is not None and not observation.data_in_place:
@@ -137,10 +136,8 @@ def _status(observation: Observation, before: Announcement | None) -> NodeStatus
 
 def _is_learner(observation: Observation, before: Announcement | None) -> bool:
     """
-    Whether the local etcd member is a learner.
-
-    :param before: the state that this node last gossiped, which is used if etcd did not
-        answer.
+    Whether the local member is a learner. If etcd did not answer, the last announcement
+    decides.
     """
     if observation.status is not None:
         return observation.status.role is EtcdRole.LEARNER
@@ -149,7 +146,7 @@ def _is_learner(observation: Observation, before: Announcement | None) -> bool:
 
 _MAX_REPORTED_HOLDERS = 8
 """
-The maximum number of nodes that this node's gossiped state lists as having etcd data.
+The maximum number of nodes that a report names as having etcd data.
 
 For e2d it only matters whether any such node exists; the names help an operator.
 """

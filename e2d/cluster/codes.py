@@ -46,7 +46,7 @@ class Code(Enum):
     """A planned step has failed, and will be retried."""
 
     TURN_ABANDONED = "E2D-W10"
-    """A bug in e2d aborted one iteration of the control loop; the loop continues."""
+    """A bug in e2d aborted one turn of the control loop; the loop continues."""
 
     DENIED = "E2D-W11"
     """etcd serves, but denies e2d's requests."""
@@ -115,7 +115,7 @@ class Code(Enum):
     """e2d has just started, and checks the store for a restore before etcd starts."""
 
     STANDS_STILL = "E2D-W45"
-    """An iteration of the control loop hangs, so nothing is decided."""
+    """A turn of the control loop hangs, so nothing is decided."""
 
     AGENT_WAITS = "E2D-W49"
     """A backup agent cannot use etcd, or has not been able to read the store."""
@@ -139,10 +139,7 @@ class Code(Enum):
     """The data directory of a former member is still empty after ten minutes."""
 
     MUST_LISTEN_FIRST = "E2D-H06"
-    """
-    The code with which e2d refuses to create a cluster because peer discovery lacks the
-    configuration key that says which nodes to look for.
-    """
+    """Discovery lacks the configuration key that says which nodes to look for."""
 
     STORE_UNCLEAR = "E2D-H07"
     """e2d cannot determine whether the snapshot store is empty."""
@@ -212,10 +209,7 @@ class Code(Enum):
     """A backup agent's address leads to more than one member."""
 
     STORE_EMPTIED = "E2D-H29"
-    """
-    The snapshot store is empty, but there are backups among its old object versions, or
-    in the second store to which it is copied.
-    """
+    """The store is empty, but its old versions or ``snapshot.copy`` have backups."""
 
     APART = "E2D-H21"
     """Enough members have data, but they have reached no quorum for ten minutes."""

@@ -15,10 +15,7 @@ from e2d.model import Address, MemberID, NodeID
 
 @frozen
 class RemovalEvidence:
-    """
-    The condition that there is a reason to remove an etcd member, such as that it is
-    dead. e2d tracks how long this has lasted.
-    """
+    """There is evidence for the removal of a member."""
 
     reason: RemovalReason
     member_id: MemberID
@@ -71,10 +68,7 @@ class SameCandidates:
 
 @frozen
 class BoundTo:
-    """
-    The condition that this node has agreed to a proposal to create a new cluster, and
-    has not yet started etcd for it.
-    """
+    """This node has agreed to a bootstrap proposal, and has not started etcd for it."""
 
     proposal_id: str
 
@@ -144,10 +138,7 @@ class QuorumUnheard:
 
 @frozen
 class SeemsLost:
-    """
-    Nothing shows that the cluster serves. So e2d watches whether it still rewrites its
-    heartbeat file in the snapshot store, as a cluster with quorum does.
-    """
+    """Nothing shows that the cluster serves, so e2d watches its heartbeat."""
 
 
 @frozen
@@ -162,10 +153,7 @@ class LogOlder:
 
 @frozen
 class VoterUnheard:
-    """
-    The condition that no live e2d node represents a certain etcd voter, in a cluster
-    that may have to be restored.
-    """
+    """A voter of a cluster that may have to be restored has no live node."""
 
     name: str
 
@@ -177,10 +165,7 @@ class SuccessorRuns:
 
 @frozen
 class PromisesAwaited:
-    """
-    This node has asked the other nodes to agree to a restore, and has not made the
-    restore final yet.
-    """
+    """This node has proposed a restore, and not committed it."""
 
     proposal_id: str
 

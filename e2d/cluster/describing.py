@@ -36,10 +36,7 @@ from e2d.model import BootstrapPhase, BootstrapRecord, format_id
 
 
 def plan_of(step: Step, look_again: float) -> Plan:
-    """
-    Wrap a single step as the control loop's decision on what to do next. The loop runs
-    again after at most ``look_again`` seconds.
-    """
+    """A plan of one step, with the next turn in at most ``look_again`` seconds."""
     reason = step.reason if isinstance(step, Wait | Halt) else describe(step)
     due = step.due if isinstance(step, Wait) else None
     return Plan(steps=(step,), reason=reason, look_again=look_again, due=due)

@@ -62,10 +62,7 @@ KUBERNETES_MARKERS = (
 
 VOLATILE = b"/_e2d/"
 VOLATILE_END = b"/_e2d0"
-"""
-The exclusive end of the range of etcd keys below ``/_e2d/``. A restore deletes those
-keys, as in Go e2d.
-"""
+"""The exclusive end of the volatile keys, which are the same as in Go e2d."""
 
 VOLATILE_MARKER = b"/_e2d/snapshot"
 """The etcd key that holds the time of the last restore, in RFC 3339."""
@@ -81,10 +78,7 @@ In a larger cluster each write waits for too many members.
 """
 
 MAX_GENERATION = 999_999
-"""
-The maximum generation, a cluster's number that rises with each restore. Snapshot names
-have six digits for it.
-"""
+"""The highest generation: snapshot names have six digits for it."""
 
 # A jump beyond both of these would use up the generations that restores need.
 _MAX_RAISE = 1000
@@ -103,7 +97,7 @@ _lineage = check.typed(str, "a lineage", is_lineage)
 @frozen(kw_only=True)
 class SizeInForce:
     """
-    The cluster's target number of voters, as recorded in etcd.
+    The target size, as recorded in etcd.
 
     See "One target size" in docs/internals/safety.rst.
 
@@ -187,15 +181,15 @@ class LastSnapshot:
 @frozen(kw_only=True)
 class DrillRecord:
     """
-    The results of a cluster's drills (trial restores), as recorded in etcd.
+    The results of a cluster's drills, as recorded in etcd.
 
-    :param generation: the cluster's number, which each real restore raises. A restored
-        cluster inherits this record with the old number, and ignores it.
+    :param generation: the cluster's generation. A restored cluster inherits this record
+        with the old number, and ignores it.
     :param ended_at: when the last drill ended, or was skipped.
-    :param after: the short id of the last drill's snapshot or, if it took none, of the
+    :param after: the version of the last drill's snapshot or, if it took none, of the
         newest snapshot.
     :param number: the number of that snapshot.
-    :param verified: the short id of the last backup that passed.
+    :param verified: the version of the last backup that passed.
     :param keys_compared: whether its keys were compared with the cluster's; None if
         an older e2d ran the drill.
     :param problem: why a drill failed; None once another has passed.
@@ -224,28 +218,26 @@ class ClusterKeys:
     """
     The decoded values of all keys that e2d keeps in etcd, at one moment.
 
-    :param lineage: the ID that the cluster keeps across restores.
-    :param generation: 1 for a new cluster, and higher after each restore.
     :param overruled: the lineage and generation in etcd, if they are to be rewritten.
     :param put_back: the value of `PUT_BACK`, which says which cluster wrote the
         lineage.
-    :param restored: the cluster for which a restore last cleared the keys below
-        ``/_e2d/``; None if none.
+    :param restored: the cluster for which a restore last cleared the volatile keys;
+        None if none.
     :param restored_as_of: the time of the backup that this generation was restored
         from, if known.
     :param tokens_hang_since: the time of the restore, if it did not raise the Raft
         index and authentication is on. `read_keys` cannot know that.
     :param kubernetes_restored_at: the time of the restore, if Kubernetes uses the data.
         `read_keys` cannot know that either.
-    :param size: the target number of voters; None if it has not been written yet.
+    :param size: the target size; None if it has not been written yet.
     :param change: the membership change under way and the node that makes it, in a
         line; None if there is none.
     :param leaving: the members that were stopped cleanly and are to come back.
     :param departed: the nodes that are not to be invited to join again.
     :param snapshot: the newest backup; None if there is none, or it cannot be decoded.
     :param inventory: the value of `INVENTORY`: see `e2d.cluster.backups.inventory`.
-    :param drill: the results of test restores; None if this generation has had none.
-    :param restart: the lock for restarts, and the last request for a rolling restart.
+    :param drill: the results of drills; None if this generation has had none.
+    :param restart: the lock for restarts, and the last order for a rolling restart.
     :param undecodable: `SIZE` if its value cannot be decoded; `PREFIX` if there were
         too many keys to read.
     """
@@ -273,8 +265,7 @@ class ClusterKeys:
     @property
     def drill_writes(self) -> int:
         """
-        The number of etcd writes since the last snapshot that only recorded the result
-        of a test restore.
+        The number of etcd writes since the last snapshot that only recorded a drill.
 
         The number is 0 or 1. Such a write does not call for a new snapshot.
         """
@@ -287,11 +278,8 @@ class ClusterKeys:
 
 def continues(own: tuple[str, int], found: tuple[str | None, int]) -> bool:
     """
-    Whether ``found`` identifies the same cluster as ``own``, either unchanged or after
-    a plausible number of restores.
-
-    Each is a pair of the cluster's lineage, an ID that survives restores, and its
-    generation, a number that rises with each restore.
+    Whether ``found`` has ``own``'s lineage, and the same or a plausible later
+    generation.
     """
     own_lineage, own_generation = own
     lineage, generation = found
@@ -320,11 +308,7 @@ def departed_key(node_id: NodeID) -> bytes:
 
 
 def encode_lineage(lineage: str, generation: int = 1) -> bytes:
-    """
-    Encode a cluster's lineage (the id it keeps across restores) for the key `LINEAGE`.
-
-    :param generation: 1 at first, and higher after each restore. A 1 is left out.
-    """
+    """Encode the value of the key `LINEAGE`. A generation of 1 is left out."""
     record: dict[str, object] = {"lineage": lineage}
     if generation > 1:
         record["generation"] = generation
@@ -335,9 +319,6 @@ def encode_put_back(cluster_id: ClusterID, lineage: str | None) -> bytes:
     """
     Encode the value of the etcd key `PUT_BACK`, which records that a node of this
     cluster has ``lineage`` on its disk.
-
-    :param lineage: the ID that a cluster keeps across restores, unlike etcd's cluster
-        ID.
     """
     return _encode({"cluster": format_id(cluster_id), "lineage": lineage})
 
@@ -398,10 +379,7 @@ def encode_snapshot(snapshot: LastSnapshot) -> bytes:
 
 
 def encode_drill(drill: DrillRecord) -> bytes:
-    """
-    Encode the results of trial restores of the backups, as the value of the etcd key
-    `DRILL`.
-    """
+    """Encode the results of drills for the key `DRILL`."""
     record = {
         key: value.isoformat() if isinstance(value, datetime) else value
         for key, value in asdict(drill).items()
@@ -468,10 +446,7 @@ def fields_in(value: bytes | None) -> Fields:
 
 
 def _generation(value: bytes | None) -> int:
-    """
-    Decode the cluster's generation (1, plus one for each restore) from the value of the
-    etcd key `LINEAGE`; 1 by default.
-    """
+    """Decode the generation from the value of the key `LINEAGE`; 1 by default."""
     generation = fields_in(value).if_valid("generation", check.integer) or 1
     return min(max(1, generation), MAX_GENERATION)
 
@@ -486,9 +461,8 @@ def _restored_as_of(value: bytes | None, generation: int) -> datetime | None:
     Decode, from the etcd key `RESTORED`, the time of the backup that this cluster was
     restored from; None if it is not known.
 
-    :param generation: this cluster's number, which grows with each restore. A value
-        with another number is ignored, since a restore with etcd's own tools keeps the
-        value from an earlier restore.
+    A value of another generation is ignored, since a restore with etcd's own tools
+    keeps the value from an earlier restore.
     """
     record = fields_in(value)
     is_own = record.if_valid("generation", check.integer) == generation

@@ -21,8 +21,8 @@ Note [Who may be paused]
 
 A pause is stored on the disk of the node that an operator paused, and other nodes do
 not relay it. A newly started e2d has received no reports yet. It may have a quorum in
-its first iteration, and would then make changes despite the pause. So it waits for a
-report from every member, every node that could become one, and every seed, for at most
+its first turn, and would then make changes despite the pause. So it waits for a report
+from every member, every node that could become one, and every seed, for at most
 `Policy.listen_patience`. A node that has not reported by then is assumed to be down,
 and delays nothing.
 
@@ -107,13 +107,7 @@ from e2d.model import (
 def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step
     step: Step, situation: Situation
 ) -> Wait | Halt | None:
-    """
-    Run the safety checks for an action that this node is about to take, such as
-    removing a member.
-
-    :return: the reason to wait, or to halt until an operator acts; None if the action
-        is allowed.
-    """
+    """The wait or halt that forbids a step now; None if the step is allowed."""
     match step:
         case RecordBootstrap() | StartCluster():
             return _wait_for_go_nodes(situation)
@@ -197,8 +191,7 @@ def _changes_own_scheme(step: UpdatePeerURL, situation: Situation) -> bool:
 
 def _restart_forbidden(situation: Situation) -> Wait | Halt | None:
     """
-    Return a step that says why etcd must not be restarted now, such as an operator's
-    pause; None if it may be restarted.
+    The wait or halt that forbids restarting etcd now, or None.
 
     An etcd that would not be started again is not stopped.
     """
@@ -286,10 +279,7 @@ def _unheard_peers(membership: Membership) -> Wait | None:
 
 
 def hearing_conditions(situation: Situation) -> Sequence[Condition]:
-    """
-    Return the condition `PeersUnheard` if some node has not yet reported whether an
-    operator has paused it. The control loop times how long that lasts.
-    """
+    """Return `PeersUnheard` if a node has not reported yet whether it is paused."""
     membership = situation.membership
     if membership is None or not _unreported_nodes(membership):
         return ()
@@ -324,10 +314,7 @@ def _awaited_seeds(membership: Membership) -> tuple[str, ...]:
 
 
 def recovery_forbidden(situation: Situation) -> Wait | None:
-    """
-    The reason why no restore of the cluster may begin or be committed now: e2d is
-    paused on some node, or nodes of Go e2d may be present. None if neither applies.
-    """
+    """Wait to begin or commit a restore while any node is paused or may run Go e2d."""
     paused = paused_anywhere(situation, "nothing is restored")
     return paused or _wait_for_go_nodes(situation)
 
@@ -453,8 +440,7 @@ def _promises_unknown(situation: Situation) -> Halt | None:
 
 def _has_accepted_invitation(step: JoinCluster, situation: Situation) -> bool:
     """
-    Whether this node has already recorded on disk that it joins the cluster as ``step``
-    describes, so that the step only has to start etcd.
+    Whether this node already accepted the invitation, so the step only starts etcd.
     """
     data = situation.observation.data
     return isinstance(data, NeverWritten) and data.start == step.joining
@@ -590,8 +576,8 @@ def undecodable_keys(observation: Observation) -> Halt | None:
 
 def _wait_for_go_nodes(situation: Situation) -> Wait | None:
     """
-    Return a step that waits while nodes of the older Go e2d are in the gossip ring, or
-    may be. Return None if there are none, or ``gossip.compat`` is not set.
+    Wait while nodes of Go e2d are in the gossip ring, or may be. Return None if there
+    are none, or ``gossip.compat`` is not set.
 
     See Note [Beside originals].
     """

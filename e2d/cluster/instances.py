@@ -34,9 +34,8 @@ from e2d.model import Address, ClusterID, MemberID, MemberRef, NodeID
 @frozen(kw_only=True)
 class Placement:
     """
-    The cloud instance on which a node ran. This is known from the node's last gossip,
-    from the status file (heartbeat) that its cluster writes to the snapshot store, or
-    from a proposed restore.
+    The cloud instance on which a node ran, according to its last report, a heartbeat or
+    a restore proposal.
 
     :param instance_id: None if the node reported none.
     :param member: the etcd member whose data the node held; None if it held none.
@@ -121,8 +120,7 @@ class InstanceView:
     @property
     def gone_nodes(self) -> frozenset[NodeID]:
         """
-        The nodes that may be ignored when a new cluster is created, because their cloud
-        instances are terminated.
+        The nodes that a bootstrap may ignore because their instances are terminated.
 
         See Note [A disk may outlive its instance].
         """

@@ -53,12 +53,10 @@ if TYPE_CHECKING:
 @frozen(kw_only=True)
 class LastHeard:
     """
-    What a now unreachable node last gossiped, kept because it is a reason not to create
-    a new cluster.
+    The last report of a now unreachable node, kept because it forbids a new cluster.
 
-    :param node_id: the id of its disk.
-    :param state: the state of its disk, if that may hold data; or the proposed new
-        cluster that it has agreed to; or None if it had reported neither.
+    :param state: the state of its disk, if that may hold data; or the proposal that it
+        has agreed to; or None if it had reported neither.
     """
 
     node_id: NodeID
@@ -80,11 +78,11 @@ class Observation:
     :param child: the etcd process.
     :param data: the data directory; None while etcd runs on it.
     :param data_in_place: False if etcd runs on data that is no longer where it was.
-    :param status: the local member's status in this iteration of the control loop.
-    :param members: the member list, confirmed by a quorum in this iteration.
+    :param status: the local member's status in this turn.
+    :param members: the member list, confirmed by a quorum in this turn.
     :param alarms: the raised alarms: a member's id in hexadecimal, and the alarm's
         name.
-    :param denied: etcd's error message if it refused a request in this iteration.
+    :param denied: etcd's error message if it refused a request in this turn.
     :param list_denied: whether it refused to list the members, which it does only with
         a quorum.
     :param node_id: the id of this disk; None also if it cannot be read.
@@ -130,8 +128,8 @@ class Observation:
     :param removed: whether a quorum of this member's cluster proved that it is no
         member any more. It is asked while etcd does not run on its data, or has no
         quorum.
-    :param answers: what other members answered in this iteration: None for no answer,
-        and no entry for a member that was not asked.
+    :param answers: what other members answered in this turn: None for no answer, and no
+        entry for a member that was not asked.
     :param silent_since: the members from which the leader receives nothing, and since
         when; None if unknown.
     :param ring_ends: by member, whether this e2d saw its absent node leave or die.

@@ -88,17 +88,13 @@ class Peer:
 
     @property
     def bootstrap_record(self) -> BootstrapRecord | None:
-        """
-        The peer's record of its part in creating a new cluster; None if it is not
-        known.
-        """
+        """The peer's record of its part in a bootstrap; None if it is not known."""
         return None if self.state is None else self.state.bootstrap_record
 
     @property
     def proposal(self) -> BootstrapProposal | None:
         """
-        The proposal for a new cluster that the peer agreed to, even if it has withdrawn
-        since; None if none is known.
+        The bootstrap proposal that the peer agreed to, withdrawn or not, if known.
         """
         return None if self.bootstrap_record is None else self.bootstrap_record.proposal
 
@@ -156,11 +152,9 @@ class Peer:
 
 def may_still_bootstrap(record: BootstrapRecord | None) -> bool:
     """
-    Whether a node may still create a new cluster, because it has agreed to do so and
-    that agreement has not been withdrawn.
+    Whether a node has agreed to a bootstrap, and that agreement is not withdrawn.
 
-    :param record: the node's bootstrap state; None if it is not known, which gives
-        True.
+    True if its record is not known.
     """
     if record is None:
         return True
@@ -172,8 +166,7 @@ def peers_of(observation: Observation, policy: Policy) -> tuple[Peer, ...]:
     """
     All other nodes of this cluster that gossip knows, dead or alive.
 
-    A node is left out if it announces another cluster name, or another lineage: the ID
-    that a cluster keeps through restores.
+    A node is left out if it announces another cluster name, or another lineage.
     """
     states = {report.node_id: report.state for report in observation.reports}
     lineage = own_lineage(observation)
@@ -267,17 +260,14 @@ def is_local(member: GossipMember, observation: Observation) -> bool:
 
 
 def own_lineage(observation: Observation) -> str | None:
-    """The lineage (the id kept across restores) of this node's cluster, or None."""
+    """The lineage of this node's cluster, or None."""
     if observation.keys is not None and observation.keys.lineage is not None:
         return observation.keys.lineage
     return observation.lineage
 
 
 def bootstrap_records(peers: Sequence[Peer]) -> dict[NodeID, BootstrapRecord]:
-    """
-    What each of these nodes has recorded about attempts to create a new cluster, by
-    node id. Nodes whose record is not known are left out.
-    """
+    """The known bootstrap records of these nodes, by node id."""
     return {
         peer.node_id: peer.bootstrap_record
         for peer in peers

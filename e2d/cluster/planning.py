@@ -84,7 +84,7 @@ Rule = Callable[[Situation], Step | Plan | None]
 A function that proposes a node's next step, or returns None to pass to the next rule.
 
 A rule returns a ``Plan`` instead of a step in order to give its own explanation, or its
-own delay until the control loop runs again.
+own delay until the next turn.
 """
 
 ALWAYS: tuple[Rule, ...] = (
@@ -153,7 +153,7 @@ def _rules(child: ChildState) -> Sequence[Rule]:
 
 def plan(situation: Situation) -> Plan:
     """
-    Decide this node's next steps, for one iteration of the control loop.
+    Decide this node's next steps, for one turn of the control loop.
 
     :return: a plan with at least one step, or without steps if all is well.
     """
@@ -169,12 +169,7 @@ def plan(situation: Situation) -> Plan:
 
 
 def _allowed(decided: Plan, situation: Situation) -> Plan:
-    """
-    Check the steps that the control loop has decided to take next.
-
-    :return: ``decided`` if none of them is forbidden now; otherwise a decision to wait
-        or halt, with the reason.
-    """
+    """Return the plan if its steps are allowed, or else a plan that says why not."""
     for step in decided.steps:
         reason = forbidden(step, situation)
         if reason is not None:
@@ -183,10 +178,7 @@ def _allowed(decided: Plan, situation: Situation) -> Plan:
 
 
 def conditions(situation: Situation) -> Sequence[Condition]:
-    """
-    All conditions that hold now and whose duration matters for decisions, such as a
-    loss of quorum. `e2d.cluster.memory.timers` measures how long each has lasted.
-    """
+    """All timed conditions that hold now; `e2d.cluster.memory.timers` times them."""
     observation = situation.observation
     return (
         *bootstrap_conditions(situation),

@@ -78,8 +78,7 @@ class Policy:
         an operator (ten minutes).
     :param answer_patience: seconds that an etcd found running may take to answer: it
         may have been starting itself.
-    :param turn_interval: seconds between iterations of the control loop while all is
-        well.
+    :param turn_interval: seconds between turns while all is well.
     """
 
     required_size: int

@@ -40,8 +40,8 @@ def why_too_large(database_bytes: int, quota_bytes: int) -> str | None:
     Explain that a restored database would be too large to accept writes; None if it
     fits etcd's quota.
 
-    The size is measured in a trial start of etcd before the restore. This check is
-    stricter than `is_full`, so that a database that passes also fits at the real start.
+    The size is measured in the trial start. This check is stricter than `is_full`, so
+    that a database that passes also fits at the real start.
     """
     if not is_full(database_bytes + _reserve(quota_bytes), quota_bytes):
         return None

@@ -66,11 +66,9 @@ def rollback_conditions(situation: Situation) -> Sequence[Condition]:
 
 def set_aside_old_data(situation: Situation) -> SetAside | Halt | None:
     """
-    Return the step that moves this member's data aside if its disk was rolled back to
-    an older state; None if no rollback is certain.
+    Set this member's data aside if its disk was certainly rolled back.
 
-    If no majority of the voters is known to serve without this member, return a halt
-    instead, so that an operator decides.
+    Halt instead if no majority of the voters is known to serve without this member.
     """
     rollback = _rollback(situation)
     if rollback is None or not _is_sure(situation.observation):

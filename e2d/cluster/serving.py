@@ -1,6 +1,5 @@
 """
-Decides what a node does next once its etcd runs and has answered, such as waiting for a
-quorum or changing the membership.
+The rules for a node whose etcd runs and has answered.
 
 Note [A new peer address]
 
@@ -46,17 +45,14 @@ from e2d.model import Alarm, EtcdRole, EtcdStatus, Serving, format_id
 
 CLOSE_LOOK_SECONDS = 1.0
 """
-Seconds between iterations of the control loop while the cluster is changing.
+Seconds between turns while the cluster is changing.
 
 The interval is short because decisions depend on how many seconds a condition has been
 observed.
 """
 
 COMMIT_LOOK_SECONDS = 0.2
-"""
-Seconds between iterations of the control loop while a restore waits for the other
-nodes' agreement or for a learner.
-"""
+"""Seconds between turns while a restore waits for promises or for a learner."""
 
 _RECOVERING = frozenset(
     {
@@ -284,10 +280,7 @@ def _step_when_full(situation: Situation) -> Step | None:
 
 
 def requests_denied(situation: Situation) -> Wait | None:
-    """
-    Return a reason to wait if etcd has authentication enabled and refuses e2d's
-    requests; else None.
-    """
+    """Wait if etcd has authentication enabled and refuses e2d's requests."""
     denied = situation.observation.denied
     if denied is None:
         return None
@@ -306,10 +299,9 @@ def requests_denied(situation: Situation) -> Wait | None:
 
 def put_lineage_back(situation: Situation) -> RecordLineage | None:
     """
-    Return a step that repairs the etcd key with the cluster's lineage, the id that it
-    keeps through restores; None unless something has changed that key.
+    Rewrite the lineage in etcd, if something has changed it.
 
-    Any node does this, because the others may not have the right id on disk.
+    Any node does this, because the others may not have the right lineage on disk.
     """
     keys = situation.observation.keys
     if keys is None or keys.lineage is None or keys.overruled is None:
@@ -359,8 +351,8 @@ def change_cluster(situation: Situation) -> Step | Plan:
 
 def _preferred_step(situation: Situation, *steps: Step | None) -> Step | None:
     """
-    Choose this node's next step: prefer an action that is allowed, then a halt for an
-    operator, then a wait. Return None if there are no steps.
+    Choose this node's next step: prefer an action that is allowed, then a halt, then a
+    wait. Return None if there are no steps.
 
     So a node that is blocked from correcting its own member's address still makes the
     other changes to the cluster, which no other node would make.
@@ -381,8 +373,7 @@ def _step_rank(step: Step) -> int:
 
 def _own_address(situation: Situation) -> Step | None:
     """
-    The next step towards updating the local member's peer URL in etcd after the
-    configured address has changed; None if there is nothing to do now.
+    Update the local member's peer URL in etcd if the configured address has changed.
 
     See Note [A new peer address].
     """
@@ -395,10 +386,7 @@ def _own_address(situation: Situation) -> Step | None:
 
 
 def _all_is_well(situation: Situation) -> str:
-    """
-    The status line of a healthy node. If another node is in charge of adding and
-    removing members, the line names that node.
-    """
+    """The status line of a healthy node, naming the coordinator if that is a peer."""
     membership = situation.membership
     if membership is None or len(membership.members) == 1 or membership.is_coordinator:
         return "etcd serves with quorum"

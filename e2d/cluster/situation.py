@@ -1,7 +1,4 @@
-"""
-The input of the control loop's decisions: what this node has observed, the configured
-policy, and the facts derived from both.
-"""
+"""The input of the planning rules: an observation, a policy, and derived views."""
 
 from __future__ import annotations
 
@@ -36,11 +33,10 @@ from e2d.model import (
 @frozen(eq=False)
 class Situation:
     """
-    What a node has observed of itself and its cluster, together with its settings: the
-    only argument of the rules that choose its next action.
+    A node's observation together with its policy: the only argument of a planning rule.
 
-    Each iteration of the control loop makes one. Views that several rules need are
-    computed on first use.
+    Each turn of the control loop makes one. Views that several rules need are computed
+    on first use.
     """
 
     observation: Observation

@@ -85,10 +85,7 @@ def clients_elsewhere(situation: Situation) -> Halt | None:
 
 
 def adopted_etcd_hangs(situation: Situation) -> Wait | None:
-    """
-    Return a reason to wait if etcd was running before e2d started, and has not answered
-    for too long; else None.
-    """
+    """Wait if an adopted etcd has not answered for too long."""
     child = situation.observation.child
     adopted = isinstance(child, Starting) and child.adopted
     if not adopted or _starting_for(situation) < situation.policy.answer_patience:
@@ -124,7 +121,7 @@ def _starting_for(situation: Situation) -> float:
 
 
 def wait_for_stop(_situation: Situation) -> Wait:
-    """Make the control loop wait, and decide nothing else, until etcd has stopped."""
+    """Wait, and decide nothing else, until etcd has stopped."""
     return Wait(code=Code.STOPPING, reason="waiting for etcd to stop")
 
 
@@ -133,10 +130,8 @@ def wait_for_stop(_situation: Situation) -> Wait:
 
 def set_aside_removed(situation: Situation) -> SetAside | EndDaemon | None:
     """
-    Choose what to do if this node's member was removed from the cluster: move its data
-    aside or, with ``membership.onEviction: exit``, end the daemon. See Note [Removed].
-
-    :return: None if there is nothing to do.
+    Set the data of a removed member aside or, with ``membership.onEviction: exit``, end
+    the daemon. See Note [Removed].
     """
     observation = situation.observation
     child = situation.observation.child
@@ -192,10 +187,7 @@ def back_off(situation: Situation) -> Plan | None:
 
 
 def take_seat(situation: Situation) -> JoinCluster | None:
-    """
-    Return the step that joins the cluster which has invited this node; None if there is
-    no acceptable invitation, or the state of the data directory forbids joining.
-    """
+    """Join the cluster, if its invitation is acceptable and the disk allows it."""
     observation = situation.observation
     data = situation.observation.data
     if not isinstance(data, Empty | NeverWritten | Lost | Missing):

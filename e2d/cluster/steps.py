@@ -62,10 +62,7 @@ class PromoteLearner:
 
 
 class RemovalReason(Enum):
-    """
-    Why a member may be removed from etcd. Each reason has its own conditions that must
-    be checked first.
-    """
+    """Why a member may be removed. Each reason has evidence of its own."""
 
     DEAD = "dead"
     GONE = "gone"
@@ -106,7 +103,7 @@ class RemoveMember:
 @frozen(kw_only=True)
 class UpdatePeerURL:
     """
-    The step that changes a member's peer URL in etcd's member list.
+    Change a member's peer URL in etcd's member list.
 
     The list must be as expected, and the member must be a voter: this change would
     promote a learner (etcd#21694).
@@ -123,8 +120,7 @@ MembershipChange = AddMember | PromoteLearner | RemoveMember | UpdatePeerURL
 @frozen(kw_only=True)
 class RecordBootstrap:
     """
-    The step that saves this node's state in the agreement on a new cluster to disk,
-    before that state is gossiped.
+    Write this node's bootstrap record to disk, before it is gossiped.
 
     Precondition: the record on disk equals ``before``.
 
@@ -144,15 +140,12 @@ class RecordBootstrap:
 @frozen(kw_only=True)
 class StartCluster:
     """
-    Start etcd, for the first time or again, as a member of a new cluster to which all
-    its first members have agreed, and which its proposer has made final.
+    Start etcd for a committed bootstrap proposal, for the first time or again.
 
     Precondition: the data directory is Empty, or NeverWritten after a start for the
-    same proposed cluster; and the node's bootstrap record is bound to no other
-    proposal.
+    same proposal; and the node's bootstrap record is bound to no other proposal.
 
-    :param record: the node's bootstrap record, with the proposed cluster marked as
-        started.
+    :param record: the node's bootstrap record, with the proposal marked as started.
     """
 
     name: NodeName
@@ -163,8 +156,7 @@ class StartCluster:
 @frozen(kw_only=True)
 class JoinCluster:
     """
-    The action of starting etcd as the new member that an existing cluster has added for
-    this node.
+    Start etcd as the new member that an existing cluster has added for this node.
 
     The data directory must hold no etcd data: it is ``Empty``, ``Lost`` or ``Missing``,
     or ``NeverWritten`` after an earlier attempt to join.
@@ -177,10 +169,7 @@ class JoinCluster:
 @frozen(kw_only=True)
 class AbandonBootstrap:
     """
-    Stop an etcd that was started for a new cluster, because its proposer or a majority
-    of the intended members has withdrawn its agreement.
-
-    :param proposal_id: the id of the attempt to create that cluster.
+    Stop an etcd started for a bootstrap from which the proposer or a majority withdrew.
     """
 
     proposal_id: str
@@ -214,7 +203,7 @@ class Rollback:
 @frozen(kw_only=True)
 class SetAside:
     """
-    Move aside the data of a member that was removed, rolled back or replaced.
+    Set aside the data of a member that was removed, rolled back or replaced.
 
     Nothing is deleted. Precondition: the data directory holds this member, and its Raft
     log ends at the position stated in ``rollback``, if that is known.
@@ -269,8 +258,7 @@ class RecordMember:
 @frozen(kw_only=True)
 class RecordCluster:
     """
-    Write to etcd the cluster's target number of voters, and its lineage: the ID that it
-    keeps through restores.
+    Write the cluster's target size and lineage to etcd.
 
     :param size: the new target size.
     :param configured: the ``requiredClusterSize`` that the size comes from.
@@ -287,8 +275,7 @@ class RecordCluster:
 @frozen
 class RecordLineage:
     """
-    Write to etcd the cluster's lineage, an id that it keeps across restores, and its
-    generation, a number that each restore increases. Snapshots are stored under them.
+    Write the cluster's lineage and generation to etcd.
 
     :param before: the lineage and generation that etcd must still hold for the write to
         succeed. The lineage is None if the key is missing or invalid.
@@ -380,7 +367,7 @@ DUE_MARGIN_SECONDS = 0.1
 """
 Seconds by which the control loop aims past a deadline.
 
-An iteration that ends just before the deadline would be wasted.
+A turn that ends just before the deadline would be wasted.
 """
 
 
@@ -403,13 +390,13 @@ class Plan:
 
     def pause(self, look_seconds: float) -> float:
         """
-        Seconds to sleep before the next iteration of the control loop.
+        Seconds to sleep before the next turn.
 
-        If this node is waiting for a deadline, the sleep is chosen so that an iteration
-        ends just after it.
+        If this node is waiting for a deadline, the sleep is chosen so that a turn ends
+        just after it.
 
-        :param look_seconds: how long an iteration takes, including its wait for members
-            that do not answer.
+        :param look_seconds: how long a turn takes, including its wait for members that
+            do not answer.
         """
         if self.due is None:
             return self.look_again

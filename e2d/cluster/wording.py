@@ -10,9 +10,7 @@ if TYPE_CHECKING:
     from e2d.model import GossipMember
 
 MAX_NAMES = 8
-"""
-The maximum number of names that one message lists, so that the line stays readable.
-"""
+"""How many names one message lists at most, so that the line stays readable."""
 
 
 def list_names(names: Iterable[str], most: int = MAX_NAMES) -> str:

@@ -433,10 +433,7 @@ class EndpointKind(Kind[WrittenEndpoint]):
 
     @property
     def words(self) -> str:
-        """
-        Describe, for messages, how an endpoint is written in the configuration: as
-        ``host:port`` or as a mapping.
-        """
+        """A description of the two ways to write an endpoint, for messages."""
         keys = "host, port, advertise" if self.advertises else "host, port"
         return f"`host:port` or a mapping of {{{keys}}}"
 

@@ -279,12 +279,12 @@ def known_as(
     arguments: Iterable[tuple[str, str | None]], line: tuple[int, int]
 ) -> tuple[dict[str, str | None], dict[str, str]]:
     """
-    Translate flags to their names in one minor version of etcd. If a flag is given
-    twice, the last counts.
+    Translate flags to their names in one line of etcd. If a flag is given twice, the
+    last counts.
 
     :param arguments: flags and their values, without dashes, named as in any version.
     :param line: etcd's major and minor version.
-    :return: flags, and feature gates. A flag that this version does not know keeps its
+    :return: flags, and feature gates. A flag that this line does not know keeps its
         name: etcd refuses it, and says so.
     """
     flags: dict[str, str | None] = {}

@@ -108,9 +108,7 @@ def shown(node: Node) -> str:
 E = TypeVar("E", bound=Enum)
 
 _MAXIMUM_TEXT = 4096
-"""
-The maximum number of characters in a text value: more than any path, name or URL has.
-"""
+"""The character limit of a text value: more than any path, name or URL has."""
 
 
 @frozen(kw_only=True)
@@ -279,8 +277,7 @@ class Choice(Kind[E]):
     The type of a configuration value that is one of the values of an enum.
 
     :param booleans: the choices that ``true`` and ``false`` stand for.
-    :param others: the choice for any unknown word in a file written for Go e2d, this
-        program's predecessor.
+    :param others: the choice for any unknown word in a file written for Go e2d.
     """
 
     choices: type[E]
@@ -358,10 +355,7 @@ def _any_of(names: Iterable[str]) -> str:
 
 
 _MAXIMUM_ITEMS = 1000
-"""
-The maximum number of items in a configured list. No cluster has more peers, names or
-tags.
-"""
+"""The maximum number of items in a list. No cluster has more peers, names or tags."""
 
 
 @frozen(kw_only=True)
@@ -408,10 +402,7 @@ class ListOf(Kind[tuple[T_co, ...]], Generic[T_co]):
 
     @property
     def words(self) -> str:
-        """
-        A description of this type of configuration value for messages, such as "a list
-        of paths".
-        """
+        """A description of the list for messages, such as "a list of paths"."""
         return f"a list of {self.what}"
 
 
@@ -443,10 +434,7 @@ class StringMap(Kind[tuple[tuple[str, str], ...]]):
         return tuple(sorted(pairs)) if len(pairs) == len(node.entries) else None
 
     def write(self, value: object) -> Written:
-        """
-        Convert a configuration value from its pairs of names and values to a dict, for
-        output.
-        """
+        """Write pairs of names and values as a mapping."""
         assert isinstance(value, tuple)
         return dict(value)
 

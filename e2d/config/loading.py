@@ -42,8 +42,7 @@ class Loaded:
     :param source: the file's name, or a label if there is no file.
     :param warnings: the warnings, in the order of the configuration's text.
     :param notice: a line that shows which configuration keys correspond to the given
-        flags and environment variables of Go e2d, this program's predecessor; "" if
-        none were given.
+        flags and environment variables of Go e2d; "" if none were given.
     :param ignored: errors in keys that the caller does not need.
     :param on_host: loads the same text again, with other facts about the host.
     """

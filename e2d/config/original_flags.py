@@ -1,6 +1,5 @@
 """
-Converts the flags and environment variables of Go e2d, this program's predecessor, to
-configuration keys.
+Converts the flags and environment variables of Go e2d to configuration keys.
 
 Go e2d had no configuration file up to release 0.4. Each of its flags has a variable for
 use in a systemd unit's environment file, such as ``E2D_DATA_DIR`` for ``--data-dir``.

@@ -77,8 +77,8 @@ class LockLost(Error):
 
 class Restored(Error):
     """
-    The etcd cluster was restored, so an automatic primary key or a lock's fencing token
-    from before the restore may now refer to something else.
+    Etcd was restored, so an automatic primary key or a fencing token may no longer mean
+    what it did.
     """
 
 

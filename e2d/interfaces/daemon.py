@@ -64,20 +64,17 @@ class ILoop(Interface):
 
     async def next_situation() -> Situation:
         """
-        Wake the control loop, and return the cluster state that it observes. Iterations
-        that carry out an action are skipped.
+        Wake the control loop, and return the cluster state that it observes. Turns that
+        carry out an action are skipped.
         """
 
     def wake() -> None:
-        """Run an iteration of the control loop now."""
+        """Run a turn of the control loop now."""
 
     def follow(on_plan: Callable[[Situation, PlanReport], None]) -> None:
         """
-        Register a function that the control loop calls each time it has decided what to
-        do, before it acts.
-
-        The function gets the cluster's observed state and the decision. It must not
-        block.
+        Register a function that the control loop calls with each situation and plan,
+        before it acts. The function must not block.
         """
 
 
@@ -121,7 +118,7 @@ class IDaemonView(Interface):
     """The status of the running daemon. Its methods never block and never fail."""
 
     def report() -> Report:
-        """The daemon's whole status, as of the control loop's last iteration."""
+        """The daemon's whole status, as of the control loop's last turn."""
 
     def decisions() -> Sequence[Decision]:
         """The control loop's last decisions, oldest first, at most 100."""
@@ -219,7 +216,7 @@ class IClusterControl(Interface):
 
     async def scale(size: int, by: str, chosen: Sequence[str] = ()) -> str:
         """
-        Change the target size, which is how many members the cluster should have.
+        Change the target size.
 
         The members to remove are recorded with it: those that `members_to_remove`
         returns.
@@ -270,7 +267,7 @@ class IRestartControl(Interface):
         """
         Cancel a rolling restart, so that no more members are restarted. Idempotent.
 
-        :param order: the number of the only restart request to cancel; None for any.
+        :param order: the number of the only order to cancel; None for any.
         :return: whether such a restart was under way.
         :raises ClusterChangeRefused: etcd did not take the request.
         """
@@ -335,12 +332,10 @@ class IRecoveryControl(Interface):
 
     async def withdraw(given: GivenOrder) -> Withdrawal:
         """
-        Cancel a recovery of the cluster that an operator requested through this node,
-        unless it is too late. Idempotent.
+        Withdraw an order given through this node, unless it is too late. Idempotent.
 
-        :param given: the request to cancel.
-        :return: whether it was cancelled, or why not.
-        :raises ClusterChangeRefused: the control loop kept changing this node's record
-            of recoveries.
-        :raises DataDirectoryError: the cancellation could not be written to disk.
+        :return: whether it was withdrawn, or why not.
+        :raises ClusterChangeRefused: the control loop kept changing this node's
+            recovery record.
+        :raises DataDirectoryError: the withdrawal could not be written to disk.
         """

@@ -88,8 +88,7 @@ class IEtcdDataDirectory(Interface):
 
     async def lineage() -> str | None:
         """
-        The lineage of the data directory's cluster: an ID that stays the same across
-        restores.
+        The lineage of the data directory's cluster.
 
         None if the data belongs to no cluster, or if its cluster has no lineage on
         record.
@@ -97,21 +96,15 @@ class IEtcdDataDirectory(Interface):
 
     async def identity() -> ClusterFolder | None:
         """
-        The cluster's identity as saved in the data directory: its ID, its lineage (kept
-        across restores) and its generation (raised by each restore). None if that is
-        missing or can't be read.
+        The saved cluster ID, lineage and generation; None if missing or unreadable.
         """
 
     async def record_identity(identity: ClusterFolder) -> None:
-        """
-        Save the cluster's identity in the data directory, if it is new: its ID, its
-        lineage (kept across restores) and its generation (raised by each restore).
-        """
+        """Save the cluster's ID, lineage and generation, if they are new."""
 
     async def record_bootstrap(bootstrap: BootstrapRecord) -> None:
         """
-        Save in the data directory which proposals for a new cluster this node has
-        agreed to or withdrawn from.
+        Save this node's bootstrap record in the data directory.
 
         If the record marks the current proposal as started, this also prepares
         ``member/`` for the first start of etcd. It moves a write-ahead log without
@@ -132,12 +125,11 @@ class IEtcdDataDirectory(Interface):
 
     async def abandon_bootstrap() -> None:
         """
-        Undo the started creation of a cluster, after a majority of its nodes has
-        withdrawn the proposal to create it.
+        Undo a started bootstrap, after a majority of its nodes has withdrawn.
 
         The cluster never had quorum, so etcd has acknowledged nothing. Its files are
-        still moved aside rather than deleted. The proposal is recorded as withdrawn,
-        and the data directory is then `Empty`. Idempotent.
+        still set aside. The proposal is recorded as withdrawn, and the data directory
+        is then `Empty`. Idempotent.
 
         If e2d is killed midway, the directory is `Swapping` or `Lost` until this is
         called again.
@@ -172,8 +164,8 @@ class IEtcdDataDirectory(Interface):
         """
         Record in the data directory that the local etcd now serves as the given member.
 
-        This removes the mark of an unfinished first start, and renews the breadcrumb: a
-        file outside the data volume that names the member. Idempotent.
+        This removes the mark of an unfinished first start, and renews the breadcrumb.
+        Idempotent.
 
         :param member_data: the member; its name goes into the breadcrumb.
         """
@@ -240,10 +232,9 @@ class IEtcdDataDirectory(Interface):
         Install the restored data in ``e2d/restoring/member`` as the local etcd's data.
         Etcd must be stopped.
 
-        What etcd left in ``member/`` is moved to ``e2d/aside/``. The restoring node's
-        name, the new member and the id that the cluster keeps through restores are
-        recorded. The file outside the data volume that names the member is renewed.
-        Idempotent: after a kill, call it again.
+        What etcd left in ``member/`` is set aside. The restorer's name, the new member
+        and the lineage are recorded. The breadcrumb is renewed. Idempotent: after a
+        kill, call it again.
 
         :param proposal: describes the cluster that the restore creates.
         :return: whether ``member/`` has data of that cluster now. If neither directory

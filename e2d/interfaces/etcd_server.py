@@ -25,16 +25,10 @@ class IEtcdServer(Interface):
         """The version of the etcd binary, None until the binary was asked."""
 
     def max_learners() -> int:
-        """
-        The maximum number of learners that the running etcd accepts, or that a newly
-        started etcd would.
-        """
+        """How many learners the running etcd accepts, or a newly started one would."""
 
     def quota_bytes() -> int:
-        """
-        The configured quota of etcd's database. It applies whenever etcd is open to
-        clients, who are kept out for a while after a restore.
-        """
+        """The configured database quota, which applies except in a quarantine."""
 
     def warnings() -> Sequence[str]:
         """Warnings for the operator about etcd's binary or process, one line each."""

@@ -75,10 +75,9 @@ class IClaims(Interface):
 
     async def claim(claim: FoundingClaim | RestoreClaim) -> bool:
         """
-        Reserve the right to create or restore the cluster by writing a small file (a
-        claim) to the snapshot store, or mark such a claim as withdrawn. Idempotent.
+        Create a claim, or mark it as withdrawn. Idempotent.
 
-        :return: False if a competing attempt has reserved the same right or, for a
-            restore, the right to one of the cluster's next few restores.
+        :return: False if another proposal holds this claim or, for a restore, the claim
+            to one of the next few generations.
         :raises JobFailed: the store failed; the claim may have been made.
         """

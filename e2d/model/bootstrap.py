@@ -14,8 +14,7 @@ MAX_INITIAL_MEMBERS = 9
 
 MAX_WITHDRAWN = 64
 """
-The maximum number of withdrawn proposals to create a cluster that a node may have on
-record.
+The maximum number of withdrawn proposals in a bootstrap record.
 
 They are never removed from the record, and one is withdrawn only after a minute without
 the node that proposed it. So reaching the limit shows a problem that an operator should
@@ -72,10 +71,7 @@ class BootstrapProposal:
 
     @property
     def node_ids(self) -> tuple[NodeID, ...]:
-        """
-        The ids of the first nodes of a proposed new cluster, all of which must agree to
-        its creation.
-        """
+        """The ids of the proposed nodes, all of which must agree."""
         return tuple(member.node_id for member in self.members)
 
     @property
@@ -92,10 +88,7 @@ class BootstrapPhase(Enum):
     COMMITTED = "committed"
     """All nodes have agreed to the proposed cluster, so the node may start etcd."""
     STARTED = "started"
-    """
-    The node has started etcd to bootstrap the new cluster that it agreed to, or is
-    about to.
-    """
+    """The node has started etcd for the proposed cluster, or is about to."""
 
 
 @frozen(kw_only=True)
@@ -125,10 +118,7 @@ class BootstrapRecord:
 
     @property
     def started(self) -> bool:
-        """
-        Whether this node has started etcd as one of the first members of the new
-        cluster.
-        """
+        """Whether this node has started etcd for the proposed cluster."""
         return self.phase is BootstrapPhase.STARTED
 
 
@@ -169,9 +159,7 @@ def is_proposal_id(word: str) -> bool:
 
 
 def is_lineage(word: str) -> bool:
-    """
-    Whether a word is a valid lineage (a cluster's id across restores): 16 hex digits.
-    """
+    """Whether a word is a valid lineage: 16 hex digits."""
     return _HEX_16.fullmatch(word) is not None
 
 
@@ -181,8 +169,7 @@ class Joining:
     The parameters with which a node without data joins an existing cluster.
 
     :param member_id: the member that was added for this node, and was never started.
-    :param lineage: the id that the cluster keeps through all restores; None if none is
-        recorded.
+    :param lineage: the cluster's lineage; None if none is recorded.
     :param peers: name and peer URL of every member, this node included, as
         ``--initial-cluster`` wants them.
     """
@@ -196,8 +183,7 @@ class Joining:
 @frozen(kw_only=True)
 class Invitation:
     """
-    An offer to one node to join etcd as a member that was added for it. It comes from
-    the node that manages the membership.
+    A coordinator's offer to one node to join as a member that was added for it.
 
     :param node_id: the only node that may accept.
     """

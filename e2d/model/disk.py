@@ -50,13 +50,12 @@ class Lost:
 @frozen(kw_only=True)
 class Missing:
     """
-    The data directory is empty, but a record outside it says that this host held a
-    member.
+    The data directory is empty, but the breadcrumb says that this host held a member.
 
     Perhaps the disk is not mounted. See "Missing is not empty" in
     docs/internals/safety.rst.
 
-    :param breadcrumb: the path of that record.
+    :param breadcrumb: the path of the breadcrumb.
     :param since: when this e2d first saw the directory empty, in seconds of the
         reactor's clock.
     """
@@ -104,8 +103,7 @@ class Unreadable:
 @frozen(kw_only=True)
 class Swapping:
     """
-    The state of a data directory in which e2d began to move aside etcd's data, and has
-    not finished.
+    e2d began to set etcd's data aside, and has not finished.
 
     :param intent: what was begun, in one line.
     """

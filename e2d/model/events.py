@@ -1,7 +1,4 @@
-"""
-The kinds of cluster events that a node reports and passes to hooks. Their names appear
-in configuration files and in JSON output.
-"""
+"""The kinds of events. Their names appear in configuration files and in JSON."""
 
 from __future__ import annotations
 

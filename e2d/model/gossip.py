@@ -54,8 +54,7 @@ class ClusterMark:
     Short hashes that identify a node's cluster in gossip; made by `mark_cluster`.
 
     :param name: a hash of ``cluster.name``.
-    :param lineage: a hash of the id that the cluster keeps through restores; None if
-        the node has never been in a cluster.
+    :param lineage: a hash of the lineage; None if the node has never been in a cluster.
     """
 
     name: bytes
@@ -64,11 +63,10 @@ class ClusterMark:
 
 def mark_cluster(name: str, lineage: str | None) -> ClusterMark:
     """
-    Hash a cluster's name and permanent id for gossip: eight bytes of SHA-256 each.
+    Hash a cluster's name and lineage for gossip: eight bytes of SHA-256 each.
 
     :param name: the configured ``cluster.name``.
-    :param lineage: the id that the cluster keeps across restores, if it is recorded on
-        disk.
+    :param lineage: the lineage recorded on disk, if any.
     """
     return ClusterMark(
         name=_mark(name), lineage=None if lineage is None else _mark(lineage)

@@ -1,6 +1,4 @@
-"""
-Describes the machines that peer discovery finds, for example in a cloud or in DNS.
-"""
+"""Describes the machines that discovery finds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Background jobs: work that may outlast one iteration of the control loop."""
+"""Background jobs: work that may outlast one turn of the control loop."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ class JobKind(Enum):
     The job builds the data of a restored cluster, or deletes it if it is not needed.
     """
     CLAIM = "claim"
-    """The job reserves the snapshot store for one new or restored cluster."""
+    """The job claims the snapshot store for one new or restored cluster."""
     COMPARE = "compare"
     """The job compares the keys of a restored cluster's members."""
     DRILL = "drill"
-    """The job tests the newest backup by a trial restore."""
+    """The job runs a drill of the newest backup."""
     DEFRAG = "defrag"
     """The job defragments this node's member."""
 

@@ -72,11 +72,10 @@ class Space:
 @frozen(kw_only=True)
 class DefragRequest:
     """
-    The parameters of a background job that defragments this node's member.
+    The parameters of a job that defragments this node's member.
 
     :param offline: whether etcd is to be stopped for it.
-    :param order: identifies the operator's command, by the cluster's generation, which
-        rises with each restore, and the command's number. None for an automatic
+    :param order: the cluster's generation and the order's number; None for an automatic
         defragmentation.
     :param rest_seconds: seconds afterwards in which e2d starts no automatic
         defragmentation.

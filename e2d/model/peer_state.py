@@ -36,7 +36,7 @@ class DataKind(Enum):
     UNREADABLE = "unreadable"
     """The data directory has contents that e2d cannot read."""
     SWAPPING = "swapping"
-    """e2d has begun to move aside etcd's data on the node, and has not finished."""
+    """e2d has begun to set the node's etcd data aside, and has not finished."""
 
 
 @frozen(kw_only=True)
@@ -104,10 +104,7 @@ class ChangeLogState:
     users_unknown: bool = False
 
     def values(self) -> list[object]:
-        """
-        Encode as a list, for other nodes, how far the continuous backup lags behind
-        etcd and what the backups lack.
-        """
+        """Encode the state of the change log as a list, for other nodes."""
         lacks = [self.users_seconds, self.unrestorable and self.unrestorable[:200]]
         if self.users_unknown:
             lacks.append(True)

@@ -47,8 +47,8 @@ class SnapshotSource:
     A backup to restore.
 
     :param name: the name of the backup's files in the store, without their suffix; or
-        ``original`` for the snapshot of Go e2d; or `GIVEN_FILE`. If later changes are
-        to be replayed, ``@`` and their last revision in 20 digits follow. Nodes with an
+        ``original`` for the snapshot of Go e2d; or `GIVEN_FILE`. If the change log is
+        to be replayed, ``@`` and the last revision in 20 digits follow. Nodes with an
         older e2d pass such a name on unchanged, and names still sort from old to new.
     """
 
@@ -89,8 +89,7 @@ class SnapshotSource:
 @frozen
 class SurvivorSource:
     """
-    The data of a stopped etcd member on the restoring node, used as the source of a
-    restore in place of a backup.
+    The data of a stopped member on the restorer, as the source of a restore.
 
     :param last_entry: the position of the last entry in that member's Raft log.
     """
@@ -177,8 +176,8 @@ class FailureCause:
     operator.
 
     :param lacks_key: whether a decryption key is missing, which older backups need too.
-    :param before_gap: if the changes backed up after a snapshot have a gap, the
-        command-line arguments that restore the last revision before it.
+    :param before_gap: if the change log has a gap, the command-line arguments that
+        restore the last revision before it.
     :param nearest: for other damage, the arguments that restore a nearby revision. They
         are kept separate because e2d 1.1 refuses a snapshot version in ``before_gap``.
     """
@@ -206,14 +205,13 @@ class RestoreFailure:
 @frozen(kw_only=True)
 class RestoreProposal:
     """
-    A node's proposal to the other nodes to replace their cluster with a restored one.
+    A node's proposal to replace the cluster with a restored one.
 
     :param proposal_id: 32 random hex digits.
-    :param lineage: the id that the cluster keeps through all restores.
-    :param generation: the new cluster's number, which rises with each restore.
+    :param generation: the new cluster's generation.
     :param cluster_id: etcd's id of the new cluster.
     :param size: how many voters the new cluster is to have.
-    :param nodes: the nodes that take part. The first one restores the data.
+    :param nodes: the nodes that take part, the restorer first.
     :param replaces: the clusters that must never run again, the newest last.
     :param first_revision: the revision at which the new cluster begins; see
         `RestoredData`.
@@ -262,9 +260,7 @@ class OrderKind(Enum):
     """The kind of recovery that an operator, or e2d itself, has ordered."""
 
     SNAPSHOT = "snapshot"
-    """
-    The kind of recovery that restores a backup, on the node that received the command.
-    """
+    """Restore a backup, on the node that received the command."""
     SURVIVORS = "survivors"
     """Rebuild the cluster from the surviving member with the newest Raft log."""
     KEEP = "keep"
@@ -272,16 +268,13 @@ class OrderKind(Enum):
     Of several clusters with the same name, keep one and set the others' data aside.
     """
     STOP = "stop"
-    """
-    Do not restore the cluster until another recovery is requested, or quorum returns.
-    """
+    """Restore nothing until another recovery is ordered, or the quorum returns."""
 
 
 @frozen(kw_only=True)
 class RecoveryOrder:
     """
-    An instruction to recover a cluster, from an operator or from ``recovery.mode:
-    survivor``.
+    An order to recover a cluster, from an operator or from ``recovery.mode: survivor``.
 
     :param order_id: 32 random hex digits.
     :param serial: higher than that of each order before; the highest counts.
@@ -296,7 +289,7 @@ class RecoveryOrder:
         `OrderKind.KEEP`.
     :param replaces: the clusters whose data the operator agreed to give up. A clone has
         the ID of its original, which is then listed twice.
-    :param gone: the names of the voters that the operator declared permanently lost.
+    :param gone: the names of the voters that the operator declared gone.
     :param now: whether not to wait for the old cluster's heartbeat.
     :param chosen: whether the operator chose that cluster, even if a backup is newer.
     :param problem: why the order before was given up, for `OrderKind.STOP`.
@@ -322,10 +315,7 @@ class RecoveryOrder:
 
 
 class RestorePhase(Enum):
-    """
-    The next task of the node that restores a cluster, once the decision to restore is
-    final.
-    """
+    """The restorer's next task, once it has committed the restore."""
 
     INSTALL = "install"
     """
@@ -333,14 +323,11 @@ class RestorePhase(Enum):
     """
     QUARANTINE = "quarantine"
     """
-    Keep clients out of the restored cluster until the volatile keys, below ``/_e2d/``,
-    are deleted and, by default, a second voter has the data.
+    Keep clients out until the volatile keys are deleted and, by default, a second voter
+    has the data.
     """
     COMPARE = "compare"
-    """
-    The restore's next task is to compare the keys of the joining members with those of
-    the restored member.
-    """
+    """Compare the keys of the joining members with those of the restored member."""
 
 
 @frozen(kw_only=True)
@@ -356,9 +343,9 @@ class RecoveryRecord:
         long as it does not know whether they were committed; the newest last.
     :param withdrawn: the ids of the last proposals that will never be committed.
     :param committed: the newest committed proposal that concerns this node.
-    :param phase: the progress of that restore; None unless this node carries it out,
+    :param phase: the progress of that restore; None unless this node is the restorer,
         and has work left.
-    :param order: the request for a recovery that this node has accepted, if any.
+    :param order: the order that this node has accepted, if any.
     """
 
     promises: tuple[RestoreProposal, ...] = ()
@@ -373,10 +360,9 @@ class RecoveryState:
     """
     What a node gossips about its backups and its part in restoring the cluster.
 
-    :param willing: whether the node has received a request to restore, and can agree to
-        a restore that a node proposes.
-    :param lineage: the ID, from the node's disk, that its cluster keeps across
-        restores; None if there is none.
+    :param willing: whether the node has received an order to restore, and can agree to
+        a proposal.
+    :param lineage: the lineage on its disk; None if there is none.
     :param last_entry: the end of its member's Raft log; None unless etcd is stopped for
         a recovery.
     :param newest_backup: the name of the backup that it would restore automatically;
@@ -385,9 +371,9 @@ class RecoveryState:
         empty.
     :param failures: how often in a row it has failed to restore.
     :param problem: the reason for the failure, in one line.
-    :param quota_bytes: its etcd's database quota; None unless a restore was requested.
-    :param watch_seconds: the seconds for which the node must still watch the store for
-        signs of life from the old cluster; None unless that concerns other nodes.
+    :param quota_bytes: its etcd's database quota; None unless a restore was ordered.
+    :param watch_seconds: the seconds for which the node must still watch the old
+        cluster's heartbeat; None unless that concerns other nodes.
     :param saw_writes: whether the node saw the old cluster write after the cluster
         seemed lost.
     """

@@ -20,8 +20,7 @@ class Announcement:
     :param etcd_version: None if it is not known yet.
     :param data: the member whose data the node holds; None if it holds none, or doesn't
         know.
-    :param lineage: the ID that the cluster keeps through all restores, if one is
-        recorded on disk.
+    :param lineage: the lineage recorded on disk, if any.
     :param state: the details that are sent only to the nodes of its own cluster.
     """
 

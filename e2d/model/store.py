@@ -33,10 +33,7 @@ class StoreState(Enum):
     """Whether the snapshot store has anything to restore."""
 
     EMPTY = "empty"
-    """
-    A full listing of the snapshot store found nothing, except perhaps the marker files
-    with which nodes reserve the right to bootstrap a cluster.
-    """
+    """The snapshot store was listed in full, and has nothing but bootstrap claims."""
     HOLDS = "holds"
     """The snapshot store has objects, whether e2d understands them or not."""
     UNCLEAR = "unclear"
@@ -62,21 +59,18 @@ class NewestBackup:
 @frozen(kw_only=True)
 class StoredCluster:
     """
-    What the snapshot store says about one cluster. Most of it comes from the heartbeat,
-    a file that the cluster keeps rewriting there while it has quorum.
+    What the snapshot store says about one cluster, mostly in its heartbeat.
 
     :param voters: the voters in the heartbeat; empty if no heartbeat can be read.
     :param instances: the cloud instance ids of those voters that have one.
     :param scopes: where each instance was found, such as an account and a region, if
         that is known.
-    :param size: the number of voters that the cluster should have; None if it is not
-        known.
+    :param size: its target size; None if it is not known.
     :param revision: the highest revision in the cluster's heartbeat and backups.
     :param backup_revision: the revision that its snapshots or change log are known to
         have reached, even if that revision cannot be restored; 0 if the cluster has
         neither.
-    :param backup_at: the time of its last snapshot or addition to the change log; None
-        if it has neither.
+    :param backup_at: the time of its last snapshot or segment; None if it has neither.
     :param raft_term: the Raft term at the cluster's last heartbeat; 0 if it is not
         known.
     :param raft_index: likewise, the Raft index.
@@ -123,13 +117,10 @@ class StoredCluster:
 @frozen(kw_only=True)
 class RestoreClaim:
     """
-    An object in the snapshot store that gives one restore the sole right to create a
-    cluster's successor with a given number.
+    The claim of one restore to a generation.
 
-    :param generation: the successor's number, which grows with each restore.
     :param proposal: the planned restore; None if the object cannot be understood.
-    :param withdrawn: whether the restoring node says that it will never commit the
-        restore.
+    :param withdrawn: whether the restorer says that it will never commit the restore.
     """
 
     lineage: str
@@ -139,10 +130,7 @@ class RestoreClaim:
 
     @classmethod
     def of(cls, proposal: RestoreProposal) -> RestoreClaim:
-        """
-        Build the record that a proposed restore writes to the snapshot store, so that
-        no other restore can give its new cluster the same sequence number (generation).
-        """
+        """Build the claim of a proposed restore."""
         return cls(
             lineage=proposal.lineage, generation=proposal.generation, proposal=proposal
         )
@@ -151,9 +139,9 @@ class RestoreClaim:
 @frozen(kw_only=True)
 class FoundingClaim:
     """
-    A file in an empty snapshot store that reserves the store for one new cluster.
+    The claim of one bootstrap to an empty snapshot store.
 
-    :param number: 1 for the first reservation, and one more after each withdrawn one.
+    :param number: 1 for the first claim, and one more after each withdrawn one.
     """
 
     number: int
@@ -161,7 +149,7 @@ class FoundingClaim:
 
     @property
     def name(self) -> str:
-        """The name of the object that reserves the snapshot store for a new cluster."""
+        """The name of the claim's object in the snapshot store."""
         return f"founding-{self.number:06d}.json"
 
 
@@ -169,7 +157,7 @@ class FoundingClaim:
 class Elsewhere:
     """
     Backups that the snapshot store lacks, but that exist as old object versions in its
-    bucket, or in the second store to which backups are copied.
+    bucket, or in ``snapshot.copy``.
 
     :param ways: for each of these places, advice on how to get the backups back.
     :param failure: why a place did not answer. Such a place is never assumed to be
@@ -187,11 +175,7 @@ class Elsewhere:
 
     @property
     def clusters(self) -> tuple[StoredCluster, ...]:
-        """
-        The clusters whose backups exist only as old object versions, or in the second
-        store that backups are copied to. A restored cluster follows the one that it
-        replaced.
-        """
+        """The clusters that have backups only elsewhere, the latest generation last."""
         return tuple(StoredCluster(**asdict(folder)) for folder in sorted(self.folders))
 
 
@@ -201,8 +185,7 @@ class StoreAnswer:
     The result of the last check of the snapshot store's contents.
 
     While the store's state cannot be determined, ``clusters``, ``claims`` and the time
-    are those of its last answer. Claims are the files by which restores announce
-    themselves in the store.
+    are those of its last answer.
 
     :param words: what the store holds, or why that is not known, in one line.
     :param newest: the newest backup; None if there is none, or an operator must choose.
@@ -211,8 +194,7 @@ class StoreAnswer:
     :param advice: the restore to run, if the only doubt is a missing encryption key.
     :param choices: the backed-up states that an operator can choose from instead.
     :param only_seals: whether this node has only public keys for the backups.
-    :param rivals: the generations (numbered restores or clones of the cluster) that
-        have written to the store at the same time.
+    :param rivals: the generations that have written to the store at the same time.
     :param unlisted: if the only doubt is a missing backup: its name, or as much of the
         name's beginning as is known.
     :param has_lost: whether the doubt is a lost snapshot or a lost file of the change
@@ -269,7 +251,6 @@ class ClusterFolder:
 
     :param lineage: 16 hex digits. A cluster that is restored from a snapshot keeps the
         lineage of the cluster that the snapshot is of.
-    :param generation: 1 for a new cluster, and one more with each restore.
     """
 
     lineage: str

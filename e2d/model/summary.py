@@ -21,7 +21,7 @@ MAX_JOBS = 5
 MAX_OUTLOOKS = 4
 MAX_TEXT_BYTES = 700
 """
-The maximum size in bytes of one text in a node's gossiped status summary.
+The maximum size in bytes of one text in a summary.
 
 With the other limits, a summary takes less than half of what a node's report may hold.
 """
@@ -118,12 +118,12 @@ class NodeSummary:
     :param certificates_expire_at: the earliest expiry of its certificates; None without
         TLS.
     :param serving_since: when its etcd first answered; None unless it serves.
-    :param adopted: whether e2d took over a running etcd, which has therefore served for
-        longer than ``serving_since`` says.
+    :param adopted: whether e2d adopted its etcd, which has therefore served for longer
+        than ``serving_since`` says.
     :param api: where its status page listens.
     :param socket: its control socket, for the commands that are to be run there.
-    :param outlooks: what will happen to each failed voter, by ID. Only the node that
-        adds and removes members reports this.
+    :param outlooks: what will happen to each failed voter, by ID. Only the coordinator
+        reports this.
     """
 
     ready: bool

@@ -28,10 +28,7 @@ class Stage(IntEnum):
 
     OLD = 0
     TRUST = 1
-    """
-    The stage of a CA rotation in which a node trusts both the old and the new CA, and
-    still has certificates from the old one.
-    """
+    """Both CAs are trusted, and the node's certificates are issued by the old CA."""
     ISSUE = 2
     """Both CAs are trusted, and the node's certificates are issued by the new CA."""
     DROP = 3
@@ -63,11 +60,10 @@ def read_ca_id(value: object) -> str:
 @frozen(kw_only=True, order=True)
 class RotationOrder:
     """
-    An operator's command to take a CA rotation to a given stage. Of several commands,
-    the one that sorts last, by ``serial`` first, is in force.
+    An order to take a CA rotation to a given stage. Of several orders, the one that
+    sorts last, by ``serial`` first, is in force.
 
-    :param serial: milliseconds since 1970, and always higher than the previous
-        command's.
+    :param serial: milliseconds since 1970, and always higher than the previous order's.
     :param goal: the stage to reach; `Stage.OLD` aborts the rotation. Nodes that are
         already past this stage go back to it.
     """
@@ -108,7 +104,7 @@ class TrustReport:
     rotation.
 
     :param issuer: the CA of its peer certificate; None if that is not in its CA file.
-    :param order: the operator's request to rotate the CA, as stored on the node's disk.
+    :param order: the rotation order on the node's disk.
     :param stage: the stage of the rotation that the node's files have reached; None if
         they match neither the old CA nor the new one.
     :param loaded: False while its etcd runs with other CAs than the CA file has.

@@ -35,8 +35,7 @@ from e2d.model import ClusterID, RestoreProposal
 
 def lineage_puts(cluster_id: ClusterID, lineage: str, generation: int) -> list[Put]:
     """
-    The etcd writes that record a cluster's lineage, an ID that it keeps across
-    restores, and its generation, a number that each restore raises.
+    The etcd writes that record a cluster's lineage and generation.
 
     The first write stores both. The second marks that they were written by a node of
     the cluster with ``cluster_id``.
@@ -52,8 +51,7 @@ async def mark_restored(
     Record in etcd that the cluster was restored, unless this restore is recorded
     already.
 
-    This deletes the volatile keys, below ``/_e2d/``, which must not survive a restore.
-    It also stores the cluster's generation, a number that each restore raises.
+    This deletes the volatile keys, and stores the generation.
 
     :param proposal: the restore that the nodes have agreed on.
     :param now_at: the time to record for the restore, in UTC.

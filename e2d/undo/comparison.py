@@ -28,10 +28,7 @@ class Kind(StrEnum):
 
     DELETED = "deleted"
     CHANGED = "changed"
-    """
-    The key's value or lease differs from what it was at the earlier revision that is
-    being compared.
-    """
+    """The key has another value or lease now than at the past revision."""
     ADDED = "added"
 
 
@@ -125,8 +122,7 @@ class Comparison:
 
     def keep(self, is_wanted: Callable[[bytes], bool]) -> None:
         """
-        Drop every etcd key that ``is_wanted`` rejects from this comparison of past and
-        present values.
+        Remove from the comparison every key that ``is_wanted`` rejects.
 
         The function may look up the past value of the key that it is given.
         """
@@ -152,8 +148,7 @@ class Comparison:
 
     def add_range(self, then: Sequence[KeyValue], now: Sequence[KeyValue], /) -> None:
         """
-        Record the past and present contents of a range of etcd keys, for comparison.
-        Keys that are the same in both are not stored.
+        Record the past and present keys of a range. Unchanged keys are not stored.
         """
         if then and then == now:
             self._has_unchanged = True
@@ -165,10 +160,7 @@ class Comparison:
         self._database.executemany("INSERT INTO present VALUES (?, ?, ?, ?)", rows)
 
     def leases(self) -> Iterator[int]:
-        """
-        Yield the ids of the leases that keys had at the earlier of the two compared
-        revisions. Only keys that were deleted or changed since then count.
-        """
+        """Yield the past leases of the keys that were deleted or changed since."""
         queries = (
             f"SELECT past.lease {_ROWS[kind]} AND past.lease != 0"
             for kind in (Kind.DELETED, Kind.CHANGED)

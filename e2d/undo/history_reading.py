@@ -58,8 +58,8 @@ larger ones.
 
 _LARGE_LOG_BYTES = 16 * 1024 * 1024
 """
-A threshold, in bytes, for reading the history of keys from backed-up changes. With more
-changes than this, missing revisions are looked for in snapshots before etcd is asked.
+The size of the change log, in bytes, above which missing revisions are looked for in
+snapshots before etcd is asked.
 
 That spares etcd, which would have to read all changes after the missing revisions.
 """
@@ -99,8 +99,7 @@ class HistoryReader:
     If the backups cannot be read, they are left out, unless they are the only source. A
     failure of etcd is always raised.
 
-    Each restore starts a new generation of the cluster, which may reuse revision
-    numbers.
+    A later generation may reuse revision numbers.
 
     :param cluster: the running etcd cluster; None if it does not serve.
     :param backups: None if no store is configured.
@@ -135,10 +134,7 @@ class HistoryReader:
     _opens: Callable[[Revisions], bool] = field(default=lambda _span: True, init=False)
 
     async def read(self, since: int | datetime) -> None:
-        """
-        Read the history of the selected keys from etcd and its backups, from a revision
-        on, or from a little before a time.
-        """
+        """Read the changes from a revision on, or from a little before a time."""
         cluster = self._cluster
         now_at = self._wall_clock()
         after = (
@@ -261,11 +257,8 @@ class HistoryReader:
 
     def generation_at(self, revision: int) -> int | None:
         """
-        The ``--generation`` that a command needs to identify a revision; None if it
-        needs none.
-
-        Each restore starts a new generation of the cluster, which may reuse revision
-        numbers.
+        The ``--generation`` that a command needs to identify a revision, since
+        generations may reuse revisions; None if it needs none.
         """
         if not (self.earlier or self.generation) or not self.snapshots:
             return self.generation
@@ -459,8 +452,7 @@ class HistoryReader:
 
     def _take(self, reader: LogReader, segment: Segment) -> None:
         """
-        Add the timestamps and etcd changes in one piece of the change log to the
-        history of keys that is being collected.
+        Add a segment's times and changes to the key history.
 
         This runs in a thread, while nothing else uses the history.
         """

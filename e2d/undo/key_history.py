@@ -19,17 +19,13 @@ from e2d.undo.temporary_files import require_space, scratch_database
 
 _RUN_REVISIONS = 100
 """
-The maximum number of revisions between two deletes that are merged into one entry of a
-key history.
+The maximum number of revisions between two deletes that are merged into one entry.
 
 Their times must also be within `TIME_TOLERANCE` of each other.
 """
 
 _REVISIONS_PER_SECOND = 5
-"""
-The write rate that is assumed to estimate the time between two revisions without
-timestamps. It is that of a small Kubernetes cluster.
-"""
+"""The write rate assumed where times are unknown: a small Kubernetes cluster's."""
 
 _MASS_DELETE_FACTOR = 10
 """
@@ -246,9 +242,7 @@ class KeyHistory:
 
     def add_mark(self, mark: Mark) -> None:
         """
-        Record that etcd was at a certain revision at a certain time.
-
-        These records are used to estimate when each key was changed.
+        Record a time at which the cluster had a revision, to date the changes of keys.
         """
         times = (mark.began_at.timestamp(), mark.ended_at.timestamp())
         self._database.execute(_MARK, (mark.revision, *times))
@@ -267,10 +261,7 @@ class KeyHistory:
         return next((revision for (revision,) in rows), None)
 
     def cover(self, span: Revisions) -> None:
-        """
-        Record that all changes to the selected keys in a range of revisions have been
-        collected.
-        """
+        """Record that the history has all changes in a range of revisions."""
         merged: list[Revisions] = []
         for after, last in sorted([*self._known, span]):
             if merged and after <= merged[-1].last:
@@ -311,9 +302,7 @@ class KeyHistory:
 
     def entries(self, after: int) -> Iterator[HistoryEntry]:
         """
-        Yield the changes of the selected keys after a revision, oldest first.
-        Successive revisions that look like one loop of deletes are merged into one
-        entry.
+        Yield the history after a revision, oldest first, merging loops of deletes.
         """
         run = None
         last = None
@@ -374,10 +363,7 @@ def beginning(entries: Iterable[HistoryEntry], delete: HistoryEntry) -> int:
 
 
 def _continues(last: HistoryEntry, entry: HistoryEntry) -> bool:
-    """
-    Whether two successive entries in the history of etcd keys look like the work of one
-    client that deletes keys in a loop.
-    """
+    """Whether two history entries look like steps of one loop of deletes."""
     if last.puts or entry.puts or entry.deletes >= _MASS_DELETE_FACTOR * last.deletes:
         return False
     return _is_near(last, entry)

@@ -109,8 +109,7 @@ async def stored_roots(backups: Backups, generation: int | None) -> set[bytes]:
     Find the key prefixes that Kubernetes API servers use (``--etcd-prefix``) in the
     newest backup. Raises the errors of `Backups`.
 
-    :param generation: selects a cluster by its number, which rises with each restore;
-        None to choose automatically.
+    :param generation: None to choose automatically.
     """
     roots: set[bytes] = set()
 

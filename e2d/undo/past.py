@@ -28,8 +28,7 @@ class Past:
     """
     The past revision with which keys are compared, and where it was read from.
 
-    :param generation: the generation of the cluster that had the revision; each restore
-        starts a new one.
+    :param generation: the generation that had the revision.
     :param backup: the backup that was read; None if etcd still had the revision.
     :param point: the restore point found in the store; None unless a time was asked
         for.
@@ -49,10 +48,8 @@ class Past:
     @property
     def title(self) -> str:
         """
-        The name of this past revision in messages, such as ``revision 42``.
-
-        If it is not from the running cluster, as after a restore, the generation number
-        of the cluster that it is from is added.
+        The revision's name in messages, with its generation unless that is the running
+        one.
         """
         suffix = "" if self.is_own else f" of generation {self.generation}"
         return f"revision {self.revision}{suffix}"
@@ -71,9 +68,6 @@ class StoredPast:
         """
         Read the selected keys from the backups, as of a revision or time. Raises the
         errors of `Backups`.
-
-        :param generation: selects a cluster by its number, which rises with each
-            restore.
         """
         if isinstance(wanted, int):
             return await self._from_store(backups, wanted, generation)
@@ -84,13 +78,7 @@ class StoredPast:
     async def _from_store(
         self, backups: Backups, revision: int, generation: int | None
     ) -> Past:
-        """
-        Read the keys as they were at a revision, by replaying backed-up changes. If
-        that fails, read them from the history in a later snapshot.
-
-        :param generation: if given, the number of the cluster to read. Each restore
-            makes a cluster with a higher number.
-        """
+        """Read a revision's keys from the change log, or else from a later snapshot."""
         try:
             point = await backups.ask(
                 lambda histories: histories.at(revision, generation)
@@ -117,10 +105,7 @@ class StoredPast:
         return Past(revision, name.folder.generation, backup)
 
     async def _read(self, backups: Backups, backup: Backup, revision: int) -> int:
-        """
-        Load the selected keys, as they were at ``revision``, from a backup for
-        comparison. Return the revision up to which the backup's history was compacted.
-        """
+        """Read the keys at a revision from a backup; return its compacted revision."""
 
         def take(changes: Sequence[Change]) -> None:
             self._comparison.add_changes(
@@ -155,8 +140,6 @@ class Comparer(StoredPast):
 
         Errors from reading etcd or the backups are passed on.
 
-        :param generation: which incarnation of the cluster is meant; each restore
-            starts a new one.
         :return: the past revision that was used, and where it was read from.
         :raises UndoError: the state at that revision or time is not known.
         """

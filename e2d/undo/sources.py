@@ -42,10 +42,7 @@ ShowProgress = Callable[[str, int, str], AbstractContextManager[Callable[[int], 
 """A function that shows a progress bar, given label, total and unit ("" for bytes)."""
 
 TakeKeys = Callable[[Sequence[KeyValue], Sequence[KeyValue]], None]
-"""
-A callback that receives the keys and values of one etcd key range: first as they were
-at an earlier revision, then as they are now.
-"""
+"""A callback that receives the past and the present keys of one range."""
 
 PAGE_KEYS = 64
 """
@@ -69,7 +66,7 @@ class ServingCluster:
     The methods raise `EtcdError`.
 
     :param folder: the cluster's folder in the snapshot store; None if no e2d has given
-        the cluster the id (lineage) under which backups are stored.
+        the cluster a lineage.
     :param skips_present: whether `read` fetches only the past values of the keys with a
         prefix, and not their current values.
     """
@@ -86,9 +83,7 @@ class ServingCluster:
 
     @property
     def generation(self) -> int:
-        """
-        The cluster's generation, which each restore increases; 1 if it is not known.
-        """
+        """The cluster's generation; 1 if it is not known."""
         return 1 if self.folder is None else self.folder.generation
 
     async def read(
@@ -252,9 +247,8 @@ class Backups:
         Whether the backups can be trusted to have the same history as the running
         cluster.
 
-        They cannot while the cluster's status file (heartbeat) in the store dates from
-        another Raft term, as before etcd's start, since etcd's disk may have been
-        rolled back meanwhile.
+        They cannot while the cluster's heartbeat dates from another Raft term, as
+        before etcd's start, since etcd's disk may have been rolled back meanwhile.
         """
         cluster = self.cluster
         if cluster is None or (folder := cluster.folder) is None:

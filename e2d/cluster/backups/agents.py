@@ -79,8 +79,7 @@ class OtherAgents:
 
     def any_drills(self, member_id: MemberID, leader: MemberID | None) -> bool:
         """
-        Whether another backup agent, rather than this one, is responsible for test
-        restores.
+        Whether another backup agent, rather than this one, runs the drills.
 
         They are run by the oldest agent that reads from an etcd follower. If there is
         none, the oldest agent of all runs them. Other agents whose backups fail do not

@@ -38,16 +38,12 @@ from e2d.model.summary import LossCost
 from e2d.model.warning_codes import WarningCode
 
 RARE_INTERVAL = 3600.0
-"""
-Seconds between snapshots while the change log, the continuous backup of etcd's writes,
-works and so allows them to be rare.
-"""
+"""Seconds between two snapshots while the change log works."""
 
 STUCK_SECONDS = 600.0
 """
-The lag, in seconds, beyond which the continuous backup of etcd's changes counts as
-stuck. Snapshots, which may be rare while it works, are then due at their normal
-interval.
+The lag, in seconds, beyond which the change log counts as stuck, so that snapshots are
+due at their normal interval again.
 """
 
 ELECTION_SECONDS = 15.0
@@ -58,8 +54,7 @@ NEWS_SECONDS = 10.0
 
 _STILL_SECONDS = 25.0
 """
-Seconds without a change after which a cluster's heartbeat counts as stalled. The
-heartbeat is a file that is regularly rewritten in the snapshot store.
+Seconds after which an unchanged heartbeat counts as stalled.
 
 This allows for the interval between two writes, and for another backup agent to take
 over the writing.
@@ -76,15 +71,13 @@ See docs/internals/benchmarks.rst.
 
 _REQUEST_SECONDS = 0.004
 """
-The estimated seconds that a restore spends on requesting each change log file from the
-snapshot store. See "A distant store" in the manual.
+Estimated seconds to request a change log object; see the manual's "A distant store".
 """
 
 _MERGED_OBJECTS = 180
 """
-The maximum number of files that an hour of etcd's changes takes in the snapshot store,
-if small files are merged: one merged file for each of 60 minutes, and 120 recent ones
-that are not merged yet.
+The maximum number of objects in an hour of merged change log: one for each of 60
+minutes, and 120 recent segments.
 """
 
 _NOT_RESTORED = "a total loss would not be restored automatically: "
@@ -109,10 +102,7 @@ def snapshot_interval(situation: Situation) -> float:
 
 
 def should_write_log(situation: Situation) -> bool:
-    """
-    Whether this node should write the change log, the continuous backup of etcd's
-    writes. See Note [Handing over the log].
-    """
+    """Whether this node writes the change log: see Note [Handing over the log]."""
     if should_take_snapshots(situation, snapshot_interval(situation)):
         return True
     observation = situation.observation
@@ -135,10 +125,7 @@ def other_writers(situation: Situation) -> dict[str, int]:
 
 
 def _other_logs(situation: Situation) -> Iterator[tuple[str, ChangeLogState]]:
-    """
-    Yield the name of each other reachable node or backup agent, with the state of its
-    continuous backup of etcd's changes.
-    """
+    """Yield the name and change log state of each other reachable node or agent."""
     for peer in situation.peers:
         if peer.alive and peer.state and peer.state.change_log:
             yield peer.name, peer.state.change_log
@@ -170,12 +157,11 @@ def total_loss(
     Estimate the data loss and downtime if all machines were lost now. All forms of the
     status show this estimate.
 
-    :param own: this node's own figures. Their loss is the lag of the change log, the
-        continuous backup of etcd's writes.
-    :param tick: seconds between two uploads to the change log. It is added to the lag,
-        which leaves out one such interval while the log is idle.
-    :param merges: whether the change log's small files can be merged; False if this
-        node has found that the store denies removals.
+    :param own: this node's own figures. Their loss is the lag of the change log.
+    :param tick: seconds between two segments. It is added to the lag, which leaves out
+        one such interval while the log is idle.
+    :param merges: whether segments can be merged; False if this node has found that the
+        store denies removals.
     """
     observation = situation.observation
     delay = NEWS_SECONDS + max(0.0, (now_at - observation.now_at).total_seconds())
@@ -329,11 +315,7 @@ def _backup_doubt(observation: Observation) -> str | None:
 
 
 def _heartbeat_is_stalled(observation: Observation, store: StoreAnswer) -> bool:
-    """
-    Whether the heartbeat, an object that a working cluster keeps rewriting in the
-    snapshot store, has stayed unchanged for too long while this node's etcd was
-    serving.
-    """
+    """Whether the heartbeat has stalled while this node's etcd was serving."""
     served = (
         store.asked_at - observation.child.since
         if isinstance(observation.child, Serving)
@@ -379,13 +361,12 @@ def _with_restore_time(
     cost: LossCost, situation: Situation, tick: float, max_objects: float
 ) -> LossCost:
     """
-    Complete ``cost``, the estimated effect of losing all machines, with the time until
-    a restored cluster would accept writes.
+    Add to ``cost`` the estimated time until a restored cluster accepts writes.
 
-    The estimate is scaled by the speed of the last successful trial restore.
+    The estimate is scaled by the speed of the last successful drill.
 
-    :param tick: the seconds between writes of the change log.
-    :param max_objects: the maximum number of change log files that a restore would
+    :param tick: the seconds between two segments.
+    :param max_objects: the maximum number of change log objects that a restore would
         read.
     """
     observation = situation.observation

@@ -1,4 +1,4 @@
-"""Schedules drills (trial restores of the backups), and words their warnings. Pure."""
+"""Schedules drills, and words their warnings. Pure."""
 
 from __future__ import annotations
 
@@ -19,8 +19,7 @@ _MAX_DOUBLINGS = 10
 @frozen(kw_only=True)
 class DrillView:
     """
-    The facts about a cluster with quorum that are needed to schedule and run a test
-    restore of its backup.
+    The state of a cluster with quorum, as far as a drill needs it.
 
     :param leads_others: whether this member is the leader, and not the only voter.
     :param member: the name of this member.
@@ -37,8 +36,8 @@ class DrillView:
     @property
     def may_hash(self) -> bool:
         """
-        Whether a test restore may ask this member to hash its keys: not if it is the
-        only voter and has a gigabyte or more.
+        Whether a drill may ask this member to hash its keys: not if it is the only
+        voter and has a gigabyte or more.
 
         A hash holds up a member's writes for one to five seconds a gigabyte.
         """
@@ -46,10 +45,7 @@ class DrillView:
 
 
 def drill_view(observation: Observation) -> DrillView | None:
-    """
-    Collect the cluster state that a drill (a trial restore) needs; None unless etcd has
-    a quorum here.
-    """
+    """The cluster's state for a drill; None unless etcd has a quorum here."""
     keys = observation.keys
     status = observation.status
     members = observation.members
@@ -70,7 +66,7 @@ def drill_view(observation: Observation) -> DrillView | None:
 @frozen(kw_only=True)
 class DrillSchedule:
     """
-    The schedule of drills, which are trial restores of the backups.
+    The schedule of drills.
 
     :param interval: seconds between two drills.
     :param every: the number of snapshots after which a drill is due early; None for
@@ -94,9 +90,9 @@ class DrillSchedule:
         self, record: DrillRecord | None, last: LastSnapshot, now_at: datetime
     ) -> bool:
         """
-        Whether a test restore of the cluster's backups (a drill) is due now.
+        Whether a drill is due now.
 
-        :param record: the result of the previous test; None if there was none.
+        :param record: the result of the previous drill; None if there was none.
         """
         if record is None or record.ended_at is None:
             return True

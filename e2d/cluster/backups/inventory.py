@@ -1,4 +1,4 @@
-"""The record in etcd of the backups that the store should have. Pure."""
+"""The *inventory*: etcd's record of the backups that the store should have. Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from e2d.model.store import ClusterFolder, SnapshotName
 
 _MAX_NAMED = 48
 """
-The maximum number of snapshots in the list of expected backups that e2d keeps in etcd.
+The maximum number of snapshots in the inventory.
 
 If there are more, it lists an evenly spaced sample, because the value is limited to
 4096 bytes.
@@ -104,8 +104,7 @@ class Inventory:
 
     def with_snapshots(self, more: Iterable[SnapshotName]) -> Inventory:
         """
-        Copy this list of the backups that should exist, adding the snapshots in
-        ``more``.
+        Copy the inventory, adding the snapshots in ``more``.
 
         Nothing is added while listed backups are missing from the store, since new
         snapshots may then be going to the wrong disk.
@@ -128,11 +127,11 @@ class Inventory:
     @classmethod
     def decode(cls, value: bytes | None, folder: ClusterFolder) -> Inventory | None:
         """
-        Decode the list of backups that should exist from its etcd value; None if it is
-        invalid or belongs to another cluster.
+        Decode the inventory from its etcd value; None if it is invalid or belongs to
+        another cluster.
 
-        A list from before a restore of this cluster is accepted only if it records that
-        backups have vanished.
+        An earlier generation's inventory is accepted only if it records that backups
+        have vanished.
 
         :param folder: this cluster's folder in the snapshot store.
         """

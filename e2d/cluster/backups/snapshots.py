@@ -124,11 +124,10 @@ def heartbeat_content(observation: Observation) -> object:
 
 def member_instances(situation: Situation | None) -> InstanceView | None:
     """
-    The members' cloud instances, for the status record (heartbeat) that the cluster
-    keeps rewriting in the snapshot store.
+    The members' cloud instances, for the heartbeat.
 
     :return: None until reading the store has succeeded or failed. After e2d restarts,
-        only the stored record has the instance id of a member that is down.
+        only the last heartbeat has the instance id of a member that is down.
     """
     if situation is None or not situation.observation.instances.placements:
         return InstanceView()

@@ -75,10 +75,9 @@ class BootstrapRules:
         refused: BootstrapProposal | None = None,
     ) -> BootstrapRecord:
         """
-        Compute this node's next state in the agreement on creating a new cluster.
-        Return ``record``, its present state, if there is nothing to do.
+        Compute this node's next bootstrap record; ``record`` if there is nothing to do.
 
-        :param others: the states of the other nodes.
+        :param others: the records of the other nodes.
         :param proposal: the cluster that this node would propose if it has not agreed
             to one yet.
         :param give_up: whether it has waited long enough for the proposal that it has
@@ -117,10 +116,9 @@ class BootstrapRules:
         refused: BootstrapProposal | None = None,
     ) -> BootstrapRecord:
         """
-        Take all the steps towards agreeing on a new cluster that this node can take
-        without news from another node, and return its new state.
+        Advance this node's bootstrap record until it needs news from another node.
 
-        This repeats `advance`, which describes the parameters. The intermediate states
+        This repeats `advance`, which describes the parameters. The intermediate records
         need not be written to disk, since they are never gossiped.
         """
         for _ in BootstrapPhase:
@@ -143,12 +141,11 @@ class BootstrapRules:
         others: BootstrapRecords,
     ) -> bool:
         """
-        Whether a proposed new cluster can no longer reach a quorum, because its
-        proposer or a majority has withdrawn, or each of its nodes has withdrawn or is
-        lost for good.
+        Whether a proposal can no longer reach a quorum, because its proposer or a
+        majority has withdrawn, or each of its nodes has withdrawn or is gone.
 
-        :param record: the proposals that this node has agreed to or withdrawn from.
-        :param others: the same for the other nodes.
+        :param record: this node's record.
+        :param others: the records of the other nodes.
         """
         proposer = others.get(proposal.proposer)
         if proposer is not None and proposal.proposal_id in proposer.withdrawn:
@@ -169,13 +166,7 @@ class BootstrapRules:
         record: BootstrapRecord,
         others: BootstrapRecords,
     ) -> bool:
-        """
-        Whether this node knows that the node which proposed a new cluster has made the
-        decision to create it final.
-
-        :param record: this node's state in the agreement on a new cluster.
-        :param others: the states that the other nodes last reported.
-        """
+        """Whether this node knows that a proposal was committed by its proposer."""
         return any(
             node_record.proposal == proposal and node_record.committed
             for node_record in (
@@ -245,12 +236,7 @@ def _is_bound(record: BootstrapRecord | None, proposal: BootstrapProposal) -> bo
 
 
 def _withdrawn(record: BootstrapRecord, proposal: BootstrapProposal) -> BootstrapRecord:
-    """
-    Return a node's bootstrap state with a proposal for a new cluster added to its list
-    of withdrawn proposals.
-
-    This alone does not free the node to agree to another proposal.
-    """
+    """Mark a proposal as withdrawn, without freeing the node to agree to another."""
     if proposal.proposal_id in record.withdrawn:
         return record
     return evolve(record, withdrawn=(*record.withdrawn, proposal.proposal_id))

@@ -191,10 +191,7 @@ def _unclear_disks(situation: Situation) -> Halt | Wait | None:
 
 
 def _cluster_exists(situation: Situation) -> Wait | None:
-    """
-    If any node reports that the cluster already exists, wait to be invited to join it.
-    Otherwise return None.
-    """
+    """Wait for an invitation if any node reports that the cluster already exists."""
     observation = situation.observation
     is_over = withdrawal_check(situation)
     founding_peers = [peer for peer in situation.peers if cluster_exists(peer, is_over)]
@@ -349,7 +346,7 @@ def _wait_for_seeds(
 def listening_conditions(observation: Observation) -> Sequence[Condition]:
     """
     List what keeps a node from hearing of an existing cluster before it bootstraps:
-    failing discovery, unreached gossip seeds and unreachable peers.
+    failing discovery, unreached seeds and unreachable peers.
 
     The control loop measures how long each of these conditions lasts.
     """
@@ -457,11 +454,11 @@ The node statuses in which etcd does not serve, so the member may soon be replac
 
 def wait_as_spare(policy: Policy, holders: Sequence[Peer]) -> Wait | None:
     """
-    Return a step that makes this node wait as a spare if the cluster has all its
-    members; None if the node can expect an invitation to join.
+    Wait as a spare if the cluster has all its members; None if this node can expect an
+    invitation.
 
-    A node that is not a member knows only the configured sizes, since the size set by
-    ``e2d scale`` is in etcd. If that size is larger, the node is invited all the same.
+    A node that is not a member knows only the configured sizes, since the target size
+    is in etcd. If that size is larger, the node is invited all the same.
 
     :param holders: nodes with data of the cluster.
     """

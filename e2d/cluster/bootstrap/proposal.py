@@ -66,10 +66,7 @@ from e2d.model import (
 )
 
 _MAX_DOUBLINGS = 5
-"""
-The maximum number of times that the timeout for agreeing on a new cluster is doubled.
-It doubles with each withdrawn attempt, up to eight minutes.
-"""
+"""How often withdrawals can double a proposal's timeout: up to eight minutes."""
 
 
 def _other_candidates(situation: Situation) -> list[Peer]:
@@ -93,20 +90,15 @@ def _candidates(situation: Situation) -> list[InitialMember]:
 
 
 def _same_candidates(situation: Situation) -> Condition:
-    """
-    The key of a timer that measures for how long the same nodes have been the
-    candidates for forming a new cluster.
-    """
+    """The condition that times how long the bootstrap candidates are unchanged."""
     return SameCandidates(tuple(member.node_id for member in _candidates(situation)))
 
 
 def bootstrap(situation: Situation) -> Step:
     """
-    Choose the next step towards creating a new cluster, for a node that has no data and
-    was not invited to join an existing cluster.
+    Choose the next bootstrap step for a node that has no data and no invitation.
 
-    The node may already have agreed to a proposed cluster, and may have begun to start
-    it.
+    The node may already have agreed to a proposal, and may have begun to start it.
     """
     observation = situation.observation
     record = observation.bootstrap_record
@@ -146,8 +138,7 @@ def bootstrap_conditions(situation: Situation) -> Sequence[Condition]:
 
 def abandon_withdrawn(situation: Situation) -> AbandonBootstrap | None:
     """
-    Return the step that stops an etcd started for a new cluster, if the proposer or a
-    majority of the nodes has withdrawn from creating that cluster.
+    Stop an etcd started for a bootstrap from which the proposer or a majority withdrew.
 
     :return: None without such a withdrawal, or if this etcd has had quorum.
     """
@@ -159,10 +150,7 @@ def abandon_withdrawn(situation: Situation) -> AbandonBootstrap | None:
 
 
 def withdrawn_bootstrap(situation: Situation) -> BootstrapProposal | None:
-    """
-    The proposed new cluster for which this node has started etcd, if its proposer or a
-    majority of its nodes has since withdrawn; otherwise None.
-    """
+    """The proposal that this node started, if its proposer or a majority withdrew."""
     observation = situation.observation
     record = observation.bootstrap_record
     if record is None or not record.started or observation.node_id is None:
@@ -186,8 +174,7 @@ def _next_record(
     situation: Situation, forbidden: Halt | Wait | None, rival: Wait | None
 ) -> BootstrapRecord:
     """
-    Compute this node's next state in the protocol by which nodes agree to bootstrap a
-    cluster, from the states that the others gossip.
+    Compute this node's next bootstrap record from the other nodes' reports.
 
     :param forbidden: why no cluster may be bootstrapped now, or None.
     :param rival: a reason to wait for another node's competing bootstrap, or None.
@@ -212,12 +199,7 @@ def _next_record(
 
 
 def _step_towards(after: BootstrapRecord, situation: Situation) -> Step:
-    """
-    Return the next action in creating a new cluster: save this node's progress, or
-    start etcd if it has come that far.
-
-    :param after: this node's record of the bootstrap, as it should be next.
-    """
+    """The step that stores the next bootstrap record, or starts etcd if it says so."""
     observation = situation.observation
     policy = situation.policy
     record = observation.bootstrap_record
@@ -253,11 +235,10 @@ def _step_towards(after: BootstrapRecord, situation: Situation) -> Step:
 
 def _address_changed(founder: InitialMember, policy: Policy) -> Wait:
     """
-    Return the step that waits to join as a new member, because this node's peer URL has
-    changed since it agreed to bootstrap the cluster. etcd would refuse to start at the
-    new URL.
+    Wait to join as a new member, because this node's peer URL has changed since it
+    agreed to bootstrap the cluster. etcd would refuse to start at the new URL.
 
-    :param founder: this node's entry in the agreed list of first members.
+    :param founder: this node's entry in the proposal.
     """
     return Wait(
         code=Code.NOT_INVITED,
@@ -279,9 +260,7 @@ def _just_committed(record: BootstrapRecord, observation: Observation) -> bool:
 
 
 def _accepts(proposal: BootstrapProposal, situation: Situation) -> bool:
-    """
-    Whether this node may agree to create the new cluster that another node proposes.
-    """
+    """Whether this node may agree to another node's bootstrap proposal."""
     observation = situation.observation
     policy = situation.policy
     mine = [
@@ -308,11 +287,10 @@ def _all_differ(proposal: BootstrapProposal) -> bool:
 
 def _proposal(situation: Situation) -> BootstrapProposal | None:
     """
-    The new cluster that this node should now ask the other nodes to create with it, or
-    None.
+    The new cluster that this node proposes now, or None.
 
-    A node asks only if there are enough candidates, their set is stable, and it has the
-    lowest node id among them: see Note [Who proposes].
+    A node proposes only if there are enough candidates, their set is stable, and it has
+    the lowest node id among them: see Note [Who proposes].
     """
     observation = situation.observation
     policy = situation.policy
@@ -391,10 +369,10 @@ def _gives_up(
 
 def _patience(record: BootstrapRecord, policy: Policy) -> float:
     """
-    Seconds that a node which proposes a new cluster waits for the other nodes to agree.
+    Seconds that a proposer waits for the other nodes to agree.
 
-    The time doubles with each attempt that was given up, since ``record`` keeps all
-    such attempts and has limited room for them.
+    The time doubles with each withdrawn proposal, since ``record`` keeps them all and
+    has limited room.
     """
     return policy.founder_patience * 2.0 ** min(len(record.withdrawn), _MAX_DOUBLINGS)
 
@@ -428,11 +406,10 @@ def _wait_for_nodes(situation: Situation) -> Wait:
 
 def _wait_for_commit(situation: Situation, proposal: BootstrapProposal) -> Step:
     """
-    Return this node's next step, usually to wait, while the nodes' agreement to
-    bootstrap a proposed cluster is not yet final.
+    This node's next step, usually a wait, until a proposal is committed.
 
-    Once all have agreed, the proposing node first reserves the snapshot store, so that
-    no other group of nodes creates a cluster too.
+    Once all have agreed, the proposer first claims the snapshot store, so that no other
+    group of nodes creates a cluster too.
     """
     observation = situation.observation
     assert observation.node_id is not None

@@ -39,16 +39,13 @@ from e2d.cluster.wording import list_names
 from e2d.model import BootstrapProposal, BootstrapRecord, DataKind, NodeID
 
 IsWithdrawn = Callable[[BootstrapProposal], bool]
-"""A function that tells whether a proposed new cluster can no longer reach a quorum."""
+"""A function that tells whether a bootstrap proposal can no longer reach a quorum."""
 
 _NOBODY = NodeID("")
 
 
 def withdrawal_check(situation: Situation) -> IsWithdrawn:
-    """
-    Build a function that tells whether a proposal to create a new cluster has failed
-    for good.
-    """
+    """Build a function that tells whether a bootstrap proposal has failed for good."""
     record = situation.observation.bootstrap_record or BootstrapRecord()
     records = bootstrap_records(situation.peers)
     rules = BootstrapRules(
@@ -64,8 +61,7 @@ def withdrawal_check(situation: Situation) -> IsWithdrawn:
 
 def _is_free_of(record: BootstrapRecord, proposal: BootstrapProposal) -> bool:
     """
-    Whether a node's record shows that it has withdrawn from a proposal to create a
-    cluster, and may agree to another.
+    Whether a node has withdrawn from a proposal, and may agree to another.
 
     Then the proposal can no longer succeed. A node that had agreed to it is not free
     any earlier, and a proposed member that withdraws without ever having agreed ends
@@ -90,8 +86,7 @@ def cluster_exists(peer: Peer, is_over: IsWithdrawn) -> bool:
 
 def committed_proposal(peer: Peer) -> BootstrapProposal | None:
     """
-    The proposal for a new cluster that its proposer has made final, and for which this
-    peer may still start etcd; None if there is none.
+    The committed bootstrap proposal that a peer may still start etcd for, or None.
     """
     record = peer.bootstrap_record
     if record is None or peer.data in DATA_GONE:
@@ -103,8 +98,7 @@ def rival_proposal(
     situation: Situation, except_for: BootstrapProposal | None
 ) -> Wait | None:
     """
-    Wait while a peer has agreed to a proposal to create the cluster, other than
-    ``except_for``. Return None if there is no such rival.
+    Wait while a peer has agreed to a bootstrap proposal other than ``except_for``.
 
     See Note [Another founding].
     """
@@ -117,8 +111,8 @@ def rival_proposal(
 
 def _bound_peers(situation: Situation) -> Iterator[tuple[str, BootstrapProposal, str]]:
     """
-    Yield each peer that has agreed to bootstrap a new cluster: its name, the proposed
-    cluster, and advice on how an operator can discard that agreement.
+    Yield each peer that has agreed to a bootstrap: its name, the proposal, and advice
+    on how to discard the proposal.
     """
     for peer in situation.peers:
         if peer.alive and peer.proposal is not None:
@@ -159,8 +153,8 @@ def _reachable(situation: Situation) -> set[NodeID | None]:
 
 def proposer_conditions(situation: Situation) -> Sequence[Condition]:
     """
-    Return a `ProposerSilent` for each proposed new cluster that includes this node, if
-    the node that proposed it is unreachable.
+    Return a `ProposerSilent` for each bootstrap proposal that includes this node and
+    whose proposer is unreachable.
     """
     record = situation.observation.bootstrap_record
     if record is None or record.started:
@@ -186,8 +180,7 @@ def proposer_is_silent(proposal: BootstrapProposal, situation: Situation) -> boo
 
 def proposal_to_withdraw_from(situation: Situation) -> BootstrapProposal | None:
     """
-    A proposal to create the cluster that this node should reject, because the node that
-    made it is lost; None if there is none.
+    A proposal that this node should reject because its proposer is lost, or None.
 
     The nodes that agreed to the proposal may need this rejection before they can give
     it up.
@@ -200,8 +193,7 @@ def proposal_to_withdraw_from(situation: Situation) -> BootstrapProposal | None:
 
 def _proposals_naming_this_node(situation: Situation) -> tuple[BootstrapProposal, ...]:
     """
-    The peers' proposals for a new cluster that list this node as a member, and that it
-    has not answered.
+    The peers' bootstrap proposals that name this node, and that it has not answered.
     """
     record = situation.observation.bootstrap_record
     if record is None or record.started:

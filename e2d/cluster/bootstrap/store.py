@@ -1,9 +1,6 @@
 """
 Checks whether the contents of the snapshot store allow a new, empty cluster.
 
-The node that proposes such a cluster must first create a marker file in the store,
-called the claim.
-
 Note [The claim of a founding]
 
 Groups of nodes that cannot reach each other can each agree on a bootstrap. If they
@@ -57,8 +54,7 @@ def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
 
 def store_emptied(store: StoreAnswer, consequence: str) -> Halt | None:
     """
-    Halt if the snapshot store is empty, but there are backups in its old object
-    versions or in the second store, ``snapshot.copy``. Otherwise return None.
+    Halt if the store is empty, but its old versions or ``snapshot.copy`` have backups.
 
     :param consequence: what e2d therefore does not do, for the message.
     """
@@ -76,10 +72,7 @@ def store_emptied(store: StoreAnswer, consequence: str) -> Halt | None:
 
 
 def _backups_remembered(situation: Situation) -> Halt | None:
-    """
-    Forbid a new, empty cluster if some node remembers backups or a restore that this
-    node's snapshot store does not show. Return None if no node does.
-    """
+    """Halt if a node knows of backups or a restore that this node's store lacks."""
     names = [
         node.name
         for node in situation.recovery.nodes
@@ -143,12 +136,7 @@ def _has_just_joined(situation: Situation) -> bool:
 
 
 def _claimed_by_another(situation: Situation) -> Halt | None:
-    """
-    Forbid the creation of a new cluster if unknown nodes have already reserved the
-    snapshot store for a new cluster of their own.
-
-    :return: the reason to halt, or None.
-    """
+    """Halt if unknown nodes have already claimed the store for their bootstrap."""
     own = situation.observation.bootstrap_record
     known: set[str] = set()
     for record in filter(None, (own, *bootstrap_records(situation.peers).values())):
@@ -186,11 +174,9 @@ def _claim_of(situation: Situation, proposal: BootstrapProposal) -> FoundingClai
 
 def has_claim(situation: Situation, proposal: BootstrapProposal | None) -> bool:
     """
-    Whether this node has reserved the snapshot store for the new cluster that it
-    proposes to bootstrap.
+    Whether this node has claimed the snapshot store for its proposal.
 
-    Only then may the node make the final decision to create that cluster. True if no
-    store is configured.
+    Only then may it commit the proposal. True if no store is configured.
     """
     if situation.policy.store is None or proposal is None:
         return situation.policy.store is None
@@ -199,9 +185,7 @@ def has_claim(situation: Situation, proposal: BootstrapProposal | None) -> bool:
 
 
 def claim_store(situation: Situation, proposal: BootstrapProposal) -> Step:
-    """
-    Reserve the snapshot store for a new cluster that all its nodes have agreed to.
-    """
+    """Claim the snapshot store for a new cluster that all its nodes have agreed to."""
     claim = _claim_of(situation, proposal)
     job = job_for(situation.observation, claim)
     start = start_when_due(situation.observation, claim)

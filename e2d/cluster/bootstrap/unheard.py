@@ -78,7 +78,7 @@ def silent_peers(situation: Situation) -> Halt | Wait | None:
 def _not_understood(situation: Situation) -> Wait | None:
     """
     Forbid a new cluster if nodes whose gossip e2d could not decode have become
-    unreachable, since they may have a cluster already. Otherwise return None.
+    unreachable, since they may have a cluster already.
     """
     observation = situation.observation
     if undecodable_members(observation) or not observation.undecodable_nodes:

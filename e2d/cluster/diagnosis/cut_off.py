@@ -4,11 +4,11 @@ is advised.
 
 Note [Cut off, or lost]
 
-To a node that is cut off, its cluster looks lost. The cluster's heartbeat, a file that
-it keeps rewriting in the snapshot store, distinguishes the two cases, since it is
-written only after a quorum was confirmed. A heartbeat counts only if it was written
-after this node last knew of a quorum: a merely recent one may be the last of a cluster
-that has since failed. All times are measured on this node's clock.
+To a node that is cut off, its cluster looks lost. The cluster's heartbeat distinguishes
+the two cases, since it is written only after a quorum was confirmed. A heartbeat counts
+only if it was written after this node last knew of a quorum: a merely recent one may be
+the last of a cluster that has since failed. All times are measured on this node's
+clock.
 """
 
 from __future__ import annotations
@@ -79,8 +79,7 @@ def serves_elsewhere(situation: Situation, *, certain: bool = False) -> str | No
     """
     A message that this node is cut off from members that still serve.
 
-    The proof is their heartbeat, a file that they keep rewriting in the snapshot store
-    while they have quorum. See Note [Cut off, or lost].
+    The proof is their heartbeat: see Note [Cut off, or lost].
 
     :param certain: whether to ignore a changed heartbeat that may only be an old one,
         copied back into the store. Leave this false if e2d acts on the result.
@@ -119,10 +118,7 @@ def _unreachable_voters(situation: Situation, stored: StoredCluster) -> list[str
 
 
 def _is_on_time(situation: Situation, stored: StoredCluster) -> bool:
-    """
-    Whether a cluster's next heartbeat is not overdue yet. A heartbeat is a periodic
-    write to the snapshot store, which shows that the cluster has quorum.
-    """
+    """Whether a cluster's next heartbeat is not overdue yet."""
     unasked = situation.observation.now - situation.recovery.store.asked_at
     still_for = stored.still_for + max(0.0, unasked - _ANSWER_SECONDS)
     most = HURRIED_INTERVALS * long_interval(situation.policy, stored)

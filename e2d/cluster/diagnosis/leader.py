@@ -38,7 +38,7 @@ A restart of etcd takes a few seconds, and reports of other nodes travel for up 
 def leader_conditions(situation: Situation) -> Sequence[Condition]:
     """
     Return `LeaderUnreached` if etcd's leader cannot be queried at its client URL, and
-    this node coordinates membership changes.
+    this node is the coordinator.
 
     No member counts as dead until the leader says which members it hears from. See Note
     [What only the leader knows].
@@ -75,8 +75,7 @@ def leader_unreached(situation: Situation) -> Wait | None:
 
 def _traffic_is_unknown(membership: Membership) -> bool:
     """
-    Whether etcd's leader failed to answer when asked how many bytes it has received
-    from each member.
+    Whether the leader failed to answer when asked for its traffic from each member.
     """
     worth_it = len(membership.members) > 1 and needs_closer_look(membership.situation)
     return worth_it and membership.observation.silent_since is None

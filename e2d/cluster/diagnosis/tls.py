@@ -127,10 +127,9 @@ _TLS_SYMPTOMS = frozenset(
 
 def explain_by_tls(plan: Plan, situation: Situation) -> Plan:
     """
-    If the control loop's decision, ``plan``, only reports a symptom of a TLS fault,
-    replace it by one that names the fault.
+    Replace a plan that only reports a symptom of a TLS fault by one that names it.
 
-    A decision to take an action is returned unchanged. A report that all is well is
+    A plan that takes an action is returned unchanged. One that says that all is well is
     replaced, too: etcd may serve on connections that were opened before a certificate
     expired, while new ones are refused.
     """
@@ -152,10 +151,7 @@ def _refused(observation: Observation) -> Wait | None:
 
 
 def _may_be_tls_symptom(plan: Plan, observation: Observation) -> bool:
-    """
-    Whether a TLS fault could lie behind the control loop's decision: the loop has
-    nothing to do, or waits or halts for a reason that such a fault can cause.
-    """
+    """Whether a plan is idle, or waits or halts for a reason that TLS can cause."""
     if not plan.steps:
         return True
     last = plan.steps[-1]

@@ -161,18 +161,12 @@ class Filling:
         return now < self._fast_until
 
     def is_due(self, quota_bytes: int) -> bool:
-        """
-        Whether etcd's database is close enough to its quota, and has grown enough, to
-        try a compaction ahead of schedule.
-        """
+        """Whether the database is full enough, and grew enough, to compact early."""
         grown = self._lowest + MIN_GROWTH_FRACTION * quota_bytes
         return self._used_bytes >= max(
             EARLY_COMPACTION_QUOTA_FRACTION * quota_bytes, grown
         )
 
     def attempted(self) -> None:
-        """
-        Record an attempt to compact etcd's history ahead of schedule, so that the next
-        attempt waits until the database has grown again.
-        """
+        """Record an attempted early compaction, so that the next needs new growth."""
         self._lowest = self._used_bytes

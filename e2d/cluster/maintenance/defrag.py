@@ -160,10 +160,7 @@ def disk_problem(observation: Observation, in_use_bytes: int) -> str | None:
 
 
 def last_job(observation: Observation) -> tuple[Job, DefragRequest] | None:
-    """
-    This node's running or most recent defragmentation job, with its request; None if
-    there is none.
-    """
+    """This node's running or most recent defragmentation job, with its request."""
     job = observation.jobs.get(JobKind.DEFRAG)
     if job is None:
         return None
@@ -442,9 +439,9 @@ def defragment_spare(situation: Situation) -> DefragSpare | None:
     The action that stops this node's etcd and defragments it, if it is a spare learner;
     None if that is not due. etcd does not defragment a learner online.
 
-    A spare serves no client and has no vote, so it does not need the lock by which
-    members restart one at a time. Under the alarm NOSPACE any learner counts as a
-    spare, since none is promoted until it has room.
+    A spare serves no client and has no vote, so it needs no restart lock. Under the
+    alarm NOSPACE any learner counts as a spare, since none is promoted until it has
+    room.
     """
     observation = situation.observation
     status = situation.observation.status

@@ -31,10 +31,7 @@ HOUR = 3600.0
 DAY = 86400.0
 
 SAMPLE_SECONDS = 4.0
-"""
-The minimum number of seconds between two samples of the database's size, which limits
-how many samples there are.
-"""
+"""The minimum seconds between two samples of database size, to bound their number."""
 
 FLOOR_SECONDS = 300.0
 """Seconds between two stored samples of the database's recent minimum size."""
@@ -48,8 +45,7 @@ The period that predicts a full database soonest counts.
 
 STEPS_AHEAD = 200
 """
-How far a forecast of a full database looks ahead, in multiples of the period over which
-growth is measured.
+How many measuring periods a forecast of a full database looks ahead.
 
 Slower growth is taken for noise.
 """
@@ -66,10 +62,7 @@ freed.
 """
 
 FLOOD_AHEAD_SECONDS = 6 * HOUR
-"""
-The maximum number of seconds for which the last minute's database growth is
-extrapolated.
-"""
+"""For how many seconds at most the last minute's growth is extrapolated."""
 
 NEARLY_FULL_FRACTION = 0.8
 """The fraction of the quota in use at which the "nearly full" warning begins."""

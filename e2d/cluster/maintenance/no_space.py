@@ -107,10 +107,7 @@ class Save:
 
 @frozen
 class Compact:
-    """
-    A step in repairing a full database: compact etcd's history up to ``revision``,
-    except for the newest fraction ``keep`` of that history.
-    """
+    """Compact the history up to ``revision``, except its newest fraction ``keep``."""
 
     revision: Revision
     keep: float = 0.0
@@ -154,10 +151,7 @@ class StillFull(Hold):
 
 @frozen
 class Recount(Hold):
-    """
-    A step in the repair of a full database (alarm NOSPACE): wait, and make etcd count
-    its bytes in use again, since the repair depends on that number.
-    """
+    """Wait, and have etcd recount its bytes in use, on which the repair depends."""
 
 
 RepairStep = Queue | Save | Compact | HandOver | Defragment | Disarm | Hold
@@ -245,8 +239,7 @@ def _may_disarm(view: MemberView, membership: Membership) -> bool:
     Whether this node should disarm a member's NOSPACE alarm now.
 
     A voter disarms its own alarm once its database has room. etcd lets no learner do
-    that, so a learner's alarm is disarmed by the node that currently adds and removes
-    members.
+    that, so the coordinator does.
     """
     responsible = view.local if view.voter else membership.is_coordinator
     return responsible and view.answer is not None and not _is_full(view, membership)
@@ -291,12 +284,10 @@ def _for_learners(
     membership: Membership, progress: Progress, *, compacts: bool
 ) -> RepairStep:
     """
-    Choose the next step in repairing a full database, when only learners still have the
-    NOSPACE alarm.
+    Choose the repair step when only learners still have the NOSPACE alarm.
 
-    The node that coordinates membership changes compacts etcd's history for them. A
-    learner cannot do that itself, and a voter with a larger quota needed no repair, so
-    it has not compacted.
+    The coordinator compacts etcd's history for them. A learner cannot do that itself,
+    and a voter with a larger quota needed no repair, so it has not compacted.
 
     :param compacts: whether a compaction is allowed.
     """

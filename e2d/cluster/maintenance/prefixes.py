@@ -177,8 +177,7 @@ class PrefixCounter:
 
     def add(self, key: bytes, value_bytes: int, *, new: bool) -> None:
         """
-        Add an etcd key to the key counts and byte totals of its prefixes. Keys must be
-        added in ascending order.
+        Add the next key, in ascending order, to the totals of its prefixes.
 
         :param new: whether the key was created recently. Such keys are also totalled
             separately.

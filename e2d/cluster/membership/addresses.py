@@ -40,8 +40,7 @@ def moved_conditions(situation: Situation) -> Sequence[Condition]:
 
 def correct_peer_url(membership: Membership) -> UpdatePeerURL | None:
     """
-    Return the step that updates a voter's peer URL in etcd, once its node has announced
-    a new one for long enough; otherwise None.
+    Update a voter's peer URL in etcd, once it has announced a new one for long enough.
 
     See Note [Who moved while it was away].
     """

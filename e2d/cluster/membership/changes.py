@@ -61,7 +61,7 @@ Nodes exchange all they know every 30 s, so a lasting clash is seen that often.
 
 LEASE_SECONDS = 30
 """
-The time to live, in seconds, of the lease on the lock for adding or removing members.
+The time to live of the membership lock's lease, in seconds.
 
 It outlasts one membership change, although each of its requests to etcd may take five
 seconds. It must also be short enough for other nodes to wait until it expires.
@@ -143,8 +143,7 @@ def removal_when_full(situation: Situation) -> RemoveMember | None:
 
 def _next_change(membership: Membership) -> Step | None:
     """
-    The first change of etcd's membership that can be made now, or else the first reason
-    to wait or halt. None if there is neither.
+    The first membership change that can be made now, or else the first wait or halt.
 
     See Note [Order of changes].
     """
@@ -183,8 +182,8 @@ def _change_in_progress(membership: Membership, due: Step | None) -> Wait | None
 
 def _stale_records(membership: Membership) -> ForgetMembers | None:
     """
-    Return a step that deletes the stop notices and removal requests that e2d keeps in
-    etcd for former members; None if there are none. Member ids never come back.
+    Delete the stop notices and removal requests of former members, whose ids never come
+    back.
 
     These keys are normally deleted when a member is removed. They remain if etcd's
     answer to the removal was lost, or the member was removed without e2d.
@@ -335,10 +334,7 @@ def _addition(membership: Membership) -> Step | None:
 
 
 def _is_settled(view: MemberView, membership: Membership) -> bool:
-    """
-    Whether an etcd member has finished joining: it has started, and is a voter or a
-    learner that has caught up. Such a learner counts as a spare.
-    """
+    """Whether a member has started, and is a voter or a caught-up learner (a spare)."""
     ready = membership.observation.lasted(CaughtUp(view.member_id)) is not None
     return view.member.started and (view.voter or ready)
 

@@ -1,9 +1,8 @@
 """
-Finds the current grounds for removing etcd members, such as that a member no longer
-answers.
+Gathers the current evidence that members should be removed.
 
-`e2d.cluster.membership.removal` says for how long the grounds have to last. They count
-only while all of their conditions are met.
+`e2d.cluster.membership.removal` says for how long it has to last. Evidence counts only
+while all of its conditions are met.
 """
 
 from __future__ import annotations
@@ -25,10 +24,7 @@ from e2d.model import DataKind, EtcdRole, NodeStatus
 
 
 def removal_conditions(situation: Situation) -> Sequence[Condition]:
-    """
-    The current facts that bear on removing or promoting etcd members, such as that a
-    learner has caught up. The control loop times how long each holds.
-    """
+    """The timed conditions that decide whether members are removed or promoted."""
     membership = situation.membership
     if membership is None:
         return ()
@@ -48,10 +44,7 @@ def removal_conditions(situation: Situation) -> Sequence[Condition]:
 
 
 def _reasons(view: MemberView, membership: Membership) -> Sequence[RemovalReason]:
-    """
-    The reasons to remove an etcd member that apply at this moment. Whether they have
-    applied for long enough is not checked here.
-    """
+    """The reasons to remove a member that apply now, however briefly."""
     reasons = []
     silent = not view.local and membership.is_silent(view.member_id)
     gossips = membership.observation.gossip is not None

@@ -63,8 +63,7 @@ WHY_NOT_INVITED = Advice(
 
 _MAX_DOUBLINGS = 4
 """
-The maximum number of times that the delay doubles before a node is invited to join the
-cluster again.
+How many times the delay between a node's invitations can double.
 
 The delay grows from a minute to a quarter of an hour.
 """
@@ -84,10 +83,7 @@ class Offer:
 
 
 def pending_offer(membership: Membership) -> Offer | None:
-    """
-    The open invitation to join: a live node, and the etcd member that was added for it
-    but has not started. None if there is none.
-    """
+    """The unstarted member that was added for a live node; None if there is none."""
     for view in membership.unstarted:
         expected = added_for(view.member, membership.observation)
         for peer in membership.peers:
@@ -102,10 +98,9 @@ def pending_offer(membership: Membership) -> Offer | None:
 
 def invitation(membership: Membership | None) -> Invitation | None:
     """
-    The ids and peer URLs that this node gossips to a joining node, so that it can start
-    its etcd; None if no node is invited.
+    The invitation that this node gossips to a joining node, or None.
 
-    Only the coordinator, the one node that adds members, invites: see Note [An offer].
+    Only the coordinator invites: see Note [An offer].
     """
     if membership is None or not membership.is_coordinator:
         return None
@@ -266,10 +261,7 @@ def acceptable_offer(
 
 
 def spare_learners(membership: Membership) -> int:
-    """
-    How many etcd learners are kept ready to replace a voter: ``membership.spares``, or
-    fewer if a member's limit on learners is lower.
-    """
+    """How many spares to keep: ``membership.spares``, up to any member's limit."""
     return min(membership.policy.spares, *_max_learners_by_node(membership).values())
 
 
@@ -309,10 +301,7 @@ def spares_warning(membership: Membership) -> str | None:
 
 
 def _max_learners_by_node(membership: Membership) -> Mapping[NodeName, int]:
-    """
-    The maximum number of learners that each member's etcd accepts in the cluster, by
-    node name.
-    """
+    """How many learners each member's etcd accepts in the cluster, by node name."""
     limits = {membership.observation.local_name: membership.observation.max_learners}
     for view in membership.members:
         if view.peer is not None and view.peer.state is not None:

@@ -1,6 +1,4 @@
-"""
-Matches each etcd member with the e2d nodes that have its data or could replace it.
-"""
+"""Matches each etcd member with the nodes that have its data or could replace it."""
 
 from __future__ import annotations
 
@@ -34,9 +32,9 @@ class MemberView:
     :param claimants: how many live nodes report having the member's data.
     :param replacement: a live node without data that has the member's name or address,
         if any; see `replacement_of`.
-    :param answer: the member's status in this iteration of the control loop; None if it
-        did not answer, or was not asked.
-    :param asked: whether the member was asked for its status in this iteration.
+    :param answer: the member's status in this turn; None if it did not answer, or was
+        not asked.
+    :param asked: whether the member was asked for its status in this turn.
     """
 
     member: EtcdMember

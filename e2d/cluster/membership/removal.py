@@ -69,10 +69,7 @@ class _Removal:
 
     @property
     def lasted_evidence(self) -> str:
-        """
-        Describe the observation that justifies removing an etcd member. If it had to
-        last for a minimum time, append that time, as in ``for 60 s``.
-        """
+        """The evidence in words, with any time that it had to last: ``for 60 s``."""
         lasted = "" if self.limit is None else f" for {self.limit:.0f} s"
         return self.evidence + lasted
 
@@ -80,13 +77,7 @@ class _Removal:
 def _timed(
     view: MemberView, reason: RemovalReason, evidence: str, lasted: float, limit: float
 ) -> _Removal:
-    """
-    Describe the removal of an etcd member, which is due once its cause has lasted for
-    ``limit`` seconds.
-
-    :param evidence: the cause, in words.
-    :param lasted: the seconds for which it has lasted so far.
-    """
+    """A removal that is due once its evidence has lasted for ``limit`` seconds."""
     due = lasted >= limit
     left = limit - lasted
     return _Removal(view, reason, evidence, due, limit, remaining_seconds=left)
@@ -118,10 +109,7 @@ def next_removal(membership: Membership) -> Step | None:
 
 
 def removal_ahead(view: MemberView, membership: Membership) -> float | str | None:
-    """
-    Return the seconds until a failed member is removed automatically, or a text that
-    says what prevents the removal. Return None if no such removal is in sight.
-    """
+    """The seconds until a failed member is removed, or what prevents that, if known."""
     case = _strongest_reason(view, membership)
     if case is None or case.reason in _REQUESTED_REASONS:
         return None
@@ -135,12 +123,7 @@ def _is_started_voter(case: _Removal) -> bool:
 
 
 def _strongest_reason(view: MemberView, membership: Membership) -> _Removal | None:
-    """
-    Choose a reason to remove an etcd member; None if there is none.
-
-    The first reason that has held long enough to act on is preferred. Otherwise it is
-    the first that holds at present.
-    """
+    """The first reason to remove a member that is due, or else the first of all."""
     reasons = [_gone, _replaced, _dead, _unfit, _idle, _stuck, _orphan]
     if not membership.observation.only_full:  # these two need the lock
         reasons = [_asked, *reasons, _surplus]

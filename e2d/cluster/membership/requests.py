@@ -24,7 +24,7 @@ from e2d.cluster.wording import list_names
 from e2d.model import EtcdMember, EtcdRole, MemberID, format_id
 
 _MAX_NAMED = 9
-"""The maximum number of members that a message names: as many as a cluster may have."""
+"""How many members a message names at most: as many as a cluster may have."""
 
 
 @frozen

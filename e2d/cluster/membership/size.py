@@ -52,10 +52,7 @@ def removal_order(membership: Membership) -> tuple[MemberID, ...]:
 
 
 def size_to_record(membership: Membership) -> RecordCluster | RecordLineage | None:
-    """
-    The step that writes to etcd the target number of voters, or the id that the cluster
-    keeps through restores; None if neither needs writing.
-    """
+    """The step that writes the target size or the lineage to etcd, if needed."""
     observation = membership.observation
     policy = membership.policy
     keys = membership.keys

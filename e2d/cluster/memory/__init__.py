@@ -1,1 +1,1 @@
-"""State that a node keeps in memory between iterations of its control loop."""
+"""State that a node keeps in memory between turns of its control loop."""

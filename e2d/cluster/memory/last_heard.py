@@ -119,10 +119,7 @@ class _RememberedNode:
 
     @property
     def proposal(self) -> BootstrapProposal | None:
-        """
-        The proposal for a new cluster to which this peer had agreed when it was last
-        heard, if any.
-        """
+        """The bootstrap proposal that the node had agreed to, if any."""
         return (
             self.last.state if isinstance(self.last.state, BootstrapProposal) else None
         )
@@ -130,10 +127,7 @@ class _RememberedNode:
 
 @define(eq=False)
 class _NodeMemory:
-    """
-    A bounded table of nodes, each with its peer URL and the state that it last
-    gossiped.
-    """
+    """A bounded table of nodes, each with its peer URL and its last report."""
 
     _nodes: dict[NodeID, _RememberedNode] = field(factory=dict, init=False)
     _addresses: SharedAddresses = field(factory=SharedAddresses, init=False)
@@ -163,8 +157,7 @@ class DataHolders(_NodeMemory):
         Update the remembered nodes that have etcd data, and return their names.
 
         :param peers: the other nodes of this cluster.
-        :param is_over: tells whether a proposal to create a cluster has failed for
-            good.
+        :param is_over: tells whether a bootstrap proposal has failed for good.
         :return: the nodes that held data, or were about to, and have not said otherwise
             since.
         """
@@ -292,8 +285,7 @@ _MAY_HOLD = UNCLEAR | {DataKind.SWAPPING}
 
 class LastHeardPeers(_NodeMemory):
     """
-    Remembers what unreachable nodes last gossiped, if it is a reason not to create a
-    new cluster, such as a disk that may hold data.
+    Remembers the last reports of unreachable nodes, if they forbid a new cluster.
 
     See Note [Nodes that fell silent] in `e2d.cluster.bootstrap.unheard`.
     """
@@ -302,12 +294,10 @@ class LastHeardPeers(_NodeMemory):
         self, peers: Sequence[Peer], is_over: IsWithdrawn
     ) -> tuple[LastHeard, ...]:
         """
-        Remember what the peers gossip about their data, in case they become
-        unreachable.
+        Remember the peers' reports, in case they become unreachable.
 
         :param peers: the other nodes of this cluster.
-        :param is_over: tells whether a proposed new cluster can no longer reach a
-            quorum.
+        :param is_over: tells whether a proposal can no longer reach a quorum.
         :return: the remembered reports of the nodes that are not alive now.
         """
         for peer in peers:
@@ -400,8 +390,7 @@ class ForgottenHolders:
         members: Iterable[EtcdMember] | None,
     ) -> tuple[GossipMember, ...]:
         """
-        Return the nodes in the gossip ring, plus those that gossip has forgotten but
-        that still have a member in etcd's member list.
+        Return the nodes in the gossip ring, plus the departed ones.
 
         :param members: etcd's member list; None if it is not known now, in which case
             all remembered nodes are kept.

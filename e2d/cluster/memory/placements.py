@@ -13,18 +13,13 @@ from e2d.cluster.situation import Situation
 from e2d.model import Instance, InstanceState, MemberRef, NodeID
 
 _MAX_NODES = 1024
-"""
-The maximum number of nodes whose cloud instances are remembered: as many as discovery
-may list.
-"""
+"""How many nodes' instances are remembered: as many as discovery may list."""
 
 _GENERATIONS = 2
 """
-For how many of a cluster's newest generations the recorded cloud instance ids of the
-members are used.
+The number of newest generations whose recorded instance ids are used.
 
-Each restore replaces the cluster with a new generation. Before that, it must make sure
-that the newest generation, and perhaps one more, no longer runs.
+A restore must make sure that the newest one, and perhaps one more, no longer runs.
 """
 
 FORGOTTEN_SECONDS = 15.0
@@ -32,19 +27,18 @@ FORGOTTEN_SECONDS = 15.0
 Seconds for which a cloud instance must be missing from the provider's answers before it
 counts as terminated.
 
-That is about four lookups. It is also half the time for which a restore watches for
-signs of life from the old cluster, so the other half is left for building the restored
-data. See Note [Forgotten instances].
+That is about four lookups. It is also half the time for which a restore watches the
+heartbeat, so the other half is left for building the restored data. See
+Note [Forgotten instances].
 """
 
 
 @define(eq=False)
 class Placements:
     """
-    Tracks the cloud instance on which each node last said that it runs.
+    Tracks the cloud instance that each node last reported.
 
-    After a restart of e2d, this is learned from the status files (heartbeats) that
-    clusters write to the snapshot store.
+    After a restart of e2d, the heartbeats supply the instances.
     """
 
     _own_id: str | None = field(default=None, init=False)

@@ -39,10 +39,7 @@ That is far more than a node needs after its start to receive the others' gossip
 """
 
 MAX_TRACKED_MEMBERS = 64
-"""
-The maximum number of members whose Raft log positions are kept and reported. A cluster
-has up to nine.
-"""
+"""How many members' log positions are kept and reported. A cluster has up to nine."""
 
 
 @define(eq=False)

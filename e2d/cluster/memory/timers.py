@@ -1,6 +1,5 @@
 """
-Measures how long conditions, such as a member being unreachable, have held. These
-timers are the only memory of time that e2d's decisions have.
+Measures how long conditions have held. Decisions have no other memory of time.
 
 Note [Since when]
 

@@ -45,10 +45,7 @@ from e2d.model.recovery import FailureCause, RestoreOffer
 
 @frozen
 class Choice:
-    """
-    The node chosen to restore the cluster, and what it restores from: a backup, or a
-    surviving member's data.
-    """
+    """The chosen restorer, and the source of its data."""
 
     restorer: RecoveryNode
     source: SnapshotSource | SurvivorSource
@@ -56,10 +53,7 @@ class Choice:
 
 @frozen
 class _SurvivingLog:
-    """
-    A node that still has etcd data after the cluster lost its quorum, and the position
-    of the last entry in its Raft log.
-    """
+    """A survivor, and the position of the last entry in its Raft log."""
 
     node: RecoveryNode
     last_entry: LogPosition
@@ -134,8 +128,7 @@ def _is_total_loss(situation: Situation) -> bool:
 
 def halt_for_operator(view: RecoveryView, reason: str, command: str) -> Halt:
     """
-    Return the decision to wait for an operator, with a message that explains why
-    existing backups are not restored automatically.
+    The halt that explains why existing backups are not restored automatically.
 
     :param command: advice on how an operator can restore them.
     """

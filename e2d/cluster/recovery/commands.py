@@ -1,7 +1,4 @@
-"""
-Turns an operator's recovery command into a recorded request (an order), and previews
-its effects.
-"""
+"""Turns an operator's recovery command into an order, and previews its effects."""
 
 from __future__ import annotations
 
@@ -57,11 +54,10 @@ class RecoveryCommand:
 
     Without ``snapshot``, ``keep`` or ``stop``, e2d picks the data to restore from.
 
-    :param lineage: the ID under which the snapshot's cluster stores its backups; None
-        if it is not known.
+    :param lineage: the lineage of the snapshot; None if it is not known.
     :param keep: the cluster whose data is kept: its id in hexadecimal, or the name of a
         node with that data.
-    :param gone: the names of the voters that the operator declares gone for good.
+    :param gone: the names of the voters that the operator declares gone.
     :param now: whether to skip waits, as in `RecoveryOrder`. It also declares all
         unreachable voters gone.
     """
@@ -78,11 +74,10 @@ class RecoveryCommand:
 @frozen(kw_only=True)
 class RecoveryPreview:
     """
-    The effects that a disaster recovery command would have, for an operator to confirm.
+    The effects that a recovery command would have, for an operator to confirm.
 
-    :param record: the recovery state that this node saves if the command is accepted.
-    :param action: the kind of recovery, or ``serve`` to open a restored cluster to
-        clients.
+    :param record: the recovery record that this node saves if the command is accepted.
+    :param action: the kind of order, or ``serve`` to end a quarantine.
     :param lines: the text that is shown to the operator.
     :param unnamed: unreachable voters that the command does not name with ``--gone``.
         It is refused if there are any.
@@ -98,10 +93,9 @@ class RecoveryPreview:
     @property
     def premise(self) -> str:
         """
-        A fingerprint of what this preview says that a recovery command will do.
+        A fingerprint of the previewed action, which the operator confirms.
 
-        After the operator confirms the preview, the command is carried out only if the
-        fingerprint is still the same.
+        The command is carried out only if the fingerprint is still the same.
         """
         order = self.record.order
         if order is None:
@@ -111,11 +105,7 @@ class RecoveryPreview:
 
     @property
     def refusal(self) -> str | None:
-        """
-        The reason to refuse a recovery command: some unreachable voters may still be
-        running. None if the operator has declared all such voters lost, with
-        ``--gone``.
-        """
+        """Why the command is refused; None if it names every unreachable voter gone."""
         if not self.unnamed:
             return None
         return Advice(
@@ -296,11 +286,10 @@ def _amend(
     situation: Situation, order: RecoveryOrder, command: RecoveryCommand
 ) -> RecoveryOrder | Refusal:
     """
-    Apply the options of an operator's new command to ``order``, a recovery request that
-    is under way.
+    Apply the options of a new command to an order that is under way.
 
-    The request still restores from the same data, so the work already done is not lost.
-    The command is refused if another node is restoring a snapshot for the request.
+    The order keeps its source, so the work already done is not lost. The command is
+    refused if another node is restoring a snapshot for the order.
     """
     view = situation.recovery
     if order.snapshot is not None and order != view.record.order:

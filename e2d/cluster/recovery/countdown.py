@@ -1,10 +1,10 @@
 """
 The countdown before a restore, which is the same in the status of every node.
 
-Each node watches the snapshot store for signs that the old cluster still runs, on its
-own clock and from its own start. The wait of the node that will restore is decisive, so
-that node reports its remaining time. So does a node that saw the old cluster write
-after it seemed lost: an automatic restore waits for that node's countdown, too.
+Each node watches the old cluster's heartbeat on its own clock and from its own start.
+The restorer's wait is decisive, so that node reports what is left. So does a node that
+saw the old cluster write after it seemed lost: an automatic restore waits for that
+node's countdown, too.
 """
 
 from __future__ import annotations
@@ -44,10 +44,9 @@ when it ends.
 
 def state_to_report(situation: Situation) -> RecoveryState | None:
     """
-    What this node gossips to its peers about restoring a lost cluster; None if nothing.
+    The recovery state that this node reports to its peers, if any.
 
-    It includes the seconds that this node would still wait before a restore, if other
-    nodes depend on that.
+    It includes this node's countdown if other nodes depend on that.
     """
     view = situation.recovery
     if view.report is None or not isinstance(choice := choose(situation), Choice):
@@ -81,11 +80,8 @@ def _time_left(
     own_seconds: float,
 ) -> tuple[float, Delay]:
     """
-    The seconds left before a restore may begin, and the cause of an unusually long
-    wait.
+    The seconds left before a restore, and the cause of an unusually long wait.
 
-    :param choice: says which node will restore the cluster.
-    :param all_fences: the voters of each cluster that the restore replaces.
     :param own_seconds: the seconds left by this node's own count.
     """
     view = situation.recovery
@@ -113,10 +109,8 @@ def countdown(
     own_seconds: float,
 ) -> Wait | None:
     """
-    Return the step that delays a restore in case the old cluster shows a sign of life.
+    Delay a restore in case the old cluster shows a sign of life.
 
-    :param choice: which node restores, and from what data.
-    :param all_fences: the old voters, and what became of each.
     :param own_seconds: the seconds left, as this node itself has counted them.
     :return: None if the countdown has ended.
     """

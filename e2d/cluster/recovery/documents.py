@@ -1,7 +1,5 @@
 """
-Encodes and decodes the JSON documents that coordinate a cluster's restore: the restores
-that nodes propose, operators' requests, and each node's record of what it has agreed
-to.
+Encodes and decodes the proposals, orders and records of recoveries as JSON.
 
 The same documents are used on disk, in the snapshot store and in gossip.
 
@@ -38,16 +36,10 @@ from e2d.model.instances import instance_fields, read_instance_id, read_scopes
 from e2d.model.recovery import FailureCause
 
 MAX_ITEMS = 32
-"""
-The maximum length of any list in the JSON with which nodes coordinate a restore. A
-cluster has fewer nodes than this.
-"""
+"""The length limit of a list in a recovery document: more than a cluster has nodes."""
 
 MAX_TEXT = 512
-"""
-The maximum number of characters of a name, URL or message in the JSON that describes a
-disaster recovery.
-"""
+"""The maximum number of characters in a name, URL or message of a recovery document."""
 
 
 _number = check.number((1 << 64) - 1)
@@ -71,10 +63,7 @@ _Document = dict[str, object]
 
 
 def as_text(message: str) -> str:
-    """
-    Make a message printable, and short enough for the JSON records of a cluster's
-    recovery.
-    """
+    """Make a message printable, and short enough for a recovery document."""
     return printable(cut(message, MAX_TEXT)) or "?"
 
 
@@ -154,7 +143,7 @@ def record_to_json(record: RecoveryRecord) -> _Document:
 
 def record_from_json(value: object) -> RecoveryRecord:
     """
-    Decode from JSON a node's record of the restores that it has agreed to.
+    Decode a node's recovery record from JSON.
 
     :raises InvalidDocument: the value is not a valid record.
     """

@@ -1,9 +1,6 @@
 """
 Decides whether the clusters that a restore replaces could still serve clients.
 
-Each restore makes a new *generation* of a cluster. A cluster's *heartbeat* is a file
-that it keeps rewriting in the snapshot store while it has quorum.
-
 A cluster is fenced when a majority of its voters is accounted for: there is a reason
 why each of them will not run again. See "Fencing" in docs/internals/safety.rst.
 `e2d.cluster.recovery.watching` decides how long their heartbeats are then watched.
@@ -78,10 +75,7 @@ each case that live node agrees before the restore is committed.
 
 @frozen(kw_only=True)
 class _VoterEntry:
-    """
-    One voting member of a cluster that a restore replaces, with those of its
-    identifiers that are known.
-    """
+    """An entry in a list of an old cluster's voters, with its known identifiers."""
 
     name: str
     peer_urls: tuple[str, ...] = ()
@@ -140,15 +134,13 @@ class Fence:
     @property
     def voters(self) -> tuple[OldVoter, ...]:
         """
-        The voters of the cluster that a restore replaces: those in its known member
-        list, and those that may have joined later.
+        The old cluster's listed voters, and the voters that may have joined later.
         """
         return (*self.listed, *self.possible)
 
     def holds(self, accounts: Iterable[Account] = Account) -> bool:
         """
-        Whether the cluster that a restore replaces counts as unable to regain quorum,
-        because a majority of its voters is proved or assumed to stay down.
+        Whether a majority of the old voters is proved or assumed to stay down.
 
         :param accounts: the accepted reasons to believe that a voter stays down, such
             as a terminated instance. By default all are accepted.
@@ -173,12 +165,7 @@ class Fence:
 
 
 def is_assumed(all_fences: Sequence[Fence]) -> bool:
-    """
-    Whether a cluster that a restore replaces is only assumed to be gone, and could
-    serve again.
-
-    :param all_fences: for each replaced cluster, the evidence that it cannot serve.
-    """
+    """Whether an old cluster is only assumed to be gone, and could serve again."""
     return not all_fences or any(
         fence.is_one_address or not fence.holds(PROVED) for fence in all_fences
     )
@@ -186,11 +173,8 @@ def is_assumed(all_fences: Sequence[Fence]) -> bool:
 
 def may_return(situation: Situation) -> bool:
     """
-    Whether voters of the cluster that this node's restore replaces may be coming back
-    unaware of the restore.
-
-    That happens if they booted just before the restore was recorded in the snapshot
-    store.
+    Whether old voters may have booted just before this node's claim, and so be coming
+    back unaware of the restore.
     """
     all_fences = fences(situation)
     # See Note [A disk may outlive its instance] in `e2d.cluster.instances`.
@@ -280,8 +264,7 @@ def _fences_of(
 
 def fence_by_data(situation: Situation, cluster_id: ClusterID) -> Fence | None:
     """
-    List an old cluster's voters, to judge whether it could regain quorum. They are
-    taken from the live node with the newest Raft log.
+    A cluster's voters, according to the live node with the newest Raft log.
 
     :return: None if no node has reported them.
     """
@@ -300,11 +283,9 @@ def fence_by_data(situation: Situation, cluster_id: ClusterID) -> Fence | None:
 
 def _fence_by_snapshot(situation: Situation) -> Iterator[Fence]:
     """
-    Yield the old cluster's voters as listed in the snapshot being restored, once it is
-    fetched. The restore must make sure that they can no longer serve.
+    Yield the old voters listed in the snapshot being restored, once it is fetched.
 
-    The snapshot is the only source for them if the store lacks the heartbeat file, in
-    which a running cluster lists its voters.
+    Without a heartbeat, the snapshot is the only source for them.
     """
     job = situation.observation.jobs.get(JobKind.RESTORE)
     if job is not None and isinstance(job.result, RestoredData):
@@ -333,8 +314,7 @@ def _fence(
     candidates: Sequence[_VoterEntry] = (),
 ) -> Fence:
     """
-    List each voter that an old cluster had or may have had, and what became of it. A
-    restore uses the list to judge whether that cluster could regain quorum.
+    Find out what became of each voter that an old cluster had or may have had.
 
     :param candidates: nodes that may have become voters if fewer than ``size`` are
         listed; see Note [A cluster that was growing].
@@ -413,8 +393,7 @@ _ACCOUNT_BY_DATA: dict[DataKind | None, Account] = {
     DataKind.HOLDS: Account.LOST,  # of another member
 }
 """
-Maps the state of a node's data directory to what became of the voter that used to run
-in its place. A restore uses it to tell whether the old cluster could still serve.
+The fate of an old voter, by the kind of data on the node that is now in its place.
 
 Missing and unreadable disks are left out, since they may still have the voter's data.
 """
@@ -427,12 +406,8 @@ def _is_same(node: RecoveryNode, voter: _VoterEntry) -> bool:
 
 def expected_fences(all_fences: Iterable[Fence]) -> list[Fence]:
     """
-    Predict which old voters will be known to be gone, once terminating cloud instances
-    have ended and their replacements are reachable.
-
-    :param all_fences: for each cluster that a restore replaces, its voters and what is
-        known of them now.
-    :return: the same, with the voters on terminating instances counted as gone.
+    The fences as they will be once terminating cloud instances are gone, and their
+    replacements are reachable.
     """
     return with_gone(all_fences, lambda voter: voter.is_ending)
 
@@ -440,12 +415,7 @@ def expected_fences(all_fences: Iterable[Fence]) -> list[Fence]:
 def with_gone(
     all_fences: Iterable[Fence], is_gone: Callable[[OldVoter], bool]
 ) -> list[Fence]:
-    """
-    Return copies of ``all_fences`` in which the voters that match ``is_gone`` are
-    marked as lost for good.
-
-    :param all_fences: the voter lists of the clusters that a restore replaces.
-    """
+    """Copy the fences, marking the voters that match ``is_gone`` as gone."""
 
     def later(voters: Iterable[OldVoter]) -> tuple[OldVoter, ...]:
         return tuple(
@@ -460,24 +430,12 @@ def with_gone(
 
 
 def unaccounted(all_fences: Iterable[Fence]) -> tuple[str, ...]:
-    """
-    The names of the voters that may still be running in the clusters that a restore
-    replaces.
-
-    :param all_fences: for each of those clusters, what is known about whether its
-        voters can still serve.
-    """
+    """The names of the old voters that may still be running."""
     return _names(all_fences, {None})
 
 
 def unproved(all_fences: Iterable[Fence]) -> tuple[str, ...]:
-    """
-    The names of the old clusters' voters that are neither reachable nor replaced by a
-    live node.
-
-    :param all_fences: for each cluster that a restore would replace, what is known
-        about whether its voters can still serve.
-    """
+    """Name the old voters that are neither reachable nor replaced by a live node."""
     return _names(all_fences, {None, *Account} - PROVED)
 
 
@@ -494,12 +452,7 @@ def _names(
 
 
 def describe_fences(all_fences: Iterable[Fence]) -> str:
-    """
-    Describe in a phrase what became of each voter of the clusters that a restore would
-    replace.
-
-    :param all_fences: the voter lists of those clusters.
-    """
+    """Describe what became of each old voter, in a phrase."""
     phrases = {
         f"{voter.title}"
         f" {'is unreachable' if voter.account is None else voter.account.value}"
@@ -532,7 +485,7 @@ def silence_left(situation: Situation, name: str) -> float | None:
     """
     The seconds until an unreachable voter counts as gone; None if it never will.
 
-    The voter must be silent for a configured time, and the backup store must show no
+    The voter must be silent for a configured time, and the snapshot store must show no
     sign of a running cluster for just as long. Without a store the result is None, so a
     node that is merely cut off never declares the others gone.
     """

@@ -1,7 +1,4 @@
-"""
-Describes the generations of a cluster to an operator who has to choose one. Each
-restore or clone of a cluster begins a new generation.
-"""
+"""Describes the generations of a cluster to an operator who has to choose one."""
 
 from __future__ import annotations
 
@@ -26,7 +23,7 @@ class Generation:
     """
     The facts that an operator is shown about one generation of a cluster.
 
-    Each restore begins a new generation. None stands for an unknown value.
+    None stands for an unknown value.
 
     :param names: the names of its voters, or else of the nodes that restored it.
     :param revision: according to the store or a restore. The cluster may be further.
@@ -81,12 +78,10 @@ class Generation:
 
 def generation_of(situation: Situation, cluster_id: ClusterID) -> Generation:
     """
-    Collect a cluster's details, such as its nodes and revision, for messages to the
-    operator.
+    Collect what is known about a cluster, for messages.
 
-    They come from this node's data, and from the status that the cluster last wrote to
-    the snapshot store. Without that status, the record of the restore that created the
-    cluster is used.
+    The sources are this node's data, and the cluster's heartbeat or else the restore
+    that created it.
     """
     view = situation.recovery
     keys = situation.observation.keys
@@ -131,11 +126,7 @@ def unrestored_writes(situation: Situation, restore: RestoreProposal) -> str:
 
 
 def stored_generation(situation: Situation, stored: StoredCluster) -> Generation:
-    """
-    Summarize a cluster from its records in the snapshot store, for an operator who has
-    to choose between clusters. The summary includes its voters, its revision and the
-    time since its last write.
-    """
+    """Describe a cluster from its records in the snapshot store."""
     written_at = stored.last_write_at
     now_at = situation.observation.now_at
     ids = [cluster.cluster_id for cluster in situation.recovery.store.clusters]

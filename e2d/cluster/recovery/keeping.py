@@ -25,12 +25,11 @@ def keep_unreachable(
     situation: Situation, name_or_id: str, order: RecoveryOrder
 ) -> RecoveryOrder | Refusal | None:
     """
-    Return a recovery request to give up this node's cluster in favour of an unreachable
-    one. Refuse unless the snapshot store shows that the other cluster replaces this
-    one.
+    Return an order to give up this node's cluster in favour of an unreachable one.
+    Refuse unless the snapshot store shows that the other cluster replaces this one.
 
     :param name_or_id: the ID of the cluster to keep, or the name of one of its nodes.
-    :param order: the request in which to fill in the cluster to keep.
+    :param order: the order to complete with the cluster to keep.
     :return: None if the snapshot store has no such cluster, or no live node has data.
     """
     view = situation.recovery
@@ -78,10 +77,8 @@ def keep_beside(
     situation: Situation, order: RecoveryOrder, rival: ClusterID
 ) -> RecoveryOrder | Refusal:
     """
-    Extend ``order``, an operator's request to keep this node's cluster, so that it
-    gives up the cluster ``rival``. That cluster is known only from the snapshot store.
-
-    :return: the extended request, or the reason why it is refused.
+    Extend an order to keep this node's cluster, so that it gives up ``rival``, which is
+    known only from the snapshot store.
     """
     assert order.cluster_id is not None
     own = generation_of(situation, order.cluster_id)
@@ -111,8 +108,7 @@ def keep_beside(
 
 def why_not_stop(situation: Situation, order: RecoveryOrder) -> Refusal | None:
     """
-    The reason to refuse ``e2d recover --keep``, which stops this serving cluster to
-    keep it in place of another; None if there is none.
+    The reason not to stop a serving cluster for ``e2d recover --keep``, if any.
 
     Whatever would delay that command has to be known before any member stops.
     """

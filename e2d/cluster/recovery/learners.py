@@ -64,11 +64,9 @@ def _awaits_snapshot(situation: Situation) -> bool:
 
 def restart_stalled_learner(situation: Situation) -> StopEtcd | None:
     """
-    Return the step that stops this node's etcd, if it is a new learner that has stalled
-    after receiving the leader's snapshot; otherwise None.
+    Stop a new learner that has stalled after receiving the leader's snapshot.
 
-    The control loop then starts etcd again on the data that it has received, so this
-    happens only once.
+    The next turn starts etcd on the received data, so this happens only once.
     """
     stalled = situation.observation.published_in_snapshot
     if not stalled or not _awaits_snapshot(situation) or situation.pause is not None:

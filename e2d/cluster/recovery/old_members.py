@@ -4,13 +4,12 @@ Decides what a node does when a restore replaces the cluster whose data it holds
 Note [Whose word stops a member]
 
 A member stops when it has promised to, or when any node knows that a restore has
-replaced its cluster. Old and new nodes may never meet in gossip. So the record that a
-restore leaves in the snapshot store stops a member too, but only if the restore merely
-assumed that the old voters stay down. If that was proved, no majority is left to stop.
-A cluster that serves all the same is not the one that was proved down: somebody has
-restored its backup in a copy of its network. Nor does such a record stop a member if no
-key that this node knows has signed it. An operator's ``--keep`` makes the record count
-in both cases.
+replaced its cluster. Old and new nodes may never meet in gossip. So a restore's claim
+stops a member too, but only if the restore merely assumed that the old voters stay
+down. If that was proved, no majority is left to stop. A cluster that serves all the
+same is not the one that was proved down: somebody has restored its backup in a copy of
+its network. Nor does a claim stop a member if no key that this node knows has signed
+it. An operator's ``--keep`` makes the claim count in both cases.
 
 Note [What becomes of old data]
 
@@ -76,9 +75,7 @@ def stop_etcd(situation: Situation) -> StopEtcd | None:
 
 def set_aside_replaced(situation: Situation) -> SetAside | None:
     """
-    Return the step that moves this node's etcd data to ``e2d/aside/``, because a
-    restore or an operator has replaced its cluster with another; None if that is not
-    due.
+    Set aside the data of a cluster that a restore or an operator has replaced, if due.
 
     See Note [What becomes of old data].
     """
@@ -127,12 +124,7 @@ def _yields_to(
 
 
 def old_member_conditions(situation: Situation) -> Sequence[Condition]:
-    """
-    Return the condition ``SuccessorRuns`` if a restored cluster has replaced this
-    node's cluster and is running; otherwise no condition.
-
-    The control loop measures how long a returned condition has held.
-    """
+    """Return ``SuccessorRuns`` while the successor of this node's cluster runs."""
     view = situation.recovery
     successor = view.successor(view.local.holds)
     runs = successor is not None and _runs(situation, successor.cluster_id)

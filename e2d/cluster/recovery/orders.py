@@ -1,8 +1,7 @@
 """
 Ends recovery orders, and issues them automatically for ``recovery.mode: survivor``.
 
-An order is a recorded request to restore a cluster, to keep one of two clusters, or to
-stop restoring.
+An order says to restore a cluster, to keep one of two clusters, or to stop restoring.
 
 Note [An order that fails]
 
@@ -61,9 +60,9 @@ It stays even if quorum returns, so that all nodes learn of it.
 
 LOST_FOR_GOOD = frozenset({Account.REPLACED, Account.GONE, Account.SILENT})
 """
-The states in which ``recovery.mode: survivor`` treats a voter as lost for good: an
-empty node replaced it, its cloud instance is gone, or it has been unreachable for
-longer than ``recovery.after``.
+The states in which ``recovery.mode: survivor`` treats a voter as gone: an empty node
+replaced it, its cloud instance is gone, or it has been unreachable for longer than
+``recovery.after``.
 """
 
 _UNSPECIFIED_CAUSE = FailureCause()
@@ -111,11 +110,10 @@ def _record(
 
 def update_order(situation: Situation) -> RecordRecovery | None:
     """
-    Return the step that updates this node's record of a request to recover the cluster;
-    None if no update is needed.
+    Update this node's recorded order, if needed.
 
-    The step ends an obsolete request, copies another node's request to stop the
-    recovery, or requests an automatic recovery.
+    The step ends an obsolete order, copies another node's order to stop, or issues an
+    automatic order.
     """
     view = situation.recovery
     own = view.record.order
@@ -196,8 +194,7 @@ def broken_premise(situation: Situation, order: RecoveryOrder) -> str | None:
 
 def _overdue(situation: Situation, order: RecoveryOrder) -> str | None:
     """
-    Explain why a restore request that this node accepted should be given up, for
-    example because it has expired; None if it is still valid.
+    Why the order that this node accepted is out of date; None if it is valid.
 
     No other node can judge this.
     """
@@ -223,16 +220,12 @@ def _overdue(situation: Situation, order: RecoveryOrder) -> str | None:
 
 
 _JOB_GRACE_SECONDS = 300.0
-"""
-The seconds for which a restore request is kept from expiring after the background job
-that works on it has ended.
-"""
+"""The seconds after the end of its job in which an order does not expire."""
 
 
 def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
     """
-    Return the step that makes a restore use the backup instead of the surviving
-    members' data, if the backup is or may be newer; None if nothing has to change.
+    Switch a restore from the survivors' data to a backup that is or may be newer.
 
     The step cancels the restore instead if an operator has to choose. See "Survivors or
     backup" in docs/internals/recovery-protocol.rst.
@@ -267,8 +260,7 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
 def other_history(situation: Situation) -> str | None:
     """
     Explain that it is unknown whether this node's data or a backup is newer, and what
-    to do. This happens if they may be of different generations of the cluster; each
-    restore starts a generation.
+    to do. This happens if they may be of different generations.
 
     :return: None if no backup is an alternative to this node's data; or if the data is
         of the newest stored generation, and no earlier generation has a rival cluster
@@ -299,11 +291,7 @@ def other_history(situation: Situation) -> str | None:
 
 
 def unusable_backup(view: RecoveryView, revision: int) -> str:
-    """
-    Explain that the members left after a loss of quorum have older data than the backup
-    at ``revision``, and why that backup cannot be restored. Add what the operator can
-    do.
-    """
+    """Advice for when the survivors are behind an unusable backup at ``revision``."""
     store = view.store
     reason = f"the survivors are behind a backup (revision {revision}) that is unusable"
     return with_keep_advice(
@@ -390,8 +378,8 @@ def _automatic_order(situation: Situation) -> RecordRecovery | None:
 
 def may_order(situation: Situation, cluster_id: ClusterID | None) -> bool:
     """
-    Whether this cluster has lost quorum for good, and may be restored automatically
-    from a surviving member's data, as ``recovery.mode: survivor`` asks.
+    Whether quorum is lost for good, and ``recovery.mode: survivor`` may order a
+    restore.
 
     The caller must also check the waiting time and `can_open`.
     """

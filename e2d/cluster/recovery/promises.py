@@ -1,14 +1,12 @@
 """
 Records a node's promise, which is its binding agreement to a proposed restore, and
-later the restore's outcome. Each restore makes a new cluster with a higher number, its
-generation. To fence a cluster is to prove, or find grounds to assume, that it will not
-serve again.
+later the restore's outcome.
 
 Note [One restorer]
 
-The restoring node commits only when every reachable node has recorded a promise on its
-disk. A node promises to only one proposal of each generation. It thereby promises not
-to run any cluster that the proposal replaces, and not to bootstrap one. A promise never
+The restorer commits only when every reachable node has recorded a promise on its disk.
+A node promises to only one proposal of each generation. It thereby promises not to run
+any cluster that the proposal replaces, and not to bootstrap one. A promise never
 expires: only the restorer's withdrawal ends it. If the restorer stays unreachable, its
 cluster may exist. So the next proposal has a later generation, and fences that cluster
 like any other.
@@ -34,11 +32,10 @@ On a disk that is missing or unreadable, a promise would not be with the data.
 
 _MAX_WITHDRAWN = 16
 """
-The maximum number of cancelled restore attempts that a node remembers and reports to
-its peers.
+The number of withdrawn restore proposals that a node remembers and reports.
 
-A peer that agreed to a restore, and has missed more cancellations than this, stays
-bound by its agreement until a later restore replaces the cluster.
+A peer that has missed more keeps its promise until a later restore replaces the
+cluster.
 """
 
 
@@ -88,10 +85,9 @@ def _new_commit(view: RecoveryView) -> RestoreProposal | None:
 
 def with_commit(record: RecoveryRecord, committed: RestoreProposal) -> RecoveryRecord:
     """
-    Return a node's saved recovery state, updated to say that a restore is now final.
+    Return the recovery record with a committed restore added.
 
-    The node's agreements to proposed restores are dropped, except for those that would
-    create a later successor of the cluster than ``committed`` does.
+    Promises to restores of the same or an earlier generation are dropped.
     """
     later = (
         proposal
@@ -116,11 +112,9 @@ def with_withdrawal(
 
 def promise(situation: Situation) -> RecordRecovery | None:
     """
-    Return the step that records this node's agreement to a restore that another node
-    has proposed.
+    Record this node's promise for another node's proposed restore.
 
-    :return: None unless this node would itself choose the same node to do the restore,
-        and the same data to restore from.
+    :return: None unless this node would itself choose the same restorer and source.
     """
     view = situation.recovery
     if view.local.proposal or not any(node.proposal for node in view.others):
@@ -140,8 +134,7 @@ def promise(situation: Situation) -> RecordRecovery | None:
 
 def may_promise(situation: Situation, proposal: RestoreProposal) -> bool:
     """
-    Whether this node may agree to a proposed restore, given its data and what it has
-    agreed to before.
+    Whether this node's data and earlier promises let it agree to a proposed restore.
 
     Any cluster whose data it holds, or whose restore it has agreed to, must be one that
     the new restore replaces. See Note [One restorer].
@@ -172,8 +165,7 @@ def record_promise(
     view: RecoveryView, proposal: RestoreProposal, what: str
 ) -> RecordRecovery:
     """
-    Return the step that stops etcd, and then records on disk that this node agrees to a
-    proposed restore.
+    Stop etcd, and then record this node's promise on disk.
 
     :param what: a description of the step.
     """

@@ -65,7 +65,7 @@ def needs_quarantine(situation: Situation) -> bool:
 
 def is_compared(situation: Situation) -> bool:
     """
-    Whether the restoring node is about to compare this member's keys with the others'.
+    Whether the restorer is about to compare this member's keys with the others'.
 
     If so, etcd can skip its own check at startup.
     """
@@ -88,8 +88,8 @@ def finish_restore(situation: Situation) -> Step | None:
     """
     Return the next step of a restore whose etcd is already running, if any.
 
-    The steps delete the keys below ``/_e2d/``, open the cluster to clients, and compare
-    the keys of the members that join.
+    The steps delete the volatile keys, end the quarantine, and compare the keys of the
+    members that join.
     """
     record = situation.recovery.record
     membership = situation.membership
@@ -113,8 +113,7 @@ def finish_restore(situation: Situation) -> Step | None:
 
 def _let_clients_in(situation: Situation) -> Step | None:
     """
-    Return the step that opens a restored cluster to clients; None while it must wait
-    for a second voter to have the data.
+    End the quarantine; None while it must wait for a second voter to have the data.
 
     If the data fills etcd's quota, the NOSPACE alarm is raised first: see Note [Data
     that fills the quota].

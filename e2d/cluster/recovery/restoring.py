@@ -1,16 +1,14 @@
 """
-Plans the steps of the node that restores a cluster: see
-docs/internals/recovery-protocol.rst.
+Plans the restorer's steps: see docs/internals/recovery-protocol.rst.
 
 The node builds the new data beside the data directory, and waits until the old cluster
-is proved or assumed to stay down. Then it proposes the restore, and gathers the other
-nodes' consent. It creates a file in the snapshot store that only one restore can
-create, reads the store once more, and commits the restore.
+is fenced. Then it proposes the restore, gathers promises, creates the claim, reads the
+store once more, and commits.
 
-Each iteration of the control loop works out the proposal again. If the result differs
-from the recorded proposal, because an old node is back or e2d was killed, the recorded
-one is withdrawn. After the commit there is no way back:
-`e2d.cluster.recovery.quarantine` continues from there.
+Each turn works out the proposal again. If the result differs from the recorded
+proposal, because an old node is back or e2d was killed, the recorded one is withdrawn.
+After the commit there is no way back: `e2d.cluster.recovery.quarantine` continues from
+there.
 """
 
 from __future__ import annotations
@@ -83,12 +81,10 @@ from e2d.model.recovery import FailureCause, RestoreFailure
 
 CLAIM_SECONDS = 8.0
 """
-The seconds between announcing a restore in the snapshot store and committing the
-restore.
+The seconds between a restore's claim and its commit.
 
-The wait applies if voters of the old cluster may be switched on. By its end, a voter
-that came back just before the announcement has read it, or the old cluster has written
-to the store that it still has quorum.
+The wait applies if old voters may be switched on. By its end, a voter that came back
+just before the claim has read it, or its cluster has written a heartbeat.
 """
 
 PROMISE_SECONDS = 45.0
@@ -100,8 +96,8 @@ The nodes that have agreed are stopped meanwhile. Stopping etcd may take 24 s.
 
 _NEW_ORDER_GRACE = timedelta(minutes=2)
 """
-After another node has requested an automatic restore, the time that this node gives its
-own discovery provider to confirm that the old voters are lost for good.
+The time that this node's discovery gets to confirm that the old voters are gone, after
+another node has ordered an automatic restore.
 """
 
 
@@ -136,10 +132,7 @@ def restore(situation: Situation) -> Step | None:
 
 def _wanted_proposal(situation: Situation, choice: Choice) -> RestoreProposal | Step:
     """
-    The restore that this node would now ask the other nodes to agree to, or the step
-    that must come first.
-
-    :param choice: what to restore from, and which node does it.
+    The restore that this node would propose now, or the step that must come first.
     """
     view = situation.recovery
     all_fences = fences(situation)
@@ -198,12 +191,7 @@ def _wait_for_gossip(situation: Situation, all_fences: Sequence[Fence]) -> Wait 
 
 
 def _discovery_patience(situation: Situation, all_fences: Sequence[Fence]) -> float:
-    """
-    How many seconds to wait for the discovery provider to confirm that the voters of
-    the cluster to be restored are gone.
-
-    :param all_fences: the evidence so far that the old clusters cannot serve.
-    """
+    """The seconds that discovery gets to confirm that the old voters are gone."""
     view = situation.recovery
     instances = situation.observation.instances
     if view.order is not None and view.has_work and view.order.by is None:
@@ -225,10 +213,8 @@ def _instances_awaited(
     situation: Situation, all_fences: Sequence[Fence]
 ) -> Wait | None:
     """
-    Return a step that delays a restore while discovery may still confirm that the old
-    voters' machines are gone; None once that has taken too long.
-
-    :param all_fences: for each old cluster, the evidence so far that it cannot serve.
+    Delay a restore while discovery may still confirm that the old voters are gone; None
+    once that has taken too long.
     """
     instances = situation.observation.instances
     patience = _discovery_patience(situation, all_fences)
@@ -470,10 +456,7 @@ def _old_serves(situation: Situation) -> bool:
 
 def _discard(situation: Situation, choice: Choice | Wait | Halt | None) -> Step | None:
     """
-    Return the step that deletes the unused working files of a restore; None if no such
-    step is due.
-
-    :param choice: which node is to restore the cluster, or why none is chosen.
+    Return the step that deletes the working files of a restore, if they are unused.
     """
     observation = situation.observation
     view = situation.recovery
@@ -596,10 +579,9 @@ def _claim_and_commit(situation: Situation, proposal: RestoreProposal) -> Step:
 
 def _claim(situation: Situation, proposal: RestoreProposal) -> Step | None:
     """
-    Return the next step in recording a proposed restore in the snapshot store, which
-    keeps other nodes from making a rival cluster.
+    Return the next step in creating a proposed restore's claim.
 
-    :return: None when the restore may proceed: the record is written, and the store has
+    :return: None when the restore may proceed: the claim is written, and the store has
         been read again. With ``--now``, it may proceed as soon as the write has
         succeeded, met an error or taken too long.
     """
@@ -635,11 +617,9 @@ def _claim(situation: Situation, proposal: RestoreProposal) -> Step | None:
 
 def _withdraw_claim(situation: Situation) -> Step | None:
     """
-    Return the step that marks a cancelled restore as withdrawn in the snapshot store;
-    None if no such step is due.
+    Mark the claim of a cancelled restore as withdrawn, if that is due.
 
-    Until then, the store tells the old cluster's members that they were replaced, which
-    keeps them stopped.
+    Until then, the claim keeps the old members stopped.
     """
     view = situation.recovery
     job = situation.observation.jobs.get(JobKind.CLAIM)
@@ -656,10 +636,9 @@ def _withdraw_claim(situation: Situation) -> Step | None:
 
 def claim_late(situation: Situation) -> Step | None:
     """
-    Return the action that records a finished restore in the snapshot store, if the
-    restore skipped this because of ``--now``; None if no such action is due.
+    Create the claim of a finished restore, if ``--now`` skipped it.
 
-    Members of the old cluster stop when they see that record.
+    Members of the old cluster stop when they see it.
     """
     observation = situation.observation
     view = situation.recovery

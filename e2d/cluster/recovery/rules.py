@@ -1,6 +1,5 @@
 """
-The rules for recovering a cluster that `e2d.cluster.planning` applies, in their order
-of priority.
+The recovery rules that `e2d.cluster.planning` applies, in their order of priority.
 
 A recovery step that can be taken now comes before all other steps. If the recovery has
 to wait, a node waits with it only if its etcd has no data, or must not run. A cluster
@@ -41,10 +40,7 @@ _ACTIONS = (
 
 
 def advance_recovery(situation: Situation) -> Step | None:
-    """
-    Return this node's next step in the disaster recovery of the cluster; None if no
-    step can be taken now.
-    """
+    """Return the next step of a recovery; None if no step can be taken now."""
     if situation.recovery.is_idle:
         return None
     first = install(situation) or stop_etcd(situation)
@@ -86,10 +82,7 @@ def _can_record(situation: Situation) -> bool:
 
 
 def what_recovery_awaits(situation: Situation) -> Wait | Halt | None:
-    """
-    Explain why a restore cannot proceed, as a step that waits, or that halts until an
-    operator acts; None if no restore is blocked.
-    """
+    """The wait or halt that blocks a restore; None if no restore is blocked."""
     if situation.recovery.is_idle or not _can_record(situation):
         return None
     step = restore(situation)
@@ -98,8 +91,7 @@ def what_recovery_awaits(situation: Situation) -> Wait | Halt | None:
 
 def wait_for_recovery(situation: Situation) -> Wait | Halt | None:
     """
-    Return the reason why this node must wait or halt while a restore of the cluster is
-    pending.
+    The wait or halt of this node while a restore is pending.
 
     :return: None if there is no reason, or if the node has etcd data and the restore
         does not require its etcd to be stopped.

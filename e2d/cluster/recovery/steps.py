@@ -45,13 +45,11 @@ class StartJob:
 @frozen(kw_only=True)
 class RecordRecovery:
     """
-    Write this node's new state in a disaster recovery to disk, before any other node
-    learns of it.
+    Write this node's recovery record to disk, before any other node learns of it.
 
     :param before: the record that must still be on disk, or the step is refused.
     :param what: a description of the change, for operators.
-    :param stops_etcd: whether etcd is stopped first, as when this node agrees to a
-        restore.
+    :param stops_etcd: whether etcd is stopped first, as for a promise.
     """
 
     record: RecoveryRecord
@@ -78,8 +76,7 @@ class InstallRestored:
 @frozen
 class ClearVolatile:
     """
-    The step that deletes the keys below ``/_e2d/``, which must not survive a restore.
-    It also records the cluster's generation, a number that grows with each restore.
+    Delete the volatile keys, and record the cluster's generation.
 
     This is one transaction, which takes effect only once.
 

@@ -1,7 +1,5 @@
 """
-Detects a second running copy of this cluster that uses the same snapshot store. The
-signs are the copy's generation, a number that each restore raises, and its heartbeat,
-an object in the store that a cluster with quorum keeps rewriting.
+Detects a second running copy of this cluster that uses the same snapshot store.
 
 Note [Two clusters in one store]
 
@@ -36,10 +34,7 @@ from e2d.cluster.steps import Halt, Plan, Wait
 from e2d.model import Serving, StoredCluster, format_id
 
 LATE_SECONDS = 10.0
-"""
-Seconds after a cluster has stopped in which its last heartbeat may still reach the
-snapshot store. The heartbeat is an object that a running cluster keeps rewriting.
-"""
+"""Seconds after a cluster has stopped in which its last heartbeat may still arrive."""
 
 RESTING_SECONDS = 30.0
 """
@@ -50,8 +45,7 @@ One check is enough to notice a clone of the cluster that writes to the same sto
 
 _LESSER_HALTS = frozenset({Code.NOT_ENOUGH, Code.APART})
 """
-The codes of the lost-quorum problems that give way to the report of a second cluster in
-the snapshot store.
+The halts for a lost quorum that give way to the report of a second cluster.
 
 They would advise the operator to make this cluster serve, although another copy of it
 is running.
@@ -84,8 +78,7 @@ def _is_rival(situation: Situation, other: StoredCluster, number: int) -> bool:
     """
     Whether a cluster in the snapshot store is a competing copy of this node's cluster.
 
-    :param number: the generation of this node's cluster, which starts at 1 and rises
-        with each restore; 0 if it is not known.
+    :param number: the generation of this node's cluster; 0 if it is not known.
     """
     view = situation.recovery
     keys = situation.observation.keys
@@ -110,8 +103,7 @@ def _is_rival(situation: Situation, other: StoredCluster, number: int) -> bool:
 
 def _goes_on(situation: Situation, other: StoredCluster) -> bool:
     """
-    Whether another cluster has recently shown that it is running, by rewriting its
-    heartbeat file in the snapshot store while this node's etcd was serving.
+    Whether another cluster wrote a heartbeat lately, while this node's etcd served.
     """
     child = situation.observation.child
     after = other.alive_after

@@ -74,8 +74,7 @@ class RecoveryNode:
     @property
     def proposal(self) -> RestoreProposal | None:
         """
-        The cluster restore that this node has asked the other nodes to agree to, and
-        has not yet committed or withdrawn; None if there is none.
+        The restore that the node has proposed, and not yet committed or withdrawn.
         """
         promises = self.state.record.promises
         return next(
@@ -91,10 +90,9 @@ class RecoveryNode:
 @frozen(eq=False)
 class RecoveryView:
     """
-    What this node, its live peers and the snapshot store together know about requested,
-    running and past restores of the cluster.
+    The combined recovery state of this node, its live peers and the snapshot store.
 
-    The functions that decide the node's next step get it as ``situation.recovery``.
+    Rules get it as ``situation.recovery``.
     """
 
     _observation: Observation
@@ -103,10 +101,7 @@ class RecoveryView:
 
     @property
     def record(self) -> RecoveryRecord:
-        """
-        This node's on-disk record of the cluster restores that it has agreed to; an
-        empty record if it cannot be read.
-        """
+        """This node's recovery record from disk; an empty one if it cannot be read."""
         return self._observation.recovery_record
 
     @property
@@ -119,10 +114,7 @@ class RecoveryView:
 
     @cached_property
     def is_idle(self) -> bool:
-        """
-        Whether this node sees no sign that the cluster was restored, is being restored,
-        or could be.
-        """
+        """Whether there is no sign of any past or possible recovery."""
         observation = self._observation
         return not (
             self.record != _EMPTY_STATE.record
@@ -185,8 +177,7 @@ class RecoveryView:
     @property
     def far_rivals(self) -> set[ClusterID]:
         """
-        The IDs of the clusters that an operator chose to give up with ``e2d recover
-        --keep``, and that are outside this node's gossip ring.
+        The clusters outside this gossip ring that ``e2d recover --keep`` gives up.
         """
         replaces = self.order.replaces if self.order and self.order.chosen else ()
         return set(Counter(replaces) - Counter(self.held))
@@ -236,29 +227,21 @@ class RecoveryView:
 
     @cached_property
     def committed(self) -> RestoreProposal | None:
-        """
-        The newest proposed restore that any live node knows to be finally decided; None
-        if there is none.
-        """
+        """The newest restore that any live node knows to be committed."""
         known = [record.committed for record in self._records if record.committed]
         return max(known, key=lambda proposal: proposal.generation, default=None)
 
     @property
     def committed_generation(self) -> int:
-        """
-        The generation of the cluster made by the newest restore that the nodes have
-        committed to; 0 if there is none. The generation is a number that each restore
-        raises.
-        """
+        """The generation of the newest committed restore; 0 if there is none."""
         return 0 if self.committed is None else self.committed.generation
 
     @cached_property
     def proposals(self) -> tuple[RestoreProposal, ...]:
         """
-        All restores that nodes have proposed and not withdrawn, oldest first. Each has
-        been decided on, or may still be.
+        All proposed restores that are or may yet be committed, oldest first.
 
-        A restore that this node has proposed is left out while it is undecided.
+        This node's own open proposal is left out.
         """
         candidates = (
             *(claim.proposal for claim in self._claims),
@@ -289,9 +272,7 @@ class RecoveryView:
 
     @cached_property
     def order(self) -> RecoveryOrder | None:
-        """
-        The latest recovery request on any live node, unless it has been carried out.
-        """
+        """The latest order on any live node, unless it has been carried out."""
         orders = [
             record.order
             for record in self._records
@@ -345,11 +326,7 @@ class RecoveryView:
         )
 
     def promise_against(self, cluster_id: ClusterID | None) -> RestoreProposal | None:
-        """
-        The latest proposed restore that this node has agreed to and that replaces the
-        given cluster; None if there is none. By agreeing, the node promised not to run
-        that cluster.
-        """
+        """The latest proposal for which this node has promised not to run a cluster."""
         promises = reversed(self.record.promises)
         return next(
             (proposal for proposal in promises if cluster_id in proposal.replaces), None
@@ -360,13 +337,12 @@ class RecoveryView:
     @cached_property
     def lineage(self) -> str:
         """
-        Choose a restored cluster's lineage: the ID under which its backups are stored,
-        and which survives restores.
+        Choose a restored cluster's lineage.
 
         A cluster whose nodes still exist keeps its lineage, whichever backup it gets.
         The lineage of a cluster with another name is never used, so that cluster is
         never replaced. If no lineage is known, all nodes that use one store derive the
-        same one, so that they see each other's attempts to restore.
+        same one, so that they see each other's claims.
         """
         seed = self._policy.store or (self.order and self.order.order_id)
         digest = sha256(f"{seed} {self._policy.cluster_name}".encode()).hexdigest()
@@ -401,7 +377,6 @@ class RecoveryView:
     def stored(self) -> tuple[StoredCluster, ...]:
         """
         The records in the snapshot store of this cluster's generations, oldest first.
-        Each restore begins a generation.
         """
         return tuple(
             cluster
@@ -412,12 +387,10 @@ class RecoveryView:
     @property
     def competing(self) -> list[StoredCluster]:
         """
-        The clusters in the snapshot store whose backups may be newer than the surviving
-        member's data that is about to be restored.
+        The stored clusters whose backups may be newer than the survivor's data.
 
-        They have the etcd cluster ID that the restore request names, and come oldest
-        first. The list is empty if the operator chose that data regardless of newer
-        backups.
+        They have the etcd cluster ID that the order names, and come oldest first. The
+        list is empty if the operator chose that data regardless of newer backups.
         """
         order = self.order
         wanted = None if order is None or order.chosen else order.cluster_id
@@ -430,8 +403,7 @@ class RecoveryView:
     @property
     def competing_backup(self) -> tuple[StoredCluster | None, SnapshotSource | None]:
         """
-        Find the newest cluster in the snapshot store whose backups may have newer data
-        than the surviving members do.
+        Find the newest stored cluster whose backups may be ahead of the survivors.
 
         :return: that cluster, or None; and its backup, or None if none is usable.
         """
@@ -449,13 +421,7 @@ class RecoveryView:
 
     @property
     def next_generation(self) -> int:
-        """
-        Choose the number (generation) that tells the next restored cluster from its
-        predecessors.
-
-        It is higher than all known ones, even those of restores that were proposed and
-        then withdrawn.
-        """
+        """A generation above all known ones, even those of withdrawn restores."""
         claims = [claim for claim in self._claims if self._is_other(claim.proposal)]
         return 1 + max(
             1,
@@ -492,10 +458,7 @@ class RecoveryView:
 
     @property
     def highest_revision(self) -> int:
-        """
-        The highest etcd revision known of this cluster, before or after any of its
-        restores; 0 if none is known.
-        """
+        """The highest revision known of any generation of this cluster, or else 0."""
         status = self._observation.status
         return max(
             (

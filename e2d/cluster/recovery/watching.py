@@ -1,8 +1,6 @@
 """
-Decides how long to wait before a restore, to see that the old cluster has stopped
-updating its heartbeat. That is an object in the backup store which a cluster with
-quorum keeps rewriting. The wait is called the *watch*, and evidence that the old
-cluster cannot serve is called a *fence*.
+Decides how long an old cluster's heartbeat must stand still before a restore. That wait
+is called the *watch*.
 
 `e2d.cluster.recovery.fencing` finds out what became of that cluster's voters.
 
@@ -49,31 +47,24 @@ WATCHED_INTERVALS = 3.0
 """
 The number of heartbeat intervals for which a cluster must be silent before a restore.
 
-The heartbeat is a status file that a serving cluster keeps rewriting in the snapshot
-store. One write may fail, and one may be late.
+One heartbeat may fail, and one may be late.
 """
 
 HURRIED_INTERVALS = 1.5
 """
-The number of intervals for which the old cluster must have stopped updating its
-heartbeat file in the snapshot store before a restore, even with ``--now``.
+The number of silent heartbeat intervals that a restore awaits even with ``--now``.
 
-This applies if the old cluster updated that file after it seemed to have lost quorum.
+This applies if the old cluster wrote a heartbeat after it seemed to have lost quorum.
 """
 
 HEARTBEAT_SECONDS = 10.0
-"""
-The maximum interval, in seconds, at which a cluster rewrites its heartbeat: the file in
-the snapshot store which shows that it has quorum.
-"""
+"""The maximum number of seconds between two heartbeats."""
 
 LONG_INTERVAL = 60.0
 """
-The maximum number of seconds between two heartbeats of e2d 1.0. A heartbeat is a write
-to the snapshot store that shows that the cluster has quorum.
+The maximum number of seconds between two heartbeats of e2d 1.0.
 
-A restore first waits for the heartbeats to cease. Where it needs extra caution, it
-waits for a multiple of this interval: see Note [The short watch].
+A watch that needs extra caution lasts a multiple of this: see Note [The short watch].
 """
 
 _ANSWER_SECONDS = 10.0
@@ -95,11 +86,9 @@ class Delay(StrEnum):
 
 def watch_conditions(situation: Situation) -> Sequence[Condition]:
     """
-    Return the condition ``SeemsLost`` while the cluster seems to have stopped serving
-    and may need a restore, and nothing otherwise.
+    Return ``SeemsLost`` while the cluster seems not to serve, and may need a restore.
 
-    The control loop times the condition, because only that time counts towards the wait
-    before a restore. See Note [When the watch begins].
+    Only that time counts towards the watch: see Note [When the watch begins].
     """
     view = situation.recovery
     # A node that is left alone takes long to declare the others dead.
@@ -117,13 +106,10 @@ def watch_conditions(situation: Situation) -> Sequence[Condition]:
 
 def _lost_for(situation: Situation) -> float:
     """
-    The seconds for which the cluster had seemed lost when the snapshot store was last
-    checked.
+    The seconds for which the cluster had seemed lost at the last check of the store.
 
-    A restore waits until the cluster has not rewritten its heartbeat file in the store
-    for a while. Only these seconds count towards that wait: see Note [When the watch
-    begins]. The result is infinite if an operator replaces a cluster that does not seem
-    lost.
+    Only these seconds count towards the watch: see Note [When the watch begins]. The
+    result is infinite if an operator replaces a cluster that does not seem lost.
     """
     view = situation.recovery
     by_hand = view.order is not None and view.order.by is not None
@@ -138,11 +124,9 @@ def _lost_for(situation: Situation) -> float:
 
 def seconds_to_watch(situation: Situation, all_fences: Sequence[Fence]) -> float | None:
     """
-    The remaining seconds for which the clusters that a restore would replace must show
-    no sign of life.
+    The seconds for which the old clusters must still be silent before a restore.
 
-    :param all_fences: for each of those clusters, the evidence that it cannot serve.
-    :return: None if no time is enough, since the fate of too many voters is unknown.
+    :return: None if no time is enough, since too few voters are accounted for.
     """
     view = situation.recovery
     # An order must name all unreachable voters: one may have the newest log.
@@ -163,10 +147,8 @@ def longest_watch(
     situation: Situation, all_fences: Sequence[Fence]
 ) -> tuple[float, Delay]:
     """
-    How much longer a restore must wait to see that the clusters which it replaces have
-    stopped updating their heartbeat files in the snapshot store.
+    How much longer the old clusters' heartbeats must stand still before a restore.
 
-    :param all_fences: the voters of those clusters, with what is known of each.
     :return: the seconds, and the cause if the wait is longer than usual; see Note [The
         short watch].
     """
@@ -175,11 +157,7 @@ def longest_watch(
 
 def long_interval(policy: Policy, stored: StoredCluster | None = None) -> float:
     """
-    A cautious estimate of the seconds between a cluster's heartbeats: the writes to the
-    snapshot store that show that it still serves.
-
-    It is used when there is no reason to hurry in deciding that the cluster has
-    stopped.
+    A cautious heartbeat interval in seconds, for when there is no reason to hurry.
     """
     least = min(policy.snapshot_interval, LONG_INTERVAL)
     if stored is None:
@@ -189,11 +167,10 @@ def long_interval(policy: Policy, stored: StoredCluster | None = None) -> float:
 
 def watched_interval(policy: Policy, stored: StoredCluster | None) -> float:
     """
-    The seconds to expect between a cluster's heartbeats, its signs of life in the
-    snapshot store. The wait before restoring a silent cluster is based on this.
+    The heartbeat interval, in seconds, on which the watch is based.
 
-    It is short only if the continuous backup was up to date, so that a restore loses
-    little: see Note [The short watch].
+    It is short only if the change log was up to date, so that a restore loses little:
+    see Note [The short watch].
     """
     if stored is not None and stored.interval and stored.is_logged:
         return stored.interval
@@ -277,12 +254,7 @@ def _outlives_quorum(situation: Situation, stored: StoredCluster) -> bool:
 
 
 def _is_in_doubt(situation: Situation, fence: Fence) -> bool:
-    """
-    Whether an old cluster might still serve, so that a restore must first see it stop
-    rewriting its heartbeat file in the snapshot store.
-
-    :param fence: the old cluster's voters, and what is known of each.
-    """
+    """Whether a restore must watch an old cluster's heartbeat to be sure it is down."""
     order = situation.recovery.order
     accounts = [voter.account for voter in fence.voters]
     if fence.is_one_address:

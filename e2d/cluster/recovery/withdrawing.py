@@ -1,16 +1,16 @@
 """
-Withdraws a request to restore when the command that made it is interrupted.
+Withdraws an order to restore when the command that made it is interrupted.
 
 Note [When an order is withdrawn]
 
-The node that received the request (the order) replaces it on its disk with a request to
-stop. No node can commit to a restore without that node's consent (its promise), and
-from then on it gives none. If it is the restoring node itself, its commit and the stop
-would replace the same record, so only one of the two is written.
+The node that received the order replaces it on its disk with an order to stop. No node
+can commit to a restore without that node's promise, and from then on it gives none. If
+it is the restorer itself, its commit and the stop would replace the same record, so
+only one of the two is written.
 
-But it may already have consented to a restore by a surviving member on another node,
-which may commit before it hears of the stop. The outcome is open until that node has
-withdrawn or committed.
+But it may already have given its promise to a survivor on another node, which may
+commit before it hears of the stop. The outcome is open until that node has withdrawn or
+committed.
 """
 
 from __future__ import annotations
@@ -28,13 +28,11 @@ from e2d.model import OrderKind
 @frozen(kw_only=True)
 class GivenOrder:
     """
-    Identifies the request to restore that a command made, so that the request can be
-    withdrawn if the command is interrupted.
+    Identifies a command's order, which is withdrawn if the command is interrupted.
 
-    :param serial: the request's version. A later command that amends the request raises
-        it, and keeps the id.
-    :param after_generation: the request counts as carried out once a restore is
-        committed whose generation, a number that grows with each restore, exceeds this.
+    :param serial: a later command that amends the order raises it, and keeps the id.
+    :param after_generation: the order is carried out once a later generation is
+        committed.
     """
 
     order_id: str
@@ -46,27 +44,20 @@ class Withdrawal(Enum):
     """The outcome of an attempt to withdraw a request to restore."""
 
     WITHDRAWN = "withdrawn"
-    """
-    The request to restore the cluster is withdrawn: nothing was restored for it, and
-    nothing will be.
-    """
+    """The order is withdrawn: nothing was restored for it, and nothing will be."""
     PENDING = "pending"
-    """
-    It is not yet known whether the restore was cancelled: it is stopped on this node,
-    but another node may have committed it.
-    """
+    """The restore is stopped on this node, but another node may have committed it."""
     COMMITTED = "committed"
     """The restore cannot be stopped any more."""
     REPLACED = "replaced"
-    """A request to restore was not withdrawn, since a later command has replaced it."""
+    """Nothing was withdrawn, since a later command has replaced the order."""
 
 
 def withdraw(situation: Situation, given: GivenOrder) -> Withdrawal | RecordRecovery:
     """
-    Try to cancel the cluster restore that an interrupted command had requested.
+    Try to withdraw the order of an interrupted command.
 
-    :param given: identifies that command's request.
-    :return: the outcome, or a step that must first record the cancellation on disk.
+    :return: the outcome, or a step that must first record the withdrawal on disk.
     """
     view = situation.recovery
     order = situation.recovery.order

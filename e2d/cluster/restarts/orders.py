@@ -35,10 +35,10 @@ def with_order(
     situation: Situation, by: str, task: Task = Task.RESTART
 ) -> RestartRecord | Refusal:
     """
-    Add an operator's request to restart or defragment all members to the record that
-    tracks rolling restarts. Nothing is written to etcd.
+    Add an order to restart or defragment all members to the restart record. Nothing is
+    written to etcd.
 
-    :param by: who made the request.
+    :param by: who gave the order.
     :return: the new record; the present one if that task is already under way; or a
         refusal.
     """
@@ -73,13 +73,12 @@ def without_order(
     situation: Situation, by: str, order: int | None = None, task: Task = Task.RESTART
 ) -> RestartRecord | Refusal:
     """
-    Return the cluster's record of a rolling restart or defragmentation, marked as
-    cancelled; or a refusal if the record is not known.
+    Return the restart record with its order cancelled; a refusal if it is not known.
 
-    A member that is restarting keeps the lock by which members take turns.
+    A member that is restarting keeps the lock.
 
     :param by: who cancels.
-    :param order: the number of the only operator request to cancel; None for any.
+    :param order: the number of the only order to cancel; None for any.
     """
     record = restart_record(situation.observation)
     if record is None:
@@ -131,8 +130,8 @@ def _older_nodes(
     The reason to refuse a rolling restart or defragmentation because some voters run
     too old an e2d, or None.
 
-    An older e2d mistakes a request to defragment for a request to restart. It also
-    misses requests that are sent by gossip, as they are under the alarm NOSPACE.
+    An older e2d mistakes an order to defragment for one to restart. It also misses
+    orders that are sent by gossip, as they are under the alarm NOSPACE.
     """
     older = [
         title(view.member)

@@ -16,16 +16,10 @@ from e2d.model import MemberID, format_id
 RESTART = b"/.e2d/restart"
 
 MAX_RECORD_BYTES = 8192
-"""
-The size limit of the etcd value that holds the lock and the progress of a rolling
-restart. The value has only a few IDs and two lines of text.
-"""
+"""The size limit of the restart record, which has a few ids and two lines of text."""
 
 MAX_TEXT = 300
-"""
-The maximum number of characters of each text in the etcd key that tracks a rolling
-restart. A character may take 12 bytes in JSON.
-"""
+"""The character limit of a text in the record; each may take 12 bytes in JSON."""
 
 RESERVED_PID = (1 << 32) - 1
 """
@@ -63,15 +57,15 @@ class RestartRecord:
     The restart lock and the progress of the last rolling restart or defragmentation, as
     stored in the etcd key `RESTART`.
 
-    :param generation: a number that grows with each restore of the cluster. A restored
-        cluster inherits the key, and ignores it.
+    :param generation: the cluster's generation. A restored cluster inherits the key,
+        and ignores it.
     :param writes: counts the writes, so that no value of the key ever comes back.
     :param holder: the member that has the lock; None: it is free.
     :param pid: the process id of the holder's etcd before its restart.
     :param holder_task: what the holder has the lock for.
     :param boot_id: the holder's boot when it made its reservation; None: not known.
-    :param order: counts the orders, which are operators' requests for a rolling restart
-        or defragmentation; 0: there was none.
+    :param order: counts the orders for a rolling restart or defragmentation; 0: there
+        was none.
     :param task: the task of the last order.
     :param by: the operator who gave the last order, such as ``uid 0``.
     :param pending: the members that have yet to restart for that order.
@@ -185,10 +179,9 @@ def encode_restart(record: RestartRecord) -> bytes:
 
 def read_restart(value: bytes | None, generation: int) -> RestartRecord:
     """
-    Decode the state of rolling restarts from its etcd value. Never fails.
+    Decode the restart record from its etcd value. Never fails.
 
-    :param generation: the cluster's current number, which rises with each restore. A
-        state that was written under another number counts as empty.
+    A record of another generation counts as empty.
     """
     empty = RestartRecord(generation=generation, stored=value)
     if value is None:

@@ -33,8 +33,7 @@ from e2d.model.maintenance import ReportedRestart
 @define(eq=False)
 class ReportedRecord:
     """
-    This node's copy of the progress of a rolling restart, which is shared by gossip
-    while etcd refuses writes.
+    This node's gossiped copy of the restart record, used while etcd refuses writes.
 
     The copy is not on disk, since the other nodes have it too.
     """
@@ -44,11 +43,8 @@ class ReportedRecord:
 
     def update(self, observation: Observation, peers: Iterable[Peer]) -> Observation:
         """
-        Return the observation with the newest state of rolling restarts, from etcd or
-        from the peers' gossip.
-
-        While etcd refuses writes, the nodes gossip that state instead. The result also
-        has the state that this node is to gossip.
+        Return the observation with the newest restart record, from etcd or gossip, and
+        with the copy that this node is to gossip.
         """
         keys = observation.keys
         status = observation.status

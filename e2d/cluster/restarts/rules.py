@@ -152,11 +152,9 @@ def _own_step(
 
 def _stores(membership: Membership) -> bool:
     """
-    Whether this node is the one to write the state of rolling restarts back to etcd.
-    The nodes gossip that state while etcd refuses writes.
+    Whether this node is the one to write a gossiped restart record back to etcd.
 
-    The task is not left to the node that coordinates membership changes, whose e2d may
-    be too old.
+    The task is not left to the coordinator, whose e2d may be too old.
     """
     able = [
         view.member_id
@@ -308,8 +306,7 @@ def _goes_first(record: RestartRecord) -> str:
 
 def _unconfirmed(record: RestartRecord, membership: Membership) -> str | None:
     """
-    Return a message that names the voters that have yet to agree to a member's restart;
-    None if none is awaited.
+    Name the voters that have yet to confirm a restart lock taken by gossip, if any.
 
     Under the alarm NOSPACE no lock can be written to etcd, so the nodes agree by gossip
     instead. See Note [The record under NOSPACE] in `e2d.cluster.restarts.reported`.

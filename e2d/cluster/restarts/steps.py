@@ -1,7 +1,4 @@
-"""
-The steps of a rolling restart. The restart's progress is recorded in etcd, and each
-step expects that this record has not changed since the step was planned.
-"""
+"""The steps of a rolling restart. Each expects that the record in etcd is unchanged."""
 
 from __future__ import annotations
 
@@ -42,10 +39,9 @@ class RestartReason(Enum):
 @frozen(kw_only=True)
 class Turn:
     """
-    A step of a rolling restart in which this member takes the cluster's restart lock,
-    and transfers the leadership if it leads.
+    Take the restart lock, and transfer the leadership if this member leads.
 
-    :param record: the state of the lock and of the rolling restart before the step.
+    :param record: the restart record before the step.
     :param pid: the process id of this node's etcd.
     :param successor: the next leader; None unless this member leads.
     """
@@ -60,8 +56,7 @@ class Turn:
     @property
     def only_asks(self) -> bool:
         """
-        Whether this step of a rolling restart only requests the restart lock, without
-        taking it yet.
+        Whether this step only requests the restart lock, without taking it yet.
 
         While etcd refuses writes, the lock is requested by gossip, and other nodes must
         confirm it.
@@ -74,7 +69,7 @@ class Turn:
 @frozen(kw_only=True)
 class StopForRestart(Turn):
     """
-    Read the configuration, take the lock of the rolling restart, and stop etcd.
+    Read the configuration, take the restart lock, and stop etcd.
 
     The control loop then starts etcd, as it starts any member that is down.
 
@@ -118,11 +113,10 @@ class AbortDefrag:
 @frozen(kw_only=True)
 class ReleaseRestartLock:
     """
-    The step that releases the lock of a rolling restart, so that the next member can
-    restart.
+    Release the restart lock, so that the next member can restart.
 
-    :param record: the new state of the lock and of the rolling restart. It is written
-        to etcd, or gossiped while etcd refuses writes.
+    :param record: the new restart record. It is written to etcd, or gossiped while etcd
+        refuses writes.
     """
 
     member: EtcdMember
@@ -132,8 +126,7 @@ class ReleaseRestartLock:
 @frozen
 class WriteRestartRecord:
     """
-    The action of updating a rolling restart's record, without taking or releasing the
-    lock that lets only one member restart at a time.
+    Write the record of a rolling restart, without taking or releasing the lock.
 
     :param what: a description of the change, for operators.
     """

@@ -12,8 +12,7 @@ from e2d.model.trust import CAFile
 
 NO_QUORUM_SECONDS = 10.0
 """
-Seconds without a quorum after which etcd may restart to load a new CA, without taking
-the lock that makes members restart one at a time.
+Seconds without a quorum before etcd may restart for a new CA without the restart lock.
 
 That is longer than an election, or one request that times out.
 """
@@ -90,16 +89,16 @@ def _obstacle(file: CAFile, situation: Situation) -> str | None:
 
 def reload_without_lock(situation: Situation) -> StopEtcd | None:
     """
-    The step that restarts etcd for new TLS trust settings without waiting for its turn
-    in a rolling restart, if it serves no clients anyway; otherwise None.
+    Restart etcd for new TLS trust settings without the restart lock, if it serves no
+    clients anyway.
 
     This applies to a learner, a member without quorum, and a member whose CA has
     expired. The last may still have a quorum on old connections, but would refuse a
     restarted member.
 
-    A member that is closed to clients after a restore is restarted only to make its
-    peer port accept more certificates. It never gets a turn, and may be waiting for the
-    very node whose certificate it refuses.
+    A member in quarantine is restarted only to make its peer port accept more
+    certificates. It never gets the lock, and may be waiting for the very node whose
+    certificate it refuses.
     """
     observation = situation.observation
     file = observation.ca_file

@@ -1,10 +1,10 @@
 """
 Decides when a node takes the next step in a rotation of the CA.
 
-No node leads the rotation. The operator's request names a stage as its goal, and
-spreads by gossip. Each node writes the request to disk before reporting it, and steps
-towards the goal only if all nodes report the same request. Old reports do no harm:
-under one request, each node only comes closer to the goal.
+No node leads the rotation. The operator's order names a stage as its goal, and spreads
+by gossip. Each node writes the order to disk before reporting it, and steps towards the
+goal only if all nodes report the same order. Old reports do no harm: under one order,
+each node only comes closer to the goal.
 
 Note [Undoing the last step]
     A client that is not ready for the new CA shows only at ``drop``, the step that
@@ -60,11 +60,9 @@ class Rotation:
 
     def newest_order(self) -> RotationOrder | None:
         """
-        The operator's newest command about the rotation of the CA, as known to any
-        node; None if there is none.
+        The newest rotation order that any node knows, or None.
 
-        A command is ignored as obsolete if the peer that reports it has other CAs by
-        now.
+        An order is obsolete if the peer that reports it has other CAs by now.
         """
         reported = [
             report.order
@@ -147,13 +145,13 @@ class Rotation:
         self, goal: Stage, new: str | None, serial: int
     ) -> RotationOrder | Refusal:
         """
-        Turn an operator's CA rotation command into an instruction for all nodes, or
-        refuse it. A repeated command returns the instruction that is already in force.
+        Turn an operator's command into an order, or refuse it. A repeated command
+        returns the order that is already in force.
 
         :param goal: the stage of the rotation that the nodes are to reach.
         :param new: the fingerprint of the new CA that is prepared on this node, unless
             a rotation is under way.
-        :param serial: milliseconds since 1970, used to number the instruction.
+        :param serial: milliseconds since 1970, used to number the order.
         """
         order = self.own.order
         if order != self.newest_order():
@@ -182,13 +180,13 @@ class Rotation:
 
     def _abort(self, order: RotationOrder, serial: int) -> RotationOrder:
         """
-        Build the request that rolls back the CA rotation that ``order`` asked for.
+        Build the order that rolls back the rotation that ``order`` asked for.
 
         If the rotation was to drop the old CA, the nodes only go back to trusting both
         CAs, since clients may already use the new one. See Note [Undoing the last
         step].
 
-        :param serial: the sequence number for the new request.
+        :param serial: the sequence number for the new order.
         """
         if order.goal is Stage.DROP:
             return evolve(order, serial=serial, goal=Stage.TRUST)

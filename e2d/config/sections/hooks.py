@@ -14,10 +14,7 @@ from e2d.config.secret import Secret
 from e2d.model.events import EventKind
 
 MAX_HOOKS = 16
-"""
-The maximum number of notification hooks in a configuration. All may run a process, or
-hold a connection, at the same time.
-"""
+"""The maximum number of hooks. All may run a process, or hold a connection, at once."""
 
 MAX_URL_LENGTH = 4096
 

@@ -11,10 +11,7 @@ from e2d.config.kinds import Boolean, Choice, Integer
 from e2d.config.quantities import Duration
 
 MOST_SPARES = 8
-"""
-The maximum number of learners that may be kept ready to replace a voter. The leader
-sends a copy of all data to each learner.
-"""
+"""The maximum number of spare learners. The leader sends all data to each."""
 
 
 class Eviction(Enum):

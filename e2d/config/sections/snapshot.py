@@ -28,10 +28,7 @@ ROLE_SESSION_NAME = "RoleSessionName"
 """The only name in ``snapshot.extraArgs`` that means anything."""
 
 DEFAULT_INTERVAL = 60.0
-"""
-The default seconds between two snapshots, unless continuous backup (the change log)
-allows a longer interval.
-"""
+"""The default seconds between two snapshots, unless the change log allows more."""
 
 _MAXIMUM_URL = 2048
 _SCHEMES = ("file://", "s3://", "http://", "https://")
@@ -190,7 +187,7 @@ class Retention:
 
 @frozen(kw_only=True)
 class Drills:
-    """The settings for drills, which are test restores of backups."""
+    """The settings for drills."""
 
     enabled: bool = key(
         "snapshot.drill.enabled",
@@ -443,10 +440,7 @@ class Snapshots:
 
     @property
     def shortest_interval(self) -> float:
-        """
-        The seconds between two snapshots when continuous backup (the change log) is not
-        in use.
-        """
+        """The seconds between two snapshots when the change log is not in use."""
         return self.interval or DEFAULT_INTERVAL
 
     @property

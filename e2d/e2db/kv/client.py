@@ -158,8 +158,7 @@ class Client:
 
     async def channel(self, timeout: float) -> GrpcChannel:
         """
-        Return the gRPC channel for the next call, first searching for an etcd member to
-        connect to if necessary.
+        The channel for the next call, after a search for a member if it needs one.
 
         :param timeout: seconds for this attempt and for those that may follow.
         :raises Unavailable: no member was found.

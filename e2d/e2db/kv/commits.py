@@ -73,10 +73,7 @@ def unchanged_since(revision: int, key: bytes, end: bytes = b"") -> Fields:
 
 
 def _is_full(error: Error) -> bool:
-    """
-    Whether an error is etcd's "database space exceeded" (``ErrGRPCNoSpace``); see
-    Note [A full etcd].
-    """
+    """Whether this is etcd's ``ErrGRPCNoSpace``; see Note [A full etcd]."""
     return "database space exceeded" in str(error)
 
 

@@ -1,7 +1,4 @@
-"""
-Holds the gRPC channel to one etcd member, and chooses the next member when that one
-fails.
-"""
+"""Holds the gRPC channel to one etcd member, and chooses the next when it fails."""
 
 from __future__ import annotations
 
@@ -76,10 +73,7 @@ class Connection:
         return self._pid != os.getpid()
 
     def check_open(self) -> None:
-        """
-        Raise ``UsageError`` if this connection is closed, or was inherited through a
-        fork.
-        """
+        """Raise ``UsageError`` if the connection is closed, or from before a fork."""
         if self.closed.is_set:
             raise UsageError("this connection is closed: connect again")
         if self.is_inherited:

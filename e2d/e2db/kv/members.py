@@ -144,10 +144,7 @@ class Follower:
         self._thread.start()
 
     def stop(self) -> None:
-        """
-        Stop the background thread that learns the etcd members' addresses, and wait
-        briefly for it to end.
-        """
+        """Stop the thread, and wait briefly for it to end."""
         self._stop.put(None)
         join(self._thread)
 

@@ -38,10 +38,7 @@ def era_of(revision: int) -> int:
 
 
 class Seen(NamedTuple):
-    """
-    How many times a client connection has noticed that etcd was restored, and the
-    highest revision that it has seen since the last time.
-    """
+    """How many restores a connection has noticed, and the highest revision since."""
 
     restores: int = 0
     revision: int = 0

@@ -201,4 +201,4 @@ class Async(Runtime):
 
 @frozen
 class Twisted(Async):
-    """Runs e2db's operations on Twisted's reactor, so that they return Deferreds."""
+    """The runtime on Twisted's reactor, whose operations return Deferreds."""

@@ -1,7 +1,4 @@
-"""
-Runs an e2db operation either in a transaction of its own, or in one that the
-application has opened.
-"""
+"""Runs an operation in a transaction of its own, or in the application's."""
 
 from __future__ import annotations
 
@@ -32,7 +29,7 @@ class Autocommit:
 
     @property
     def client(self) -> Client:
-        """The etcd client on which these e2db transactions run."""
+        """The etcd client on which this scope's transactions run."""
         return self.committer.client
 
     async def run(

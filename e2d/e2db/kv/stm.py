@@ -127,8 +127,8 @@ class STM:
 
     async def read(self, requests: Sequence[Fields]) -> Sequence[Reply]:
         """
-        Send range requests to etcd in one call, at this transaction's revision. Later
-        changes to the keys that are read this way do not make the commit fail.
+        Make range requests in one call, at this transaction's revision, without making
+        the commit depend on them.
         """
         if not self.revision:
             self.restores = self.client.restores.count
@@ -226,10 +226,7 @@ class STM:
             callback()
 
     def _is_outdated(self) -> bool:
-        """
-        Whether the transaction's writes depend on data that it read before the cluster
-        was restored from a backup.
-        """
+        """Whether the transaction's writes rest on data from before a restore."""
         return self.is_before_restore and bool(self.revision or self.undo)
 
     def _check_restores(self) -> None:

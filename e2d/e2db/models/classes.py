@@ -38,10 +38,7 @@ def is_record(kind: object) -> bool:
 
 
 def parameters_of(kind: type) -> dict[str, str | None]:
-    """
-    Map each field name of a dataclass or attrs class to the name of its constructor
-    parameter, or to None if the constructor does not take that field.
-    """
+    """Map each field of a class to its constructor's parameter; None if it has none."""
     _check_decorated(kind)
     parameters = {}
     for field in attrs.fields(kind) if attrs.has(kind) else dataclasses.fields(kind):

@@ -29,10 +29,7 @@ _DECODING_ERRORS = (*CONVERSION_ERRORS, RecursionError)
 
 
 class TableKeys:
-    """
-    The etcd keys and key prefixes under which a table is stored. They stay the same
-    through schema migrations.
-    """
+    """The etcd keys and prefixes of a table that migrations do not change."""
 
     def __init__(self, namespace: bytes, name: str) -> None:
         self.name = name
@@ -139,10 +136,7 @@ class Layout:
         return EncodedRow(row, row_id, self._format.pack(row_id, data))
 
     def decode(self, entry: Entry) -> Value:
-        """
-        Decode a table's row from an etcd key and its value: either the row's own key,
-        or an index key that holds a copy of the row.
-        """
+        """Decode a row from its own entry, or from its copy in an index entry."""
         try:
             return self.model.record.load(
                 self._format.unpack(self.row_id(entry.key), entry.value)

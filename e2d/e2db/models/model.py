@@ -77,10 +77,7 @@ class Field:
         return "<encrypted>" if self.encrypted else f"{value!r:.100}"
 
     def describe(self) -> str:
-        """
-        The field's type name and flags, such as ``unique``, as text for the table's
-        schema in etcd.
-        """
+        """The field's type and flags, as the stored schema has them."""
         flags = [flag for flag in FLAGS if getattr(self, flag)]
         return " ".join([self.type.name, *flags])
 

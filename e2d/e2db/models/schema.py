@@ -29,7 +29,7 @@ def _encode(data: Json) -> bytes:
 @frozen(kw_only=True)
 class Schema:
     """
-    The metadata of an e2db table.
+    The metadata of a table.
 
     :param version: as the program declares it.
     :param generation: part of the keys of rows and indexes; new at each migration.
@@ -111,7 +111,7 @@ class Schema:
             ) from None
 
     def encode(self) -> bytes:
-        """Serialize the table's schema as JSON."""
+        """Serialize the schema as JSON."""
         data = {"format": FORMAT, **asdict(self)}
         if not self.enums:
             del data["enums"]

@@ -79,7 +79,7 @@ def decode_structure(data: bytes) -> dict[str, Any]:
 
 @define(eq=False)
 class _Converter:
-    """Converts the values of one stream in Go's gob format to plain Python values."""
+    """Converts the values of one gob stream to plain Python values."""
 
     _types: Mapping[int, Type]
     _fields_left: int = _MAXIMUM_FIELDS

@@ -28,10 +28,7 @@ class OriginalRows(Connected[Mode]):
 
     @operation
     async def last_id(self, field: str = "ID") -> int:
-        """
-        The last value that Go e2db assigned to an auto-incrementing field of this
-        table, one with the struct tag ``increment``; 0 if there is none.
-        """
+        """The last number that a field with the tag ``increment`` got, or 0."""
         stm = STM(self._committer)
         with _decoding():
             key = self._table.counter_key(await self._definition(stm), field)

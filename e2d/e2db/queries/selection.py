@@ -32,7 +32,7 @@ _SORT_OVERHEAD_BYTES = 300
 """The memory that a row takes while it waits to be sorted, beyond its own bytes."""
 
 _CURSOR_CHECK_BYTES = 6
-"""The length of the hash that ties a pagination cursor to its e2db query."""
+"""The length of the hash that ties a cursor to its query."""
 
 _INVERTED = bytes(range(255, -1, -1))
 

@@ -29,10 +29,7 @@ from e2d.e2db.models import ordering
 from e2d.rpc import methods
 
 _LINEAGE = b"/.e2d/lineage"
-"""
-The etcd key in which e2d counts restores, as in `e2d.cluster.etcd_keys`. The count,
-called the generation, starts at 1 and is 2 after the first restore.
-"""
+"""The etcd key with the lineage and generation, as in `e2d.cluster.etcd_keys`."""
 
 _MAX_GENERATION = 999_999
 
@@ -54,8 +51,7 @@ def parse_last_id(entry: Entry | None) -> int:
 
 def carried_over(last_id: int, written: int, now: int) -> int:
     """
-    Return a table's auto-increment counter ``last_id``, raised past the primary keys
-    that may have been handed out and then lost in a restore of etcd.
+    Raise ``last_id`` past the primary keys that a restore may have lost.
 
     :param written: the revision at which ``last_id`` was stored.
     :param now: the current revision; see Note [Keys after a restore].

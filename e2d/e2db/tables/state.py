@@ -85,10 +85,7 @@ class TableState:
         return RowFormat(self.keys.name, schema, self.encryption_keys)
 
     def new_schema(self) -> Schema:
-        """
-        Make a schema for this table with a new random generation, the ID in the etcd
-        keys of its rows.
-        """
+        """Make a schema for this table with a new random generation."""
         generation = self.client.random.randbytes(6).hex()
         return Schema.of(self.model, self.version, generation, self.encryption_keys)
 
@@ -120,10 +117,7 @@ class TableState:
         self.last_id = (0, Seen())
 
     def outdated(self) -> Error:
-        """
-        Forget the table's cached schema, which is out of date. Return a ``Conflict`` to
-        raise, so that the transaction is retried.
-        """
+        """Forget the cached schema, and return the conflict that causes a retry."""
         self.forget()
         return Conflict(
             f"the schema or the key of table {self.keys.name} has changed: begin again"

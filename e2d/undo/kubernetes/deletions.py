@@ -507,9 +507,7 @@ class _DeletionFinder:
         self._pending.ended = write.at if write.state is None else None
 
     def _note_restore(self, uid: str, at: Moment) -> None:
-        """
-        Record that a put has restored a deleted Kubernetes object, if one had this UID.
-        """
+        """Record that a put has restored a deleted object, if one had this UID."""
         undone = self._by_uid.pop(uid, None)
         if undone is None or undone.is_back:
             return

@@ -131,8 +131,7 @@ class Reference(NamedTuple):
 
     def may_be_in(self, resource: bytes) -> bool:
         """
-        Whether the referenced Kubernetes object may belong to a resource such as
-        ``pods``: the resource's name looks like the plural of the object's kind.
+        Whether a resource's name looks like the plural of the referenced object's kind.
         """
         # The plural may change the last letter, as in "policies".
         stem = "minion" if self.kind == "Node" else self.kind.lower()[:-1]

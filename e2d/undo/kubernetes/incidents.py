@@ -55,10 +55,7 @@ deletion not to count as regular churn.
 """
 
 _MAX_EXCLUDED = 20
-"""
-The maximum number of ``--exclude`` prefixes in a suggested command, since an operator
-must check them all.
-"""
+"""The limit on ``--exclude`` prefixes in a command: an operator must check each."""
 
 _GENERATED_PART = re.compile(
     rb"[0-9a-f]{8}|[0-9]|(?<=[-.])(?:[a-z]*[0-9]|[bcdfghjklmnpqrstvwxz]{5}\b)"
@@ -72,10 +69,7 @@ That is a hash, a number, or the five consonants that ``generateName`` adds.
 _LAST_WORD = re.compile(rb"(?<=[-.])[a-z]*$")
 
 Series = dict[bytes, list[Deletion]]
-"""
-The deletions of Kubernetes objects that regularly come and go, by the prefix of their
-keys.
-"""
+"""The deletions of objects that regularly come and go, by the prefix of their keys."""
 
 
 class _Step(NamedTuple):
@@ -116,8 +110,8 @@ class Incident:
 
     def touches(self, first: Moment, last: Moment) -> bool:
         """
-        Whether this group of Kubernetes deletions overlaps the period from ``first`` to
-        ``last``, or is within ``INCIDENT_GAP_SECONDS`` of it.
+        Whether the incident overlaps a period, or is within ``INCIDENT_GAP_SECONDS`` of
+        it.
         """
         return last.is_near(self.first, INCIDENT_GAP_SECONDS) and self.last.is_near(
             first, INCIDENT_GAP_SECONDS
@@ -148,10 +142,9 @@ class Incident:
     @property
     def inexact(self) -> dict[Deletion, Moment]:
         """
-        Find the Kubernetes objects that would not get their last working state back if
-        this group of deletions were undone.
+        Find the objects to which an undo would not give back their last working state.
 
-        An undo returns to just before the group's first write. These objects were
+        An undo returns to just before the incident's first write. These objects were
         created or edited after that point, or had already been stopped by then.
 
         :return: for each object's deletion, the write that ended its last working
@@ -180,10 +173,7 @@ class Incident:
 
     @property
     def replaced(self) -> list[Deletion]:
-        """
-        The deleted Kubernetes objects of this group whose etcd key now holds a new
-        object. Only ``--overwrite`` restores them.
-        """
+        """The deletions whose key holds a new object, and so need ``--overwrite``."""
         return [
             deletion
             for deletion in self.restored
@@ -193,8 +183,8 @@ class Incident:
     @property
     def is_cut(self) -> bool:
         """
-        Whether this group of Kubernetes deletions is known to have begun before the
-        oldest revision that was read. If so, no revision that was read can undo it.
+        Whether the incident is known to have begun before the oldest revision that was
+        read. If so, no revision that was read can undo it.
         """
         return _is_cut(self.deletions) or all(
             deletion.is_cut for deletion in self.declared
@@ -203,9 +193,9 @@ class Incident:
     @property
     def is_undone(self) -> bool:
         """
-        Whether this group of deletions has been undone: its Kubernetes objects were
-        restored. Those created after the deletions began, and those that a restored
-        namespace gets at once, may have been replaced instead.
+        Whether the incident's objects were restored. Those created after the deletions
+        began, and those that a restored namespace gets at once, may have been replaced
+        instead.
         """
         owners = {deletion.state.uid for deletion in self.deletions if deletion.state}
         spaces = {gone.name.name for gone in self.deletions if gone.name.is_namespace}
@@ -231,9 +221,8 @@ def group(
 
     See Note [Incidents].
 
-    :return: the incidents, which are groups of related deletions, oldest first; the
-        series of similar objects that are created and deleted in turn; and the routine
-        deletions by controllers.
+    :return: the incidents, oldest first; the series of similar objects that are created
+        and deleted in turn; and the routine deletions by controllers.
     """
     cascades = find_cascades(sorted(_without_derived(deletions), key=_began))
     _backdate_releases(cascades)
@@ -280,8 +269,6 @@ def _split_series(cascades: Iterable[Cascade]) -> tuple[Series, list[list[Cascad
     Separate the regular churn of similarly named Kubernetes objects from other
     deletions.
 
-    :param cascades: requested deletions, each with those that Kubernetes derived from
-        it.
     :return: the regular deletions by key prefix; and the other cascades, grouped by
         similar name and time.
     """
@@ -315,10 +302,7 @@ def _is_long_run(run: Sequence[Cascade]) -> bool:
 
 
 def _without_derived(deletions: Sequence[Deletion]) -> Iterator[Deletion]:
-    """
-    Yield the deletions of Kubernetes objects, except those of APIServices in the API
-    group of a deleted CRD. A restore skips those APIServices too.
-    """
+    """Leave out the APIServices of deleted CRDs, as a restore does."""
     names = (deletion.name for deletion in deletions)
     groups = {_api_group(name) for name in names if name.resource == DEFINITIONS}
     for deletion in deletions:
@@ -338,8 +322,7 @@ def _backdate_releases(cascades: Iterable[Cascade]) -> None:
     For each deleted Helm release whose data is encrypted, date the deletion from the
     earlier write with which Helm began to uninstall it.
 
-    :param cascades: requested deletions, each with those that Kubernetes derived from
-        it. They are changed in place.
+    :param cascades: changed in place.
     """
     for cascade in cascades:
         cause = cascade.cause
@@ -349,10 +332,7 @@ def _backdate_releases(cascades: Iterable[Cascade]) -> None:
 
 
 def _is_cut(deletions: Sequence[Deletion]) -> bool:
-    """
-    Whether these deletions include a Kubernetes namespace that was already terminating
-    before the oldest revision that was read.
-    """
+    """Whether a deleted namespace was already terminating when the history begins."""
     return any(deletion.is_cut and deletion.name.is_namespace for deletion in deletions)
 
 
@@ -506,8 +486,7 @@ def _incident(
     cascades: list[Cascade], steps: list[_Step], near: list[Cascade]
 ) -> Incident:
     """
-    Combine related cascading deletions of Kubernetes objects into one incident, which
-    can be undone as a whole.
+    Combine related cascades into one incident.
 
     :param steps: the writes that began or ended a deletion, for all cascades in the
         history, sorted by revision.
@@ -603,8 +582,7 @@ def _is_unsure(deletion: Deletion, *, only_secrets: bool) -> bool:
 
 def _beginning(deletions: Sequence[Deletion], causes: Sequence[Deletion]) -> Moment:
     """
-    The first write of a group of Kubernetes deletions. Undoing them means going back to
-    before that write.
+    The first write of an incident, before which an undo has to go back.
 
     It is the first deletion, or an earlier put that may have prepared one of
     ``causes``. Such a put counts only if going back so far loses no creation or edit.

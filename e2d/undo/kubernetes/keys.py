@@ -108,9 +108,7 @@ class Kubernetes(Selection):
         return None if match is None else Place(*match.groups(b""))
 
     def containers(self, key: bytes) -> Iterator[bytes]:
-        """
-        Yield the etcd keys of a Kubernetes object's namespace and CRD, if it has them.
-        """
+        """Yield the keys of an object's namespace and CRD, if it has them."""
         resource, namespace, _ = self.place(key) or Place(b"", b"", b"")
         if namespace:
             yield self.key + b"namespaces/" + namespace

@@ -1,7 +1,4 @@
-"""
-Collects the changes of etcd keys, together with the metadata of the Kubernetes object
-in each write.
-"""
+"""A key history that also keeps the Kubernetes metadata of each write."""
 
 from __future__ import annotations
 

@@ -48,11 +48,7 @@ class Objects(Comparison):
                 self.modified[item.key] = item.mod_revision
 
     def forget(self) -> None:
-        """
-        Discard the etcd keys and Kubernetes metadata that were collected for
-        comparison, so that they can be read again from another source, such as a
-        backup.
-        """
+        """Discard all recorded keys and objects, to read them from another source."""
         super().forget()
         self.now.clear()
         self.modified.clear()
@@ -104,10 +100,7 @@ class Objects(Comparison):
         return None
 
     def is_same(self, key: bytes) -> bool:
-        """
-        Whether a key is known to hold the same Kubernetes object now as at the revision
-        to be restored, rather than one that was created again under that name.
-        """
+        """Whether a key is known to hold its past object, and not a recreated one."""
         is_read = self.then.get(key) and self.now.get(key)
         return bool(is_read) and key not in self.recreated
 

@@ -195,8 +195,7 @@ class References:
 
     def _left_behind(self) -> Iterator[Broken]:
         """
-        Yield the deleted Kubernetes objects that refer to a restored object, but are
-        neither restored themselves nor recreated by a controller.
+        Yield the deleted dependents of restored objects that no controller recreates.
         """
         objects = self._objects
         for key, envelope in objects.then.items():
