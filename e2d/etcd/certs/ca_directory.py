@@ -83,6 +83,16 @@ class CADirectory:
         """Join names to the path of the directory that has the CA file."""
         return os.path.join(os.path.dirname(self.ca_cert), *names)
 
+    def contents(self) -> object:
+        """A value that changes with each file that is read outside a rotation."""
+        paths = (
+            self.ca_cert,
+            self.configuration.certs.peer_cert or "",
+            self.path(RECORD),
+            self.path(NEXT_DIRECTORY, "ca.key"),
+        )
+        return [os.path.lexists(path) and read_pem(path) for path in paths]
+
     def trusted(self) -> TrustedCAs:
         """The CAs in the CA file; none if it can't be read."""
         return read_trusted(self.ca_cert) or {}

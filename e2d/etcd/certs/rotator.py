@@ -73,6 +73,8 @@ class CARotator(PeriodicService):
     _log: Logger = field(factory=Logger)
     _file: CAFile | None = field(default=None, init=False)
     _finished: bool = field(default=True, init=False)
+    _inputs: object = field(default=None, init=False)
+    _is_settled: bool = field(default=False, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
 
     def ca_file(self) -> CAFile | None:
@@ -216,7 +218,7 @@ class CARotator(PeriodicService):
                 await self._step()
             except (CertificateError, KeyChangeRefused) as error:
                 problem = str(error)
-            file = await self._refresh(problem)
+            file = await self._refresh_if_changed(problem)
         return IDLE_SECONDS if self._finished and file.report.loaded else BUSY_SECONDS
 
     async def _step(self) -> None:
@@ -245,6 +247,28 @@ class CARotator(PeriodicService):
             await self._use_key()
             await self._on_disk(partial(self._files.finish, order))
 
+    async def _refresh_if_changed(self, problem: str | None) -> CAFile:
+        """
+        Like `_refresh`, but do not parse the same certificates again while all is well.
+
+        A result is kept once it has come twice: a file may have been half written.
+        """
+        before = self._file
+        contents = await self._run_in_pool(self._files.contents)
+        inputs = (contents, problem, self._started_with(), self._refuses_nodes())
+        is_same = inputs == self._inputs
+        if before is not None and is_same and self._is_settled:
+            return before
+        file = await self._refresh(problem)
+        is_well = self._finished and not (file.examined or file.report.problem)
+        self._is_settled = is_well and is_same and file == before
+        self._inputs = inputs
+        return file
+
+    def _refuses_nodes(self) -> bool:
+        situation = self._loop.last_situation()
+        return situation is not None and bool(refused_nodes(situation))
+
     async def _refresh(self, problem: str | None) -> CAFile:
         """
         Complete the current stage of any CA rotation, then read the CA file's state.
@@ -261,9 +285,8 @@ class CARotator(PeriodicService):
         except (CertificateError, KeyChangeRefused) as error:
             problem = str(error)
         report = TrustReport(order=order, problem=problem)
-        situation = self._loop.last_situation()
         running = self._started_with()
-        opens = situation is not None and bool(refused_nodes(situation))
+        opens = self._refuses_nodes()
         file = await self._on_disk(partial(self._read, report, running, opens=opens))
         before = self._file
         self._file = file

@@ -160,9 +160,8 @@ class DirectoryTests(SynchronousTestCase):
         self.files.adopt(order)
         self.assertEqual((self.pki / "rotation.json").read_text(), RELEASED.read_text())
 
-    def test_started_by_an_older_version(self) -> None:
-        """An etcd whose CAs are not known is restarted only for a rotation."""
-        clock = Clock()
+    def rotator(self, clock: Clock, accept_keys=lambda _: None) -> CARotator:
+        """One that has found the same files several times."""
         rotator = CARotator(
             clock=clock,
             files=self.files,
@@ -171,11 +170,33 @@ class DirectoryTests(SynchronousTestCase):
             loop=LoopState(clock, lambda: NOW),
             child=lambda: SERVING,
             started_with=lambda: None,
-            accept_keys=lambda _: succeed(None),
+            accept_keys=lambda keys: succeed(accept_keys(keys)),
             use_key=lambda: succeed(None),
         )
         rotator.startService()
-        clock.advance(0)
+        clock.pump([0, 3, 3])
+        return rotator
+
+    def test_parsed_after_change(self) -> None:
+        """Unchanged files are not parsed again, and any change is noticed at once."""
+        clock, looks = Clock(), []
+        self.addCleanup(self.rotator(clock, looks.append).stopService)
+        for name in ("ca.crt", "peer.crt", "next/ca.key", "rotation.json"):
+            looks.clear()
+            clock.advance(3)
+            self.assertEqual(looks, [])
+            if name == "rotation.json":
+                self.files.adopt(self.order)
+            with (self.pki / name).open("a") as file:
+                file.write("\n")
+            clock.advance(3)
+            self.assertEqual(len(looks), 1, name)
+            clock.advance(3)
+
+    def test_started_by_an_older_version(self) -> None:
+        """An etcd whose CAs are not known is restarted only for a rotation."""
+        clock = Clock()
+        rotator = self.rotator(clock)
         before = rotator.ca_file()
         self.files.adopt(self.order)
         self.go(1)
