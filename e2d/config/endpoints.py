@@ -10,6 +10,7 @@ Note [Go's addresses]
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from ipaddress import ip_address, ip_network
 
 from attrs import frozen
@@ -130,6 +131,7 @@ def is_unspecified(host: str) -> bool:
     return is_ip(host) and ip_address(host).is_unspecified
 
 
+@lru_cache(maxsize=256)  # each view of the ring asks about each seed
 def is_loopback(host: str) -> bool:
     """Whether a host is reached from its own machine only."""
     return host == "localhost" or (is_ip(host) and ip_address(host).is_loopback)

@@ -10,13 +10,18 @@ Note [IPv4 on a port of IPv6]
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import lru_cache
 from ipaddress import IPv4Address, ip_address
 
 from e2d.config.host_addresses import parse_ip
 from e2d.model import Address
 from e2d.swim.messages import PeerAddress
 
+_REMEMBERED = 256
+"""How many conversions are kept. They are slow, and each packet needs one."""
 
+
+@lru_cache(maxsize=_REMEMBERED)
 def peer_address(host: str, port: int) -> PeerAddress:
     """
     Convert an IP address and a port to the gossip protocol's binary form.
@@ -26,11 +31,13 @@ def peer_address(host: str, port: int) -> PeerAddress:
     return PeerAddress(parse_ip(host).packed, port)
 
 
+@lru_cache(maxsize=_REMEMBERED)
 def address_of(peer: PeerAddress) -> Address:
     """Convert an address from the gossip protocol's binary form to a textual one."""
     return Address(str(parse_ip(str(ip_address(peer.host)))), peer.port)
 
 
+@lru_cache(maxsize=_REMEMBERED)
 def udp_host(peer: PeerAddress, *, over_ipv6: bool) -> str:
     """
     A peer's IP address in the form that a UDP socket needs to send to it.

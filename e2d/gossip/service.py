@@ -162,11 +162,13 @@ class GossipService(Service):
 
     def _source_address(self, target: str) -> str | None:
         settings = self._settings
+        # To list the interfaces is slow, and only decides between these two.
+        is_clear = settings.listen.host == settings.advertise.host
         return source_address(
             target,
             listen=settings.listen.host,
             advertise=settings.advertise.host,
-            interfaces=self._interfaces(),
+            interfaces=() if is_clear else self._interfaces(),
         )
 
     # -- IService -----------------------------------------------------------------

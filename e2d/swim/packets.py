@@ -48,6 +48,9 @@ MAX_PARTS = 127
 _MAX_LABEL_BYTES = 255
 _LABEL_PREFIX = bytes([LABEL])
 _COMPOUND_HEAD_BYTES = 2
+_MIN_COMPRESSED_BYTES = 100
+"""Shorter packets, such as each second's ping and ack, hardly ever shrink."""
+
 _CHECKSUM = struct.Struct(">BI")
 
 _WRAPPERS_IN_PACKETS = frozenset({COMPOUND, COMPRESS})
@@ -129,7 +132,7 @@ def pack(
     """
     assert 1 <= len(parts) <= MAX_PARTS
     packet = parts[0] if len(parts) == 1 else _pack_compound(parts)
-    if framing.compression:
+    if framing.compression and len(packet) >= _MIN_COMPRESSED_BYTES:
         packet = min(packet, compress_message(packet), key=len)
     if checksum:
         packet = _CHECKSUM.pack(CHECKSUM, crc32(packet)) + packet

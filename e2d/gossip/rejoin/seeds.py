@@ -270,6 +270,8 @@ class SeedTracker:
         missing = [
             address for address in resolved.addresses if not self._is_reached(address)
         ]
+        if not missing:
+            return ()
         failed = {
             address
             for address in missing
