@@ -141,7 +141,9 @@ class SpaceRepair(InterruptibleService):
             if self._unrecorded and self._snapshots is not None:
                 self._unrecorded = False
                 self._snapshots.record_last()  # etcd refused that under the alarm
-        return await self._early.look() if self._compacts() else IDLE_SECONDS
+        pause = await self._early.look() if self._compacts() else IDLE_SECONDS
+        is_coordinator = last.membership and last.membership.is_coordinator
+        return pause if is_coordinator else self._repeater.rest(pause)
 
     async def _repair(self, last: Situation) -> float:
         step = repair_step(last, self._progress, compacts=self._compacts())

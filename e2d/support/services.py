@@ -22,11 +22,14 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from e2d.interfaces import IEtcdServer
+from e2d.interfaces import IEtcdServer, ILoop
 from e2d.model import Absent
 from e2d.support.deadlines import cancel_timer
 
 _T = TypeVar("_T")
+
+MAX_REST_SECONDS = 10.0
+"""The longest wait of a periodic task for the control loop, which may be stuck."""
 
 ETCD_START_SECONDS = 1.0
 """
@@ -139,6 +142,9 @@ class Repeater:
     _running: bool = field(default=False, init=False)
     _in_turn: bool = field(default=False, init=False)
     _woken: bool = field(default=False, init=False)
+    _follows: bool = field(default=False, init=False)
+    _may_rest: bool = field(default=False, init=False)
+    _rests: bool = field(default=False, init=False)
     _logged_error: str | None = field(default=None, init=False)
     _timer: IDelayedCall | None = field(default=None, init=False)
     _last_turn: Deferred[float] | None = field(default=None, init=False)
@@ -188,6 +194,26 @@ class Repeater:
             left = self._timer.getTime() - self._clock.seconds()
             self._schedule(min(left, seconds))
 
+    def follow(self, loop: ILoop) -> None:
+        """Let each turn of the control loop end a `rest`."""
+        self._follows = True
+        loop.follow(lambda _situation, _plan: self._end_rest())
+
+    def rest(self, poll_seconds: float) -> float:
+        """
+        Return the delay for a call that has nothing to do until the loop's next turn.
+
+        :param poll_seconds: the delay without `follow`, or if that turn came during
+            the call.
+        """
+        self._rests = self._may_rest
+        return MAX_REST_SECONDS if self._rests else poll_seconds
+
+    def _end_rest(self) -> None:
+        self._may_rest = False
+        if self._rests:
+            self.wake()
+
     def _schedule(self, delay: float) -> None:
         self._cancel_timer()
         self._timer = self._clock.callLater(max(0.0, delay), self._start_turn)
@@ -199,7 +225,8 @@ class Repeater:
     def _start_turn(self) -> None:
         self._timer = None
         self._in_turn = True
-        self._woken = False
+        self._woken = self._rests = False
+        self._may_rest = self._follows
         turn = self._last_turn = Deferred.fromCoroutine(self._guarded_turn())
         turn.addCallbacks(self._turn_succeeded, self._turn_failed)  # type: ignore[unused-awaitable]
 
@@ -260,6 +287,10 @@ class PeriodicService(Service):
         """Stop the service, and fire when the work in progress has finished."""
         super().stopService()
         return self._repeater.stop()
+
+    def follow(self, loop: ILoop) -> None:
+        """Wait for the control loop instead of polling it; see `Repeater.rest`."""
+        self._repeater.follow(loop)
 
     async def _turn(self) -> float:
         """Do the periodic work once, and return the seconds until the next run."""

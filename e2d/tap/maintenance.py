@@ -114,6 +114,7 @@ def maintenance_parts(
         skipped_seconds=skipped_seconds,
         compacts=lambda: current().etcd.compaction_interval > 0,
     )
+    repair.follow(loop)
     largest = LargestPrefixes(
         clock=reactor,
         loop=loop,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from random import Random
+from types import SimpleNamespace
 
 from twisted.application.service import Service
 from twisted.internet.defer import CancelledError, Deferred
@@ -10,6 +11,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.support.services import (
+    MAX_REST_SECONDS,
     Backoff,
     DelayedStart,
     OrderedServices,
@@ -100,6 +102,47 @@ class BackoffTests(SynchronousTestCase):
         delays = [backoff.delay(1, random) for _ in range(50)]
         self.assertTrue(all(8.0 <= delay <= 10.0 for delay in delays))
         self.assertGreater(len(set(delays)), 40)
+
+
+class RestTests(SynchronousTestCase):
+    """A `Repeater` that waits for the control loop."""
+
+    def setUp(self) -> None:
+        """Its first call is under way."""
+        self.clock, self.calls, self.followers = Clock(), [], []
+        self.repeater = Repeater(clock=self.clock, turn=self.turn)
+        self.repeater.follow(SimpleNamespace(follow=self.followers.append))
+        self.repeater.start()
+        self.clock.advance(0)
+
+    async def turn(self) -> float:
+        """Rest, unless the test gives a delay."""
+        self.calls.append(Deferred())
+        return await self.calls[-1] or self.repeater.rest(1.0)
+
+    def due(self) -> float:
+        """The time of the next call."""
+        (timer,) = self.clock.getDelayedCalls()
+        return timer.getTime()
+
+    def test_woken(self) -> None:
+        """It rests for a limited time, and the loop's turn wakes it at once."""
+        self.calls[0].callback(None)
+        self.assertEqual(self.due(), MAX_REST_SECONDS)
+        self.followers[0](None, None)
+        self.assertEqual(self.due(), 0)
+
+    def test_news_during_call(self) -> None:
+        """The call may have missed it, and so does not rest."""
+        self.followers[0](None, None)
+        self.calls[0].callback(None)
+        self.assertEqual(self.due(), 1)
+
+    def test_own_delay(self) -> None:
+        """The loop does not shorten a delay such as a backoff."""
+        self.calls[0].callback(60.0)
+        self.followers[0](None, None)
+        self.assertEqual(self.due(), 60)
 
 
 class RepeaterTests(SynchronousTestCase):

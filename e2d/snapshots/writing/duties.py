@@ -21,6 +21,7 @@ from e2d.cluster.backups.snapshots import (
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.instances import InstanceView
 from e2d.cluster.recovery.quarantine import is_quarantined
+from e2d.cluster.situation import Situation
 from e2d.cluster.stopping import safe_to_stop
 from e2d.interfaces import IGossipRing, ILoop
 from e2d.model import Alarm, DataKind, StoreState
@@ -42,13 +43,18 @@ class SnapshotDuties:
     _loop: ILoop
     _ring: IGossipRing | None = None
     _folder: ClusterFolder | None = field(default=None, init=False)
+    _judged: Situation | None = field(default=None, init=False)
+    _takes_snapshots: bool = field(default=False, init=False)
     _loss: Inventory | None = field(default=None, init=False)
     _loss_source: object = field(default=None, init=False)
 
     def takes_snapshots(self) -> bool:
         """Whether this node takes the cluster's snapshots."""
         last = self._loop.last_situation()
-        return last is not None and should_take_snapshots(last, snapshot_interval(last))
+        if last is not None and last is not self._judged:
+            self._takes_snapshots = should_take_snapshots(last, snapshot_interval(last))
+            self._judged = last
+        return self._takes_snapshots
 
     def snapshot_interval(self) -> float:
         """Seconds between two snapshots if the change log works; 0 if not known."""

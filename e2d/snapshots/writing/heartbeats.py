@@ -253,7 +253,7 @@ class HeartbeatService(InterruptibleService):
     async def _turn(self) -> float:
         if not self._is_responsible():
             self._due = self._problem = None
-            return POLL_SECONDS
+            return self._repeater.rest(POLL_SECONDS)
         if self._seconds_left() <= 0 or self._content() != self._seen:
             await self.beat()
         return min(POLL_SECONDS, self._seconds_left())

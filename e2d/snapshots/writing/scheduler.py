@@ -367,7 +367,7 @@ class SnapshotService(PeriodicService):
             self._problem = self._unready_since = None
             self._pruning = evolve(self._pruning)
             self._store_differs = False
-            return POLL_SECONDS
+            return self._repeater.rest(POLL_SECONDS)
         try:
             wait = await self._run_exclusively(self._save_when_due)
         except SnapshotFailed as error:

@@ -162,6 +162,7 @@ def backup_parts(
         changes = make_change_log(
             configuration, client, pool, taker, snapshots, duties, upkeep
         )
+        changes.follow(loop)
     directory = drill_directory(configuration)
     copy_pool = StoreThreads(reactor)
     copy = make_copy_store(configuration, copy_pool.run)
@@ -222,6 +223,8 @@ def backup_parts(
         has_peers=duties.has_peers,
         store_fails=lambda: bool(heartbeats.problem) or duties.cannot_read_store(),
     )
+    for service in (heartbeats, snapshots, drills, last_writes):
+        service.follow(loop)
     services = (
         ResourceService(pool.threads.start, pool.stop),
         ResourceService(store_pool.threads.start, store_pool.stop),

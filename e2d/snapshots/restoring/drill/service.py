@@ -181,7 +181,8 @@ class DrillService(PeriodicService):
         elif self._unrecorded:
             await self._write_record()
             return RECORD_RETRY_SECONDS
-        return POLL_SECONDS
+        has_duty = self._drilling.locked or self._is_responsible()
+        return POLL_SECONDS if has_duty else self._repeater.rest(POLL_SECONDS)
 
     def _follow(self, view: DrillView, schedule: DrillSchedule) -> None:
         keys = view.keys

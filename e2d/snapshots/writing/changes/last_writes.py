@@ -283,6 +283,9 @@ class LastWrites(InterruptibleService):
             self._has_served = False
             self._deadline = self._clock.seconds() + STOP_SECONDS
             await self.finish()
+        is_settled = has_quorum and self._is_checked() and self._failing_since is None
+        if is_settled and not self._duties.takes_snapshots():
+            return self._repeater.rest(1.0)
         return 1.0
 
     def _note_failure(self) -> None:

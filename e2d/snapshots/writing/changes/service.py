@@ -45,7 +45,13 @@ from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import Mark, Position
 from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.interfaces import IEtcdClient, ISnapshotStore, SnapshotFailed, StoreError
+from e2d.interfaces import (
+    IEtcdClient,
+    ILoop,
+    ISnapshotStore,
+    SnapshotFailed,
+    StoreError,
+)
 from e2d.model import ChangeLogState
 from e2d.model.changes import MAX_BACKLOG
 from e2d.snapshots.reading.cluster_state import ClusterState
@@ -203,6 +209,10 @@ class ChangeLogService(Service):
             repeater.stop()  # type: ignore[unused-awaitable]
             repeater.cancel_turn()
 
+    def follow(self, loop: ILoop) -> None:
+        """Wait for the control loop instead of polling it; see `Repeater.rest`."""
+        self._repeaters["record"].follow(loop)
+
     async def upload_rest(self) -> bool:
         """
         After this service has stopped, upload the parts of the change log that are
@@ -339,7 +349,8 @@ class ChangeLogService(Service):
             self._repeaters["upload"].wake()
         await self._free_disk_for_etcd(self._waiting)
         if folder is None:
-            return min(self._interval, 1.0)
+            pause = min(self._interval, 1.0)
+            return pause if self._waiting else self._repeaters["record"].rest(pause)
         if await self._is_due():
             if not await self._record(folder):
                 return 0.0
