@@ -14,7 +14,7 @@ loopback the page is only served under a name that always means this machine.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Protocol
@@ -57,6 +57,11 @@ if TYPE_CHECKING:
 
 ReadHandler = Callable[[str], Answer]
 """A function that answers a GET request, given its ``Accept`` header."""
+
+Refresh = Callable[[], Awaitable[None]]
+"""Updates the figure of what is not backed up. It ends soon, and never fails."""
+
+_SHOW_LOSS = ("/status", "/metrics")
 
 INDEX = """\
 This is e2d, which runs or backs up an etcd member. Its pages:
@@ -247,11 +252,20 @@ class ReadPage:
     """
 
     _handler: ReadHandler
+    _refresh: Refresh | None = None
     methods = ("GET", "HEAD")
 
-    def render(self, request: Request) -> bytes:
-        """Answer the request synchronously with the handler's response."""
-        return send(request, self._handler(header_of(request, b"accept")))
+    def render(self, request: Request) -> bytes | int:
+        """Answer the request with the handler's response."""
+        accept = header_of(request, b"accept")
+        if (refresh := self._refresh) is None:
+            return send(request, self._handler(accept))
+
+        async def answer() -> Answer:
+            await refresh()
+            return self._handler(accept)
+
+        return send_later(request, Deferred.fromCoroutine(answer()))
 
 
 _HTML = re.compile(r"text/html(?!.*;q=0(\.0*)?$)(;.*)?")
@@ -287,12 +301,13 @@ class FrontPage:
     _view: IDaemonView
     _index: Page
     _on_loopback: bool
+    _refresh: Refresh | None = None
     methods = ("GET", "HEAD")
 
     def render(self, request: Request) -> bytes | int:
         """
-        Serve the status page to browsers, within a second. Other clients get a list of
-        the API's paths.
+        Serve the status page to browsers, in about a second. Other clients get a list
+        of the API's paths.
         """
         request.setHeader("vary", "Accept")
         wanted = header_of(request, b"accept").lower().replace(" ", "").split(",")
@@ -306,6 +321,8 @@ class FrontPage:
         # Wait for the backup listing: without JavaScript, the page is never updated.
         while (timeline := self._view.timeline()) and timeline.is_pending:
             await deferLater(self._clock, _POLL_SECONDS)
+        if self._refresh is not None:
+            await self._refresh()
         return self._status_page.answer()
 
     @cached_property
@@ -395,9 +412,14 @@ class CommandPage:
         return error_answer(HTTPStatus.INTERNAL_SERVER_ERROR, message)
 
 
-def read_pages(handlers: Mapping[str, ReadHandler]) -> dict[str, Page]:
+def read_pages(
+    handlers: Mapping[str, ReadHandler], refresh: Refresh | None = None
+) -> dict[str, Page]:
     """Wrap each handler of GET requests in an HTTP resource, keyed by URL path."""
-    return {path: ReadPage(handler) for path, handler in handlers.items()}
+    return {
+        path: ReadPage(handler, refresh if path in _SHOW_LOSS else None)
+        for path, handler in handlers.items()
+    }
 
 
 def command_pages(

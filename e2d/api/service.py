@@ -7,7 +7,7 @@ socket, a UNIX socket whose permissions say who may give them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from twisted.application.service import Service
 from twisted.internet.address import IPv4Address, IPv6Address
@@ -50,6 +50,7 @@ class ApiService(Service):
     :param socket: the control socket.
     :param link_directories: see `e2d.api.listen_addresses.link_directories`.
     :param target: this daemon, for the advice in answers to commands.
+    :param refresh: awaited before a page that shows what is not backed up.
     """
 
     def __init__(
@@ -61,13 +62,15 @@ class ApiService(Service):
         socket: SocketLocation,
         link_directories: Sequence[str] = (),
         target: Callable[[], Target] = Target,
+        *,
+        refresh: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         self._reactor = reactor
         self._address = address
         handlers = ReadHandlers(view)
-        reads = read_pages(handlers.by_path())
-        front = FrontPage(reactor, view, reads["/"], is_loopback(address.host))
-        private = reads | read_pages({"/status": handlers.private_status})
+        reads = read_pages(handlers.by_path(), refresh)
+        front = FrontPage(reactor, view, reads["/"], is_loopback(address.host), refresh)
+        private = reads | read_pages({"/status": handlers.private_status}, refresh)
         self._tcp_connections = self._bounded(reads | {"/": front})
         orders = command_pages(commands, target)
         self._socket_connections = self._bounded(private | orders)

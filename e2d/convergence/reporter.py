@@ -17,6 +17,7 @@ from e2d.cluster.membership.joining import spares_warning
 from e2d.cluster.membership.size import size_warning
 from e2d.cluster.observation import Observation
 from e2d.cluster.restarts.reservation import reserved_by, reserved_by_other
+from e2d.cluster.situation import Situation
 from e2d.cluster.stopping import safe_to_stop
 from e2d.convergence.act import StepRunner
 from e2d.interfaces import IDaemonView, IEtcdServer, IGossipRing
@@ -55,15 +56,24 @@ class Reporter(BaseReporter):
     _binary: Callable[[], str] = lambda: "etcd"
     _ring: IGossipRing | None = None
     _summary: SteadySummary = field(factory=SteadySummary, init=False)
+    _turn_reports: dict[Situation | None, Report] = field(factory=dict, init=False)
 
     def report(self) -> Report:
         """Build this node's current status report; see `IDaemonView.report`."""
         report = self._own_report()
         return self._complete(report, list(self._warnings(report)))
 
+    def turn_report(self) -> Report:
+        """Build the report for a turn's events, and keep it for the turn's summary."""
+        self._turn_reports.clear()
+        report = self._turn_reports[self._loop.last_situation()] = self.report()
+        return report
+
     def summary(self) -> NodeSummary:
         """The summary of this node's status that the other nodes display."""
-        report = self.report()
+        report = self._turn_reports.pop(self._loop.last_situation(), None)
+        if report is None or self._loop.health.problem(self._clock.seconds()):
+            report = self.report()
         decisions = self.decisions()
         last_plan = decisions[-1].plan if decisions else None
         # A summary precedes its turn's steps, so only the turn before shows a failure.

@@ -150,7 +150,7 @@ class AgentComposition(BaseComposition):
             configuration,
             loop,
             self.target,
-            lambda: view,
+            lambda: view.report(),  # noqa: PLW0108 - the view is made later
             lambda: disk.warnings,
         )
         features: list[IFeature] = [self._process(), Feature(services), events, backups]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
@@ -58,6 +58,8 @@ def api_parts(
     features: Sequence[IFeature],
     target: Callable[[], Target],
     commands: Mapping[str, Command] | None = None,
+    *,
+    refresh: Callable[[], Awaitable[None]] | None = None,
 ) -> ApiParts:
     """
     Import and build the daemon's API.
@@ -65,6 +67,7 @@ def api_parts(
     That takes a tenth of a second, so the daemon starts etcd first.
 
     :param commands: in place of those of the features.
+    :param refresh: see `e2d.api.service.ApiService`.
     """
     clean_up_after_start()
     if configuration.snapshot.file is None:
@@ -79,7 +82,9 @@ def api_parts(
     address = configuration.api.addr
     socket = socket_of(configuration)
     links = link_directories(os.geteuid(), os.environ.get("XDG_RUNTIME_DIR"))
-    service = ApiService(reactor, view, commands, address, socket, links, target)
+    service = ApiService(
+        reactor, view, commands, address, socket, links, target, refresh=refresh
+    )
     return ApiParts([service, KeptCode(reactor), HeapTrimmer(reactor)], service)
 
 

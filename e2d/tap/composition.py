@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import secrets
 import socket
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -155,8 +155,9 @@ class Composition(BaseComposition):
         gossip = None if ring is None else ring.gossip
         etcd = etcd_parts(reactor, configuration, gossip, loop)
         backups = self._make_backups(etcd, loop, gossip)
+        refresh = None
         if backups is not None and ring is not None:
-            backups = self._with_writer_lag(backups, ring, loop)
+            backups, refresh = self._with_writer_lag(backups, ring, loop)
         rotation = self._make_rotation(etcd, ring, loop)
         defragmenter = self._make_defragmenter(etcd)
         restorer = make_restorer(reactor, configuration)
@@ -197,14 +198,16 @@ class Composition(BaseComposition):
         maintenance = late(make_maintenance)
         diagnosis = late(make_diagnosis)
         api = late(
-            lambda: api_parts(reactor, configuration, view, features, self.target)
+            lambda: api_parts(
+                reactor, configuration, view, features, self.target, refresh=refresh
+            )
         )
         events = event_parts(
             reactor,
             configuration,
             loop,
             self.target,
-            lambda: view,
+            lambda: view.turn_report(),  # noqa: PLW0108 - the view is made later
             lambda: performance.warnings,
         )
         # The ring stops after etcd, so that the other nodes hear of that first.
@@ -396,7 +399,7 @@ class Composition(BaseComposition):
 
     def _with_writer_lag(
         self, backups: BackupParts, ring: RingParts, loop: ILoop
-    ) -> BackupParts:
+    ) -> tuple[BackupParts, Callable[[], Awaitable[None]]]:
         from e2d.tap.backups.lag import WriterLag
 
         lag = WriterLag(
@@ -406,7 +409,8 @@ class Composition(BaseComposition):
             own_lag=backups.own_lag,
             skipped_seconds=self._skipped_seconds,
         )
-        return evolve(backups, services=(*backups.services, lag), heard_lag=lag.seconds)
+        services = (*backups.services, lag)
+        return evolve(backups, services=services, heard_lag=lag.seconds), lag.refresh
 
     def _make_defragmenter(self, etcd: EtcdParts) -> Defragmenter:
         reactor = self._reactor

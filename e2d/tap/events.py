@@ -23,7 +23,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.sections.hooks import MAX_HOOKS, Hook
 from e2d.hooks.delivery import Send
 from e2d.hooks.service import HookService
-from e2d.interfaces import IDaemonReactor, IDaemonView, ILoop
+from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.model.events import EventKind
 from e2d.status.document import status_of
 from e2d.status.events.facts import summarize
@@ -91,19 +91,18 @@ def event_parts(
     configuration: Configuration,
     loop: ILoop,
     target: Callable[[], Target],
-    view: Callable[[], IDaemonView],
+    report: Callable[[], Report],
     slowness: Callable[[], Sequence[StatusWarning] | None] = lambda: None,
 ) -> EventParts:
     """
     Create the part of the daemon that records cluster events, and sends them to the
     configured commands and webhooks.
 
-    :param view: returns the object that provides the daemon's status. It is a function
-        because that object is created later.
+    :param report: builds the daemon's status; called at most once in a turn.
     """
 
     def backups() -> BackupVerdict:
-        return verdict_of(status_of(view().report())).backups
+        return verdict_of(status_of(report())).backups
 
     # A separate pool: a file on a dead mount must hold up neither the loop nor a stop.
     pool = DaemonThreadPool(minthreads=0, maxthreads=MAX_HOOKS, name="hooks")

@@ -6,6 +6,7 @@ from hashlib import sha256
 
 from attrs import evolve
 
+from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -27,10 +28,12 @@ class FrontPageTests(SynchronousTestCase):
         self.daemon, self.clock = FakeDaemon(), Clock()
         self.serve(on_loopback=True)
 
-    def serve(self, *, on_loopback):
+    def serve(self, *, on_loopback, refresh=None):
         """Make the site."""
-        pages = read_pages(ReadHandlers(self.daemon).by_path())
-        pages["/"] = FrontPage(self.clock, self.daemon, pages["/"], on_loopback)
+        pages = read_pages(ReadHandlers(self.daemon).by_path(), refresh)
+        pages["/"] = FrontPage(
+            self.clock, self.daemon, pages["/"], on_loopback, refresh
+        )
         self.site = ApiSite(PathResource(pages), self.clock)
 
     def raw(self, accept=BROWSER, host="localhost:7981", path="/"):
@@ -47,6 +50,18 @@ class FrontPageTests(SynchronousTestCase):
         response = self.get()
         self.assertEqual(response.headers["content-type"], "text/html; charset=utf-8")
         self.assertIn(b"The cluster is healthy", response.body)
+
+    def test_refreshed(self):
+        """Only the pages that show the possible loss wait for the log's writer."""
+        for path in ("/", "/status", "/metrics"):
+            asked = Deferred()
+            self.serve(on_loopback=True, refresh=lambda asked=asked: asked)
+            client = Connection(self.site).open()
+            head = f"GET {path} HTTP/1.1\r\nHost: localhost\r\nAccept: {BROWSER}"
+            self.assertEqual(client.send(f"{head}\r\n\r\n".encode()), b"")
+            self.assertIn(b"200 OK", self.raw(path="/readyz"))
+            asked.callback(None)
+            self.assertIn(b"200 OK", client.transport.value())
 
     def test_others(self):
         """Other clients get the list of paths, under any name."""

@@ -131,6 +131,14 @@ class SummaryTests(NodeCase):
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
         self.assertEqual((node.step_runner.starts, self.heard(node)), (1, None))
 
+    def test_shares_report(self) -> None:
+        """The report for a turn's events serves one summary."""
+        node = self.gossiping()
+        node.view.turn_report()
+        node.features.append(Finding(()))
+        self.assertEqual(node.view.summary().warnings, ())
+        self.assertEqual(node.view.summary().warnings, ("E2D-W41: it is slow",))
+
     def test_stuck(self) -> None:
         """The others hear of a turn that does not end."""
         node, stuck = self.gossiping(), Deferred()

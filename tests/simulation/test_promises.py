@@ -8,6 +8,7 @@ from statistics import median
 
 from attrs import evolve
 
+from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.backups import change_log
@@ -50,6 +51,8 @@ def check_promises(run: RecoveryRun, said: list[LossCost], pings=None) -> None:
         if not situation or daemon.paused_at is not None or data is None:
             continue
         own = LossCost(loss_seconds=daemon.change_log.report().lag_seconds)
+        if pings:
+            Deferred.fromCoroutine(pings(daemon).refresh())
         if pings and (heard := pings(daemon).seconds()) is not None:
             lag = own.loss_seconds
             own = LossCost(loss_seconds=heard if lag is None else min(lag, heard))

@@ -6,19 +6,25 @@ writer also includes its lag when it answers a gossip ping over TCP. That lag pl
 time since the ping is an upper bound on the present lag. The bound needs no common
 clock, and stays true whatever happens to the writer. An older e2d answers without the
 lag.
+
+While the writer keeps up, it is asked rarely, and whenever somebody reads the figure.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 from struct import Struct
 from typing import TYPE_CHECKING
 
 from attrs import define, field
 
+from twisted.internet.defer import Deferred
+
 from e2d.cluster.backups.change_log import other_writers
 from e2d.interfaces import ILoop
 from e2d.model import ClusterID, NodeName
+from e2d.support.deadlines import finishes_within
 from e2d.support.services import InterruptibleService
 
 if TYPE_CHECKING:
@@ -32,6 +38,16 @@ lags behind etcd.
 This keeps the reported lag at most two of that node's write intervals out of date. Each
 ping costs a connection.
 """
+
+RARE_ASK_SECONDS = 10.0
+"""
+Seconds between pings while nobody reads the figure, and the lag is less than this.
+
+So the bound stays well below that of a late backup, and is recent if the writer dies.
+"""
+
+READER_SECONDS = 0.5
+"""How long a reader waits for the writer. Then it gets the older, larger bound."""
 
 _ANSWER = Struct("!QQ")
 """
@@ -61,6 +77,8 @@ class WriterLag(InterruptibleService):
     _skipped_seconds: Callable[[], float]
     _heard_of: int | None = field(default=None, init=False)
     _saved_until: float = field(default=0.0, init=False)
+    _refresh_at: float = field(default=inf, init=False)
+    _readers: list[Deferred[None]] = field(factory=list, init=False)
 
     def __attrs_post_init__(self) -> None:
         self._ring.answer_pings_with(self._answer)
@@ -74,7 +92,28 @@ class WriterLag(InterruptibleService):
             return None
         return self._now() - self._saved_until
 
+    async def refresh(self) -> None:
+        """Ask the writer now, unless it was just asked, or is asked often anyway."""
+        if self.running and self._now() >= self._refresh_at:
+            if not self._readers:
+                self._repeater.wake()
+            self._readers.append(Deferred())
+            await finishes_within(self._clock, READER_SECONDS, self._readers[-1])
+
     async def _turn(self) -> float:
+        try:
+            keeps_up = await self._ask()
+        finally:
+            self._refresh_at = inf
+            while self._readers:
+                self._readers.pop().callback(None)  # ignored if it has given up
+        if not keeps_up:
+            return ASK_SECONDS
+        self._refresh_at = self._now() + ASK_SECONDS
+        return RARE_ASK_SECONDS
+
+    async def _ask(self) -> bool:
+        """Ping the writer, and return whether its answer shows that it keeps up."""
         situation = self._loop.last_situation()
         if situation is not None and (writers := other_writers(situation)):
             asked_at = self._now()
@@ -84,7 +123,8 @@ class WriterLag(InterruptibleService):
             if len(answer) >= _ANSWER.size:
                 self._heard_of, milliseconds = _ANSWER.unpack_from(answer)
                 self._saved_until = asked_at - milliseconds / 1000
-        return ASK_SECONDS
+                return (self.seconds() or inf) < RARE_ASK_SECONDS
+        return False
 
     def _answer(self) -> bytes:
         lag = self._own_lag()
