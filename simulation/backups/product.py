@@ -17,6 +17,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.names import ClusterFolder
 from e2d.archive.retention import RetentionPolicy, kept_hours
+from e2d.cluster.backups.scheduling import Pace
 from e2d.cluster.etcd_keys import (
     LINEAGE,
     SNAPSHOT,
@@ -39,6 +40,7 @@ from e2d.snapshots.writing.changes.spool import Spool, Uploader
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep, log_bases
 from e2d.snapshots.writing.heartbeats import HeartbeatService, HeartbeatWriter
 from e2d.snapshots.writing.pruning import Pruner
+from e2d.snapshots.writing.pruning_rounds import PruningRounds
 from e2d.snapshots.writing.scheduler import SnapshotService
 from e2d.snapshots.writing.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.writing.vanished.check import InventoryCheck
@@ -213,6 +215,7 @@ class Daemon:
             has_left=lambda _folder: False,
             is_left_alone=lambda: False,
             is_corrupt=lambda: False,
+            takes_snapshots=lambda: True,
             others_go_on=lambda: False,
         )
         self._has_crashed = False
@@ -297,12 +300,13 @@ class Daemon:
             clock=given.clock,
             wall_clock=given.wall_clock,
             taker=taker,
-            pruner=_pruner(given),
+            pruning=PruningRounds(
+                given.clock, _pruner(given), lambda: self.prunes_since is not None
+            ),
             is_responsible=lambda: True,
-            may_prune=lambda: self.prunes_since is not None,
             on_taken=self._heartbeats.beat,
             url=given.store.url,
-            interval=INTERVAL_SECONDS,
+            pace=Pace(INTERVAL_SECONDS),
             logged_interval=lambda: LOGGED_INTERVAL_SECONDS,
             log_bytes=log_bytes,
         )
