@@ -15,7 +15,8 @@ small reads a second. So they use the connection that its watches have opened, w
 needs no thread. After any failure there, the read is repeated through gRPC within the
 same time limit, so errors have one source. A name or a load balancer may lead the two
 connections to different members. So a reply counts only while gRPC is connected, and
-if it comes from the member that gRPC has last heard from.
+if it comes from the member that gRPC has last heard from. With TLS, the regular reading
+of the metrics opens that connection on all other nodes, too.
 
 Note [New channel after a failure]
 ----------------------------------
@@ -300,6 +301,11 @@ class Connection:
 
         This does not log in: it uses the token of a call made just before.
         """
+        channel = await self.http2_channel()
+        return channel.open(method, self._session.metadata if self._session else ())
+
+    async def http2_channel(self) -> Http2Channel:
+        """Return the connection for watches and metrics; connect if there is none."""
         address, tls = self.target()
 
         def make() -> Http2Channel:
@@ -317,7 +323,7 @@ class Connection:
                 self._http2 = channel
         if self._closed:
             self._http2.abort(_CLOSED)
-        return self._http2.open(method, self._session.metadata if self._session else ())
+        return self._http2
 
     async def close(self) -> None:
         """Close the connection to etcd, with all its calls and streams. Idempotent."""

@@ -29,7 +29,7 @@ from e2d.etcd.client.connection import (
     Timeouts,
     no_redirect,
 )
-from e2d.etcd.client.errors import NoMetrics
+from e2d.etcd.client.errors import NoMetrics, UnreadableMetrics
 from e2d.etcd.client.metrics import (
     METRICS_TIMEOUT_SECONDS,
     Gauge,
@@ -74,7 +74,7 @@ from e2d.model.etcd import parse_line
 from e2d.rpc import methods
 from e2d.rpc.errors import is_compacted
 from e2d.rpc.methods import Fields, Method, Reply
-from e2d.support.deadlines import TimedOut
+from e2d.support.deadlines import TimedOut, within
 
 _MAX_PAGE = 10_000
 
@@ -280,9 +280,21 @@ class EtcdClient:
         """
         metrics = NamedMetrics(tuple(name.encode() for name in names))
         try:
-            return await self._read_metrics(metrics)
-        except EtcdUnavailable:
+            if (text := await self._metrics_without_handshake()) is None:
+                return await self._read_metrics(metrics)
+            metrics.feed(text)
+            metrics.end()
+        except (EtcdUnavailable, UnreadableMetrics, TimedOut):
             return None
+        return metrics.values
+
+    async def _metrics_without_handshake(self) -> bytes | None:
+        _address, tls = self._connection.target()
+        if tls is None:
+            return None
+        seconds = METRICS_TIMEOUT_SECONDS
+        channel = await within(self._reactor, seconds, self._connection.http2_channel())
+        return await channel.metrics(seconds)
 
     async def _read_metrics(self, metrics: NamedMetrics) -> Mapping[str, float]:
         address, tls = self._connection.target()

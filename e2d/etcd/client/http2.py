@@ -167,6 +167,22 @@ class Http2Channel(Protocol):
                 return await stream.read(_FIRST_BYTES)
         return b""
 
+    async def metrics(self, seconds: float) -> bytes | None:
+        """Like `start_of_metrics`, but get all of them; None if that fails."""
+        if not self._serves_metrics or self._is_crowded():
+            return None
+        stream = self._request("GET", "/metrics", (), frames.END_STREAM)
+        self.allow(stream.number, WINDOW_BYTES - _FIRST_BYTES)
+        try:
+            await self._finish(stream, WINDOW_BYTES, seconds)
+        except TimedOut:
+            if not self._streams:  # else their readers notice a dead connection
+                self.abort("etcd did not send its metrics")
+            raise
+        self._serves_metrics = stream.headers.get(b":status") == b"200"
+        self.is_proven |= self._serves_metrics
+        return stream.whole_body() if self._serves_metrics else None
+
     async def _finish(self, stream: Http2Stream, limit: int, seconds: float) -> None:
         """Wait for the end of an answer or ``limit`` bytes, and close the stream."""
         try:
@@ -323,6 +339,7 @@ class Http2Stream:
     is_sending: bool = field(default=True, init=False)
     is_receiving: bool = field(default=True, init=False)
     headers: dict[bytes, bytes] = field(factory=dict, init=False)
+    _is_whole: bool = field(default=False, init=False)
     _wanted_bytes: int = field(default=0, init=False)
     _waiter: Deferred[None] | None = field(default=None, init=False)
 
@@ -340,6 +357,10 @@ class Http2Stream:
         _compressed, length = _PREFIX.unpack(await self.read(_PREFIX.size))
         self.channel.is_proven = True
         return int(length)
+
+    def whole_body(self) -> bytes | None:
+        """The answer to a plain HTTP request; None unless all of it has arrived."""
+        return bytes(self._received) if self._is_whole else None
 
     def only_message(self) -> bytes | None:
         """The reply to a call; None unless the call has succeeded with exactly one."""
@@ -379,7 +400,8 @@ class Http2Stream:
             raise InvalidFrame("more data has arrived than was allowed")
         self._received += data
         self._renew_window(len(body) - len(data))
-        self.is_receiving = not flags & frames.END_STREAM
+        self._is_whole = bool(flags & frames.END_STREAM)
+        self.is_receiving = not self._is_whole
 
     def take_headers(self, flags: int, headers: dict[bytes, bytes]) -> None:
         """Keep the latest headers: the last ones have the gRPC status."""

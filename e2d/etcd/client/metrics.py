@@ -18,6 +18,7 @@ only a member of 3.6 or later is asked, which shares no cluster with one of 3.4.
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from sys import intern
 from typing import TYPE_CHECKING
 
@@ -129,12 +130,14 @@ class MetricsParser:
 
         :raises UnreadableMetrics: they are not metrics of etcd.
         """
-        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
+        text = b"\n" + self._partial_line + data
+        end = text.rindex(b"\n")
+        self._partial_line = text[end + 1 :]
         if len(self._partial_line) > _MAX_LINE_BYTES:
             raise UnreadableMetrics(
                 "the reply to /metrics is invalid: a line is too long"
             )
-        for line in lines:
+        for line in _lines_with(self._prefixes()).findall(text, 0, end):
             if line.startswith(_ETCD_METRIC):
                 self._is_etcd = True
             else:
@@ -155,9 +158,20 @@ class MetricsParser:
         if not self._is_etcd:
             raise UnreadableMetrics("the reply to /metrics does not come from an etcd")
 
-    def _parse_line(self, line: bytes) -> None:
-        """Parse a line of etcd's metrics, if it has a metric that this parser needs."""
+    def _prefixes(self) -> tuple[bytes, ...]:
+        """The beginnings of the lines that this parser needs."""
         raise NotImplementedError
+
+    def _parse_line(self, line: bytes) -> None:
+        """Parse one of those lines."""
+        raise NotImplementedError
+
+
+@lru_cache
+def _lines_with(prefixes: tuple[bytes, ...]) -> re.Pattern[bytes]:
+    """A pattern that finds the few needed lines among thousands."""
+    choices = b"|".join(map(re.escape, (_ETCD_METRIC, *prefixes)))
+    return re.compile(b"\n((?:%b).*)" % choices)
 
 
 @define(eq=False, repr=False)
@@ -170,9 +184,10 @@ class ReceivedBytes(MetricsParser):
 
     counts: dict[MemberID, int] = field(factory=dict, init=False)
 
+    def _prefixes(self) -> tuple[bytes, ...]:
+        return (_RECEIVED_BYTES,)
+
     def _parse_line(self, line: bytes) -> None:
-        if not line.startswith(_RECEIVED_BYTES):
-            return
         match = _RECEIVED_BYTES_VALUE.fullmatch(line, len(_RECEIVED_BYTES) - 1)
         count = -1 if match is None else int(float(match[2]))
         if match is None or count >= _MAX_COUNT:
@@ -198,8 +213,11 @@ class NamedMetrics(MetricsParser):
     _names: tuple[bytes, ...]
     values: dict[str, float] = field(factory=dict, init=False)
 
+    def _prefixes(self) -> tuple[bytes, ...]:
+        return self._names
+
     def _parse_line(self, line: bytes) -> None:
-        if line.startswith(self._names) and (match := _SERIES.fullmatch(line)):
+        if match := _SERIES.fullmatch(line):
             self.values[intern(match[1].decode())] = float(match[2])
             if len(self.values) > _MAX_SERIES:
                 raise UnreadableMetrics("etcd's metrics list too many peers")

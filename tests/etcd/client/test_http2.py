@@ -21,6 +21,7 @@ from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.model import Address
 from e2d.rpc import methods
 from e2d.rpc.messages import message_class
+from e2d.support.deadlines import TimedOut
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.etcd.client.test_connection import AtOnce, SilentChannel, SilentConnection
 
@@ -47,6 +48,38 @@ class ServerCase(SynchronousTestCase):
         sent = self.channel.transport.value()
         self.channel.transport.clear()
         return self.server.receive_data(sent)
+
+
+class MetricsTests(ServerCase):
+    """`Http2Channel.metrics`."""
+
+    def setUp(self) -> None:
+        """Given the start of an answer."""
+        self.reactor = MemoryDaemonReactor()
+        self.serve(Http2Channel(self.reactor, ADDRESS, None, 60))
+        self.channel._serves_metrics = True  # as with TLS
+        self.reading = ensureDeferred(self.channel.metrics(3))
+        self.exchange()
+        self.server.send_headers(1, OK)
+        self.server.send_data(1, b"a 1\n" * 1000)
+
+    def test_whole(self) -> None:
+        """They may be longer than a stream's first window."""
+        self.server.end_stream(1)
+        self.exchange()
+        self.assertEqual(len(self.successResultOf(self.reading)), 4000)
+
+    def test_cut_short(self) -> None:
+        """A part is no answer, even if it ends with a line."""
+        self.server.reset_stream(1)
+        self.exchange()
+        self.assertIsNone(self.successResultOf(self.reading))
+
+    def test_silent(self) -> None:
+        """The connection ends, so that the next reading makes a new one."""
+        self.reactor.advance(3)
+        self.failureResultOf(self.reading, TimedOut)
+        self.assertIsNotNone(self.channel.error)
 
 
 class StreamTests(ServerCase):

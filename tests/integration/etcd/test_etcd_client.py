@@ -226,6 +226,17 @@ class AuthContract(PlainContract):
         self.assertEqual(await self.client.auth_revision(), before + 1)
 
     @driven
+    async def test_metrics_keep_their_connection(self) -> None:
+        """All of them are read on one connection, which then serves small reads."""
+        self.patch(EtcdClient, "_read_metrics", lambda *_: self.fail("a handshake"))
+        name = "process_start_time_seconds"  # near the end
+        before = await self.client.status()
+        for _ in range(2):
+            self.assertIn(name, await self.client.metrics([name]))
+        self.assertEqual((await self.client.status()).member_id, before.member_id)
+        self.assertIsNotNone(self.client._connection.watch_channel())
+
+    @driven
     async def test_expired_token_is_renewed(self) -> None:
         """A token that the member has forgotten costs no failed call."""
         await self.client.put(b"token", b"1", None)
