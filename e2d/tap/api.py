@@ -70,9 +70,7 @@ def api_parts(
     :param refresh: see `e2d.api.service.ApiService`.
     """
     clean_up_after_start()
-    if configuration.snapshot.file is None:
-        # The API speaks HTTP/1.1. Only backups use h2, and import it in a thread.
-        import_without("twisted.web.server", optional="h2")
+    import_without("twisted.web.server", optional="h2")  # the API speaks HTTP/1.1
     if not _may_use_tls(configuration):
         import_without("twisted.web.client", optional="OpenSSL")  # 13 MB less
     from e2d.api.service import ApiService

@@ -48,9 +48,7 @@ They bring in gRPC and Twisted's HTTP client. Most nodes have loaded them by the
 
 KEPT_LIBRARIES = (
     "cryptography",
-    "h2",
     "hpack",
-    "hyperframe",
     "multipart",
     "prometheus_client",
     "treq",
