@@ -44,6 +44,7 @@ GUARDED = {
         "_consume_next_event",
         "_state",
     },
+    "e2d.tap.kept_code": {"_cffi_backend"},
 }
 
 OWN = {

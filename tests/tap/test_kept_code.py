@@ -180,6 +180,11 @@ class KeptCodeTests(SynchronousTestCase):
         command = [sys.executable, "-c", program, compiled]
         self.assertIn(b"/proc/self/fd/", subprocess.check_output(command, cwd=ROOT))  # noqa: S603
 
+    def test_not_installed(self) -> None:
+        """A library that is missing, or has renamed its module, is left out."""
+        self.kept.keep("_renamed_backend")
+        self.assertIsNone(self.kept.find_spec("_renamed_backend"))
+
     def test_stop(self) -> None:
         """No timer is left, and the services that stop later still get old code."""
         self.kept.startService()
