@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from tempfile import mkstemp
@@ -178,6 +178,22 @@ class DirectoryStore:
         """Delete a file of the store. A missing file is not an error."""
         path = self._path(name)
         await self.in_pool("remove", lambda: _remove(self._names, path))
+
+    async def remove_at_once(self, names: Sequence[str]) -> set[str]:
+        """Delete files, and sync their directories only once; return their names."""
+
+        def remove() -> None:
+            changed = set()
+            for path in map(self._path, names):
+                directory = os.path.dirname(path)
+                with suppress(FileNotFoundError), self._names.changing(directory):
+                    os.unlink(path)
+                    changed.add(directory)
+            for directory in changed:
+                sync_directory(directory)
+
+        await self.in_pool("remove", remove)
+        return set(names)
 
     def _path(self, name: str) -> str:
         if name == ORIGINAL and self._original is not None:

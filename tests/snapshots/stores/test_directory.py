@@ -60,6 +60,16 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
         error = self.failureResultOf(Deferred.fromCoroutine(doing()), StoreError)
         return str(error.value)
 
+    def test_remove_at_once(self) -> None:
+        """Only the named files go, and a missing one is no error."""
+        for name in "a/1", "a/2", "b/1":
+            self.successResultOf(self.store.write(name, b"x"))
+        names = ["a/1", "missing/1", "b/1"]
+        gone = self.successResultOf(self.store.remove_at_once(names))
+        self.assertEqual(gone, set(names))
+        left = self.successResultOf(self.store.objects())
+        self.assertEqual(left, (StoredObject("a/2", 1),))
+
     def test_original(self) -> None:
         """The file at the URL itself is the original e2d's snapshot."""
         self.file.write_bytes(b"abc")
