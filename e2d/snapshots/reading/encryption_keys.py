@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from glob import glob
 from pathlib import Path
 
@@ -30,6 +31,13 @@ from e2d.pki.derived_keys import (
     derive_key,
     derive_original_key,
 )
+
+_CACHED_FILES = 16
+"""
+For how many contents of key files the parsed keys are kept.
+
+The files are read again for each segment of the change log.
+"""
 
 _SALT_BYTES = 16
 
@@ -154,12 +162,12 @@ def load_keys(
             keys[path] = _parse(path, content)
             continue
         # A passphrase may look like a secret. A CA's key may be unfit, and only sign.
-        with suppress(BadKey):
-            keys[path] = parse_key(content)
+        with suppress(StoreError):
+            keys[path] = _parse(path, content)
     for path, content in _other_ca_keys(configuration):
         readable[path] = content
-        with suppress(BadKey):
-            keys[path] = parse_key(content)
+        with suppress(StoreError):
+            keys[path] = _parse(path, content)
     passphrase_lines = files.first_line(snapshot.passphrase_file)
     signing_lines = files.first_line(snapshot.signing_key_file)
     signing = {
@@ -179,11 +187,12 @@ def load_keys(
     recipients = (*(keys[path] for path in recipient_files if path in keys), *phrases)
     opening_phrases = _passphrases(given if alone else [*given, *passphrase_lines])
     opening = [path for path in keys if path in extra_files or not alone]
+    original = (_original_key(readable[path]) for path in opening)
     return SnapshotKeys(
         recipients=recipients if configuration.snapshot.encryption else (),
         opening_keys=OpeningKeys(
             keys=(*(keys[path] for path in opening), *opening_phrases),
-            original=tuple(_original_keys(readable[path] for path in opening)),
+            original=tuple(filter(None, original)),
             public_files=tuple(
                 (key.name, path)
                 for path, key in keys.items()
@@ -314,6 +323,7 @@ def _read(path: str) -> bytes:
         ) from None
 
 
+@lru_cache(_CACHED_FILES)
 def _parse(path: str, content: bytes) -> Key:
     try:
         return parse_key(content)
@@ -340,13 +350,20 @@ def _derived_signing_key(content: bytes, key: Key | None) -> bytes | None:
     """Derive a signing key from a key file; None if that holds no secret."""
     if isinstance(key, Secret):
         return key.signing_key
+    return _signing_key_of_ca(content)
+
+
+@lru_cache(_CACHED_FILES)
+def _signing_key_of_ca(content: bytes) -> bytes | None:
     try:
         return derive_key(content, KeyUse.MANIFEST)
     except CAKeyError:
         return None
 
 
-def _original_keys(contents: Iterable[bytes]) -> Iterator[bytes]:
-    for content in contents:
-        with suppress(CAKeyError):  # the original e2d only takes RSA in PKCS #1
-            yield derive_original_key(content)
+@lru_cache(_CACHED_FILES)
+def _original_key(content: bytes) -> bytes | None:
+    try:
+        return derive_original_key(content)
+    except CAKeyError:  # the original e2d only takes RSA in PKCS #1
+        return None
