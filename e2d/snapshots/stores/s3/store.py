@@ -57,11 +57,10 @@ from e2d.snapshots.stores.s3.client import (
     S3Timeouts,
     connect,
     content_md5,
-    list_page,
-    location_in_use,
     part_bytes,
 )
 from e2d.snapshots.stores.s3.downloads import download
+from e2d.snapshots.stores.s3.listing import list_page, location_in_use
 from e2d.snapshots.stores.s3.notices import BucketNotices
 from e2d.snapshots.stores.s3.session import shared_loader
 from e2d.snapshots.stores.s3.versions import BucketVersions
