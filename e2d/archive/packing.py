@@ -360,7 +360,7 @@ def _decompress_zstd(source: ByteReader) -> Iterator[bytes]:
     decompressor = zstandard.ZstdDecompressor(max_window_size=_MAX_WINDOW_BYTES)
     # zstd calls nothing of it but `read` with a size.
     file = cast("BinaryIO", SimpleNamespace(read=source.read_some))
-    reader = decompressor.stream_reader(file, read_across_frames=True)
+    reader = decompressor.stream_reader(file, _PIECE_BYTES, read_across_frames=True)
     try:
         while piece := reader.read(_PIECE_BYTES):
             yield piece

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import heapq
 import struct
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
@@ -24,6 +25,7 @@ from operator import itemgetter
 from typing import TypeVar
 
 from attrs import define, field
+from zstandard import ZstdDecompressor
 
 from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.bbolt.writer import BboltWriter, Row, Tree
@@ -48,6 +50,8 @@ in that revision.
 """
 
 _OTHER_REVISIONS = "a segment does not have the revisions that its header states"
+
+_revision_of = itemgetter(0)
 
 _LEASE_ID = struct.Struct(">q")
 
@@ -125,6 +129,7 @@ class Replay:
     _last_row: tuple[int, int] = field(default=(0, 0), init=False)
     _is_torn: bool = field(default=False, init=False)
     _keys: Tree | None = field(default=None, init=False)
+    _zstd: ZstdDecompressor = field(factory=ZstdDecompressor, init=False)
 
     def __attrs_post_init__(self) -> None:
         if self._file is None:
@@ -192,7 +197,7 @@ class Replay:
         known = _Fingerprints(self.revision)
         newest = _Fingerprints(last)
         ttls: dict[int, int] = {}
-        parts = _without_hole(segment.open(data_key), start, end)
+        parts = _without_hole(segment.open(data_key, self._zstd), start, end)
         for part in parts:
             if start < self.revision:
                 known.add(part.changes)
@@ -200,7 +205,7 @@ class Replay:
                 deque(parts, maxlen=0)  # damage shows only at the end of the payload
                 raise OtherHistory(self.revision)
             self._is_torn = self._is_torn or bool(part.changes)
-            newest.add(part.changes)
+            newest.add(_between(part.changes, last - 1, last))
             ttls.update(part.leases)
             self._append(part.changes, last, ttls)
         overlap = known.compacted if self._is_compacted else known.whole
@@ -227,7 +232,7 @@ class Replay:
         """
         if self._keys is None:
             return
-        new = [change for change in changes if self.revision < change.revision <= last]
+        new = _between(changes, self.revision, last)
         self._keys.add(self._rows(new))
         for _revision, is_delete, row in new:
             if not ttls:
@@ -264,6 +269,12 @@ class Replay:
             rows = (next(same) for _, same in groupby(merged, itemgetter(0)))
             self._file.replace(b"lease").add(rows)
         return self._file.commit()
+
+
+def _between(changes: Sequence[Change], after: int, last: int) -> Sequence[Change]:
+    """Of changes that are in order, those above one revision and up to another."""
+    start = bisect_right(changes, after, key=_revision_of)
+    return changes[start : bisect_right(changes, last, key=_revision_of)]
 
 
 def _parse(parser: Callable[[bytes], _T], row: bytes) -> _T:

@@ -46,10 +46,11 @@ import zstandard
 from attrs import evolve, field, frozen
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from e2d import fields as check
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import MAX_MANIFEST_BYTES, encode_with_signer, parse_document
+from e2d.archive.manifest import MAX_MANIFEST_BYTES, encode_with_signer
 from e2d.archive.names import ClusterFolder
 from e2d.archive.passphrase_signatures import with_passphrase_signature
 from e2d.archive.recipients import Passphrase
@@ -192,19 +193,13 @@ class Segment:
 
     :param head: the raw bytes before the payload; empty unless the segment was read
         from the store.
+    :param document: likewise, the parsed JSON of the header.
     """
 
     header: Header
     payload: Payload
     head: bytes = field(default=b"", repr=False, eq=False)
-
-    @property
-    def document(self) -> Mapping[str, object]:
-        """
-        The parsed JSON header of this change log segment. Only a segment that was read
-        from the store has it.
-        """
-        return parse_document(self.head[len(MAGIC) + _LENGTH.size :])
+    document: Mapping[str, object] = field(factory=dict, repr=False, eq=False)
 
     def encode(
         self, signing_key: bytes | None, passphrase: Passphrase | None = None
@@ -237,13 +232,16 @@ class Segment:
         """
         return Segment(evolve(self.header, keys=tuple(keys)), self.payload)
 
-    def open(self, data_key: bytes | None) -> Iterator[Records]:
+    def open(
+        self, data_key: bytes | None, zstd: zstandard.ZstdDecompressor | None = None
+    ) -> Iterator[Records]:
         """
         Decrypt and decode the puts, deletes and other records in this piece (segment)
         of the change log, and yield them in batches.
 
         No batch can be trusted until the last has been read without an error.
 
+        :param zstd: keeps its buffers, for segments that are read one after the other.
         :raises ArchiveError: the segment is damaged.
         """
         pieces = iter(self.payload.pieces)
@@ -251,7 +249,7 @@ class Segment:
             pieces = _decrypted(ByteReader(pieces), self.payload.size_bytes, data_key)
         try:
             packed = ByteReader(pieces)
-            unpacked = zstandard.ZstdDecompressor().stream_reader(packed)  # type: ignore[arg-type]
+            unpacked = (zstd or zstandard.ZstdDecompressor()).stream_reader(packed)  # type: ignore[arg-type]
             yield from _decode_parts(unpacked.read, self.header.records_bytes)
             if packed.read(1):  # also lets the checks at the end run
                 raise ArchiveError("a segment has extra bytes after its last record")
@@ -401,7 +399,8 @@ def read_segments(
         trust(header, fields.document)
         pieces = _checked(reader, size, sha256)
         payload = Payload(size, sha256, list(pieces) if size <= HELD_BYTES else pieces)
-        yield Segment(header, payload, magic + _LENGTH.pack(length) + written)
+        head = magic + _LENGTH.pack(length) + written
+        yield Segment(header, payload, head, fields.document)
         for _piece in pieces:  # what the caller has not read
             pass
 
@@ -425,6 +424,9 @@ def _checked(reader: ByteReader, size: int, sha256: str) -> Iterator[bytes]:
 
 def _decrypted(reader: ByteReader, size: int, key: bytes) -> Iterator[bytes]:
     nonce = reader.read(NONCE_BYTES)
+    if size <= PIECE_BYTES:  # setting up a stream would take longer than this
+        yield AESGCM(key).decrypt(nonce, reader.read(size), None)
+        return
     cipher = Cipher(algorithms.AES(key), modes.GCM(nonce)).decryptor()
     yield from map(cipher.update, _pieces(reader, size - NONCE_BYTES - TAG_BYTES))
     # One byte more than is left, so that the reader's own check runs.
@@ -433,7 +435,8 @@ def _decrypted(reader: ByteReader, size: int, key: bytes) -> Iterator[bytes]:
 
 def _decode_parts(read: Callable[[int], bytes], size: int) -> Iterator[Records]:
     rest = b""
-    while size >= 0 and (piece := read(max(PIECE_BYTES, len(rest)))):
+    # zstd allocates all that is asked for. One byte more shows a wrong size.
+    while size >= 0 and (piece := read(min(size + 1, max(PIECE_BYTES, len(rest))))):
         size -= len(piece)
         part, rest = _decode_records(rest + piece)
         yield part
@@ -450,12 +453,12 @@ def _decode_records(records: bytes) -> tuple[Records, bytes]:
     leases = {}
     follows = None
     at = 0
-    while at + _RECORD.size <= len(records):
+    end = len(records)
+    while (start := at + _RECORD.size) <= end:
         kind, number, size = _RECORD.unpack_from(records, at)
         if size > MAX_RECORD_BYTES or kind > _FINGERPRINT:
             raise ValueError(kind)
-        start = at + _RECORD.size
-        if start + size > len(records):
+        if start + size > end:
             break
         at = start + size
         content = records[start:at]

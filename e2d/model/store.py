@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from datetime import UTC, datetime
+from datetime import datetime
 from enum import Enum
 
 from attrs import asdict, field, frozen
@@ -232,9 +232,9 @@ class StoreAnswer:
 
 
 def parse_time(text: str) -> datetime | None:
-    """Parse the UTC timestamp in a backup's name; None if it is invalid."""
+    """Parse digits in the form of `TIME_FORMAT`; None if there is no such time."""
     try:
-        return datetime.strptime(text, TIME_FORMAT).replace(tzinfo=UTC)
+        return datetime.fromisoformat(text)
     except ValueError:
         return None
 

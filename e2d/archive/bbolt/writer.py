@@ -51,6 +51,11 @@ class Tree:
     _levels: list[list[Entry]] = field(factory=list)
     _rows: list[Row] = field(factory=list, init=False)
     _leaf_bytes: int = field(default=PAGE.size, init=False)
+    _branch_capacity: int = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        element_bytes = BRANCH_ELEMENT.size + _BRANCH_KEY_BYTES
+        self._branch_capacity = (self._file.page_size - PAGE.size) // element_bytes
 
     def add(self, rows: Iterable[Row]) -> None:
         """
@@ -90,11 +95,9 @@ class Tree:
         if depth == len(self._levels):
             self._levels.append([])
         self._levels[depth].append(entry)
-        element_bytes = BRANCH_ELEMENT.size + _BRANCH_KEY_BYTES
-        capacity = (self._file.page_size - PAGE.size) // element_bytes
         # Keep two entries back: bbolt panics when it rebalances below a branch with
         # one child.
-        if len(self._levels[depth]) > capacity:
+        if len(self._levels[depth]) > self._branch_capacity:
             self._write_branch(depth, len(self._levels[depth]) - 2)
 
     def _write_branch(self, depth: int, count: int) -> None:
@@ -120,7 +123,8 @@ class BboltWriter:
     _write: Write
     _buckets: dict[bytes, bytes]
     _next_page: int
-    _buffer: bytearray = field(factory=bytearray, init=False)
+    _unwritten: list[bytes] = field(factory=list, init=False)
+    _unwritten_bytes: int = field(default=0, init=False)
     _trees: dict[bytes, Tree] = field(factory=dict, init=False)
 
     @property
@@ -167,39 +171,45 @@ class BboltWriter:
         Write a bbolt leaf page with these keys and values, and return its page number.
         """
         elements = []
-        position = LEAF_ELEMENT.size * len(rows)
+        content: list[bytes] = []
+        element_bytes = LEAF_ELEMENT.size
+        position = table_bytes = element_bytes * len(rows)
         for key, value in rows:
             elements.append(LEAF_ELEMENT.pack(flags, position, len(key), len(value)))
-            position += len(key) + len(value) - LEAF_ELEMENT.size
-        content = [part for row in rows for part in row]
-        return self._write_page(LEAF_PAGE, elements, content)
+            position += len(key) + len(value) - element_bytes
+            content += key, value
+        return self._write_page(LEAF_PAGE, elements, content, table_bytes + position)
 
     def write_branch(self, entries: Sequence[Entry]) -> int:
         """Write a bbolt branch page with these entries, and return its page number."""
         elements = []
-        position = BRANCH_ELEMENT.size * len(entries)
+        position = table_bytes = BRANCH_ELEMENT.size * len(entries)
         for key, page in entries:
             elements.append(BRANCH_ELEMENT.pack(position, len(key), page))
             position += len(key) - BRANCH_ELEMENT.size
-        return self._write_page(BRANCH_PAGE, elements, [key for key, _ in entries])
+        keys = [key for key, _ in entries]
+        return self._write_page(BRANCH_PAGE, elements, keys, table_bytes + position)
 
     def _write_page(
-        self, flags: int, elements: Sequence[bytes], content: Sequence[bytes]
+        self, flags: int, elements: list[bytes], content: list[bytes], body_bytes: int
     ) -> int:
-        body = b"".join([*elements, *content])
-        pages = ceil((PAGE.size + len(body)) / self.page_size)
+        page_size = self.page_size
+        used = PAGE.size + body_bytes
+        pages = ceil(used / page_size)
         number = self._next_page
         self._next_page += pages
-        self._buffer += PAGE.pack(number, flags, len(elements), pages - 1)
-        self._buffer += body.ljust(pages * self.page_size - PAGE.size, b"\0")
-        if len(self._buffer) >= _BUFFER_BYTES:
+        header = PAGE.pack(number, flags, len(elements), pages - 1)
+        self._unwritten += [header, *elements, *content, bytes(-used % page_size)]
+        self._unwritten_bytes += pages * page_size
+        if self._unwritten_bytes >= _BUFFER_BYTES:
             self._flush()
         return number
 
     def _flush(self) -> None:
         end = self._next_page * self.page_size
-        self._write(end - len(self._buffer), bytes(self._buffer))
-        self._buffer.clear()
+        self._write(end - self._unwritten_bytes, b"".join(self._unwritten))
+        self._unwritten.clear()
+        self._unwritten_bytes = 0
 
 
 def open_for_writing(

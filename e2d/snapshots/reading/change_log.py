@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
@@ -28,6 +27,7 @@ from e2d.archive.manifest import check_signature
 from e2d.archive.names import ClusterFolder
 from e2d.archive.refusals import LogBroken
 from e2d.archive.replay import OtherHistory, Replay
+from e2d.archive.sealing import WrappedKey
 from e2d.archive.segments import Header, Records, Segment, read_segments
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
 from e2d.snapshots.reading.backup_store import BackupStore, reaching
@@ -96,7 +96,10 @@ class LogReader:
     _run_in_pool: RunInPool | None = None
     _ahead: CallsAhead[LogName, bytes | None] | None = field(default=None, init=False)
     _weaknesses: set[Weakness] = field(factory=set, init=False)
-    _last_key: tuple[str, bytes] = field(default=("", b""), init=False, repr=False)
+    _last_key: tuple[tuple[WrappedKey, ...], bytes] = field(
+        default=((), b""), init=False
+    )
+    _last_verified: Mapping[str, object] | None = field(default=None, init=False)
 
     @contextmanager
     def ahead(self, objects: Iterable[LogObject], width: int = WIDE) -> Iterator[None]:
@@ -195,18 +198,20 @@ class LogReader:
         """
         key = self._unwrap(segment.header)
         if key is not None or self._keys.encrypts or self._keys.misread_keys:
-            _, weaknesses = examine(segment.document, segment.header.keys, self._keys)
+            signed = segment.document is self._last_verified
+            _, weaknesses = examine(
+                segment.document, segment.header.keys, self._keys, signed=signed
+            )
             self._weaknesses.update(weaknesses)
         return key
 
     def _unwrap(self, header: Header) -> bytes | None:
         if not header.keys:
             return None
-        wrapped = json.dumps(header.keys)
         last_wrapped, key = self._last_key
-        if wrapped != last_wrapped:
+        if header.keys != last_wrapped:
             key = self._keys.opening_keys.unwrap(header.keys)
-            self._last_key = wrapped, key
+            self._last_key = header.keys, key
         return key
 
     def open(self, segment: Segment) -> Iterator[Records]:
@@ -320,6 +325,7 @@ class LogReader:
             return
         try:
             check_signature(signed, keys.trusted_keys)
+            self._last_verified = signed
         except KeyMissing:
             if keys.signing_keys and not self._allow_unsigned and wanted(header):
                 raise

@@ -50,7 +50,11 @@ def log_weakness(subject: str, weakness: Weakness) -> None:
 
 
 def examine(
-    document: Mapping[str, object], wrapped: Sequence[WrappedKey], keys: SnapshotKeys
+    document: Mapping[str, object],
+    wrapped: Sequence[WrappedKey],
+    keys: SnapshotKeys,
+    *,
+    signed: bool = False,
 ) -> tuple[bool, list[Weakness]]:
     """
     Check how a backup is signed and encrypted. Blocks.
@@ -59,11 +63,13 @@ def examine(
         changes.
     :param wrapped: the encrypted copies of the backup's data key; empty if the backup
         is not encrypted.
+    :param signed: whether a trusted key's signature has been verified already.
     :return: whether one of our keys or passphrases signed the document, and the ways in
         which the backup is less protected than configured.
     :raises ArchiveError: the document was changed after it was signed.
     """
-    signed = _is_signed(document, keys.trusted_keys) or is_signed_by_passphrase(
+    signed = signed or _is_signed(document, keys.trusted_keys)
+    signed = signed or is_signed_by_passphrase(
         document, wrapped, [phrase for phrase in keys.passphrases if not phrase.misread]
     )
     weaknesses = []
