@@ -263,6 +263,7 @@ def run_with_reactor(work: Callable[[IDaemonReactor], Awaitable[T]]) -> T:
     from twisted.internet.defer import CancelledError
     from twisted.internet.task import react
 
+    gc.freeze()  # the loaded modules need not be searched for garbage
     gc.enable()
     outcomes: list[T] = []
     errors: list[Exception] = []

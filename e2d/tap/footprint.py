@@ -80,6 +80,16 @@ class HeapTrimmer(Service):
         _C_LIBRARY.malloc_trim(ctypes.c_size_t(0))
 
 
+def keep_freed_buffers() -> None:
+    """
+    Let malloc reuse the buffers of a command's download, instead of mapping each anew.
+
+    glibc keeps up to twice the size of the largest block that was ever freed (``man 3
+    mallopt``, ``M_MMAP_THRESHOLD``), so this frees a large one.
+    """
+    bytes(16 * 1024 * 1024)
+
+
 def import_without(name: str, *, optional: str) -> None:
     """
     Import the module ``name`` as if its optional dependency ``optional`` were not

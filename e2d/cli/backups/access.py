@@ -280,6 +280,10 @@ def with_store(
                 await note_ways_back(configuration, pool, store)
                 raise
 
+    from e2d.tap.footprint import import_without, keep_freed_buffers
+
+    import_without("twisted.internet.reactor", optional="OpenSSL")  # as the daemon does
+    keep_freed_buffers()
     return run_with_reactor(run)
 
 
