@@ -38,7 +38,7 @@ If it is stopped then, and SIGKILL does not end it within
 from __future__ import annotations
 
 import signal
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from random import Random
 from typing import Protocol
 
@@ -47,6 +47,7 @@ from attrs import define, evolve, field, frozen
 from automat import TypeMachineBuilder
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from e2d.etcd.process.child import Child
@@ -72,6 +73,8 @@ The exit statuses of an etcd that has shut down cleanly.
 
 After its cleanup, etcd sends itself the signal: ``pkg/osutil/interrupt_unix.go``.
 """
+
+_CLOSING_POLL_SECONDS = 0.02
 
 _LATE_SECONDS = 2.0
 """Seconds by which a timer must be late to show that e2d itself was suspended."""
@@ -124,6 +127,7 @@ class SupervisedProcess:
     :param is_cleaning_up: see Note [Cleanup].
     :param foreign_member: another member that answers at the address of our etcd.
     :param has_crashed: etcd ended uncleanly, so its database may lag behind its WAL.
+    :param has_closed_data: the process was seen to close its files while it stopped.
     :param failures: failures in a row.
     :param missed_checks: failed health checks in a row.
     :param stop_problem: a line for the operator if the process can't be ended.
@@ -149,6 +153,7 @@ class SupervisedProcess:
     is_cleaning_up: bool = False
     foreign_member: MemberID | None = None
     has_crashed: bool = False
+    has_closed_data: bool = False
     failures: int = 0
     missed_checks: int = 0
     stop_problem: str | None = None
@@ -204,6 +209,7 @@ class SupervisedProcess:
     def set_child(self, child: Child, starting: Starting) -> None:
         """Make a running etcd process the one that is supervised."""
         self.child = child
+        self.has_closed_data = False
         self.missed_checks = 0
         self.adopted = starting.adopted
         self.quarantined = starting.quarantined
@@ -232,6 +238,24 @@ class SupervisedProcess:
         self.send_signal(signal.SIGTERM)
         self.start_timer(self.stop_seconds, on_timeout)
         self.set_state(Stopping(pid=self.child.pid, since=self.clock.seconds()))
+
+    async def kill_once_closed(
+        self, is_database_open: Callable[[], Awaitable[bool | None]]
+    ) -> None:
+        """
+        Kill a stopping etcd that lingers after it has closed its database.
+
+        See "A stopped member lingers" in docs/internals/hazards.rst.
+        """
+        is_open = was_open = await is_database_open()
+        while is_open:
+            await deferLater(self.clock, _CLOSING_POLL_SECONDS)
+            is_open = await is_database_open()
+        if was_open and is_open is not None:
+            await deferLater(self.clock, _CLOSING_POLL_SECONDS)
+            if self.child is not None:
+                self.has_closed_data = True
+                self.send_signal(signal.SIGKILL)
 
     def start_timer(self, seconds: float, call: Callable[[], None]) -> None:
         """
@@ -557,7 +581,8 @@ def _clean_up_after_exit(
     inputs: LifecycleInputs, process: SupervisedProcess, ended: Exit
 ) -> None:
     # An adopted etcd leaves no exit status, but it has ended when it was asked to.
-    process.has_crashed |= ended not in (*_CLEAN_EXITS, Exit())
+    is_clean = process.has_closed_data or ended in (*_CLEAN_EXITS, Exit())
+    process.has_crashed |= not is_clean
     process.clear_child()
     process.start_cleanup()
 

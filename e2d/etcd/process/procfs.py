@@ -180,7 +180,7 @@ class Processes:
         :return: None if there is none.
         """
         database = os.path.join(data_dir, _DATABASE)
-        if _is_locked(database):
+        if is_database_open(data_dir):
             return self._lock_holder(database) or RunningProcess(pid=0, name="")
         for pid in self._pids():
             if self.uses_data_dir(pid, data_dir) and self.start_time(pid):
@@ -352,18 +352,19 @@ def _data_dir_of(command_line: tuple[str, ...]) -> str | None:
     return data_dir
 
 
-def _is_locked(path: str) -> bool:
-    """Whether a process has etcd's database open: etcd locks it exclusively."""
+def is_database_open(data_dir: str) -> bool | None:
+    """Whether a process holds the lock of etcd's database; None if not known."""
+    path = os.path.join(data_dir, _DATABASE)
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
     except OSError:
-        return False
+        return None
     try:
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
         return True
     except OSError:
-        return False
+        return None
     finally:
         os.close(descriptor)
     return False

@@ -13,6 +13,7 @@ from __future__ import annotations
 import os
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from random import Random
 from typing import Self
 
@@ -30,6 +31,7 @@ from e2d.etcd.process.binary import LaunchFailed
 from e2d.etcd.process.child import Child
 from e2d.etcd.process.command_line import (
     EtcdSettings,
+    election_seconds,
     hidden_levels,
     settings_warnings,
     stop_timeout_seconds,
@@ -51,6 +53,7 @@ from e2d.etcd.process.lifecycle import (
 )
 from e2d.etcd.process.log_file import LogFile, LogFollower
 from e2d.etcd.process.log_lines import LogLine
+from e2d.etcd.process.procfs import is_database_open
 from e2d.etcd.process.versions import version_warnings
 from e2d.interfaces import IDaemonReactor, IEtcdServer
 from e2d.model import (
@@ -180,7 +183,9 @@ class EtcdSupervisor:
         return self._launcher.quota_bytes
 
     def election_seconds(self) -> float:
-        """The election timeout that etcd was started with."""
+        """The election timeout that etcd was started with, or has after quarantine."""
+        if self._process.quarantined:
+            return election_seconds(dict(self._settings.options.extra_args))
         return self._launcher.election_seconds
 
     def max_learners(self) -> int:
@@ -369,9 +374,23 @@ class EtcdSupervisor:
         """
         self._stop_count += 1
         gone = self._process.wait_for_cleanup()
+        state = self._process.state
         self._lifecycle.terminate()
-        await gone
+        if isinstance(state, Serving) and state.quarantined:
+            await self._hurry_stop(gone)
+        else:
+            await gone
         await self._launcher.cancel_version_request()
+
+    async def _hurry_stop(self, gone: Deferred[None]) -> None:
+        is_open = partial(is_database_open, self._settings.data_dir)
+        killing = Deferred.fromCoroutine(
+            self._process.kill_once_closed(lambda: self._run_in_pool(is_open))
+        )
+        try:
+            await gone
+        finally:
+            killing.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
 
     def _start_comparison(self, launch: LaunchRecord | None) -> None:
         # In the background: health checks must not wait for the binary's answer.

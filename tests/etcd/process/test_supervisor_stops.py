@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import signal
@@ -19,7 +20,63 @@ from e2d.model import (
     Stopping,
 )
 from tests.etcd.process.test_supervisor import _VERSION, SupervisorTests
-from tests.etcd.samples import START, options
+from tests.etcd.samples import START, options, status
+
+
+class QuarantineTests(SupervisorTests):
+    """The stop of a quarantined etcd."""
+
+    def setUp(self) -> None:
+        """Given one that serves, and has locked its database."""
+        super().setUp()
+        self.answer = status()
+        start = evolve(START, quarantined=True)
+        starting = Deferred.fromCoroutine(self.supervisor.start(start))
+        self.reactor.processes[-1].prints(_VERSION)
+        self.successResultOf(starting)
+        self.reactor.advance(0)
+        self.etcd = self.reactor.processes[-1]
+        os.makedirs(f"{self.directory}/member/snap")
+        self.database = open(f"{self.directory}/member/snap/db", "wb")  # noqa: SIM115
+        self.addCleanup(self.database.close)
+        fcntl.flock(self.database, fcntl.LOCK_EX)
+
+    def test_lingers(self) -> None:
+        """It is killed only after it has closed its database, and that is no crash."""
+        stopping = self._stop()
+        self.reactor.pump([1, 1, 1])
+        self.assertEqual(self.etcd.signals, [signal.SIGTERM])
+        self.database.close()
+        self.reactor.pump([0.1, 0.1])
+        self.assertEqual(self.etcd.signals, [signal.SIGTERM, signal.SIGKILL])
+        self.etcd.end(signal=9)
+        self.successResultOf(stopping)
+        self.assertFalse(self.supervisor.has_crashed())
+
+    def test_exits(self) -> None:
+        """Its exit leaves no timer that could kill the next etcd."""
+        stopping = self._stop()
+        self.etcd.end(signal=15)
+        self.successResultOf(stopping)
+        self.assertEqual(self.reactor.getDelayedCalls(), [])
+
+    def test_never_locked(self) -> None:
+        """A free lock proves nothing unless it was seen to be held."""
+        self.database.close()
+        self._stop()
+        self.reactor.pump([1, 1, 1])
+        self.assertEqual(self.etcd.signals, [signal.SIGTERM])
+
+    def test_unknown(self) -> None:
+        """A lock that cannot be checked does not count as free."""
+        self._stop()
+        os.unlink(self.database.name)
+        self.reactor.pump([1, 1, 1])
+        self.assertEqual(self.etcd.signals, [signal.SIGTERM])
+
+    def test_election_timeout(self) -> None:
+        """Disks and links are not judged by its short election timeout."""
+        self.assertEqual(self.supervisor.election_seconds(), 1)
 
 
 class StopTests(SupervisorTests):
