@@ -30,16 +30,20 @@ hang.
 class ShrinkingThreadPool(ThreadPool):
     """
     A thread pool that ends idle threads; Twisted's keeps all that it ever started.
+
+    :ivar spares: how many idle threads are kept.
     """
+
+    spares = 1
 
     def callInThreadWithCallback(self, *arguments: Any, **options: Any) -> None:  # noqa: ANN401 - as of any
         """
         End surplus idle threads, and run a function in the pool.
 
-        One spare is kept, since the next call may come before this one's thread is
+        A spare is kept, since the next call may come before this one's thread is
         idle.
         """
-        for _ in self.waiters[2:]:  # all but this call's thread and the spare
+        for _ in self.waiters[1 + self.spares :]:  # one is for this call
             self.stopAWorker()
         self.threads = [thread for thread in self.threads if thread.is_alive()]
         super().callInThreadWithCallback(*arguments, **options)

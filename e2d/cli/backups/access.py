@@ -318,6 +318,7 @@ def store_threads(reactor: IDaemonReactor) -> Iterator[SnapshotThreads]:
     from e2d.tap.threads import SnapshotThreads
 
     pool = SnapshotThreads(reactor)
+    pool.threads.spares = pool.threads.max  # a command ends soon, and works in bursts
     pool.threads.start()
     try:
         with store_errors():

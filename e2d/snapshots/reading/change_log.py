@@ -46,6 +46,9 @@ _UNCHECKED = (
     " was compacted at revision {} and the check needs that revision from the log"
 )
 
+_BATCH_BYTES = 1024 * 1024
+"""The most bytes of log objects that one call in a thread replays together."""
+
 Wanted = Callable[[Header], bool]
 
 _WAIT_POLL_SECONDS = 0.25
@@ -150,17 +153,15 @@ class LogReader:
         """
 
         def consume(reader: BlockingReader) -> None:
-            for segment in self.segments(name, pieces_of(reader), wanted):
-                try:
-                    take(segment)
-                except BboltError:
-                    # A bad row may be damage that shows only at the end of the payload.
-                    for _piece in segment.payload.pieces:
-                        pass
-                    raise
+            _take_all(self.segments(name, pieces_of(reader), wanted), take)
 
-        try:
+        with self._warning_of_weaknesses():
             await self._consume(name, consume)
+
+    @contextmanager
+    def _warning_of_weaknesses(self) -> Iterator[None]:
+        try:
+            yield
         finally:
             for weakness in Weakness:
                 if weakness in self._weaknesses:
@@ -268,11 +269,12 @@ class LogReader:
                 )
             except ArchiveError:
                 listed.remove(part)
-        chain = chain_from(listed, replay.revision)
+        chain = deque(chain_from(listed, replay.revision))
         with self.ahead(part for part in chain if part.name.first <= replay.target):
-            for part in chain:
+            while chain:
                 try:
-                    await self._apply(replay, part.name)
+                    await self._apply(replay, chain.popleft().name)
+                    await self._apply_downloaded(replay, chain)
                 except KeyMissing:
                     raise
                 except ArchiveError as error:
@@ -281,10 +283,35 @@ class LogReader:
                 if replay.revision == replay.target:
                     return
 
-    async def _apply(self, replay: Replay, name: LogName) -> None:
-        def apply(segment: Segment) -> None:
-            replay.apply(segment, self.data_key(segment))
+    async def _take_downloaded(self, chain: deque[LogObject]) -> dict[LogName, bytes]:
+        """Remove the first objects from a chain, if they are small and have arrived."""
+        assert self._ahead is not None
+        batch = {}
+        room = _BATCH_BYTES
+        while chain and self._ahead.has_succeeded(chain[0].name):
+            room -= chain[0].stored_bytes
+            if room < 0 or not (content := await self._ahead.result(chain[0].name)):
+                break
+            batch[chain.popleft().name] = content
+        return batch
 
+    async def _apply_downloaded(self, replay: Replay, chain: deque[LogObject]) -> None:
+        """Apply objects in batches: a change of threads costs as much as an object."""
+        apply = partial(self._apply_segment, replay)
+
+        def apply_all(batch: dict[LogName, bytes]) -> None:
+            for name, content in batch.items():
+                _take_all(self.segments(name, iter([content]), replay.needs), apply)
+
+        while self._run_in_pool and (batch := await self._take_downloaded(chain)):
+            with self._warning_of_weaknesses():
+                await self._run_in_pool(partial(apply_all, batch))
+
+    def _apply_segment(self, replay: Replay, segment: Segment) -> None:
+        replay.apply(segment, self.data_key(segment))
+
+    async def _apply(self, replay: Replay, name: LogName) -> None:
+        apply = partial(self._apply_segment, replay)
         try:
             await self.read(name, apply, replay.needs)
         except OtherHistory:
@@ -331,6 +358,17 @@ class LogReader:
                 raise
         except ArchiveError:
             raise ArchiveError("a header was changed after it was signed") from None
+
+
+def _take_all(segments: Iterable[Segment], take: Callable[[Segment], object]) -> None:
+    for segment in segments:
+        try:
+            take(segment)
+        except BboltError:
+            # A bad row may be damage that shows only at the end of the payload.
+            for _piece in segment.payload.pieces:
+                pass
+            raise
 
 
 def _require_next(name: LogName, before: Header | None, header: Header) -> None:

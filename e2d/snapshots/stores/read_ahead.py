@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Generic, TypeVar
 
 from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
 
 _K = TypeVar("_K")
 _T = TypeVar("_T")
@@ -59,6 +60,13 @@ class CallsAhead(Generic[_K, _T]):
             return False
         next_key = upcoming[0][0]
         return next_key == key
+
+    def has_succeeded(self, key: _K) -> bool:
+        """Whether ``key`` is next, and `result` would return for it at once."""
+        if not self._begun or not self.is_next(key):
+            return False
+        _key, _size, answer = self._begun[0]
+        return answer.called and not isinstance(answer.result, Failure)
 
     async def result(self, key: _K) -> _T:
         """
