@@ -110,6 +110,10 @@ class EarlyCompaction:
     _filling: Filling = field(factory=Filling, init=False)
     _settled: Situation | None = field(default=None, init=False)
 
+    def waits_for_loop(self) -> bool:
+        """Whether `look` has nothing to do before the control loop's next turn."""
+        return self._loop.last_situation() is self._settled
+
     async def look(self) -> float:
         """
         Compact etcd's history if that is due; return the seconds until the next check.
@@ -123,6 +127,7 @@ class EarlyCompaction:
             return IDLE_SECONDS
         if not membership.is_coordinator:
             self._filling = Filling()
+            self._settled = last
             return IDLE_SECONDS
         filling = self._filling
         quota_bytes = smallest_quota(membership)

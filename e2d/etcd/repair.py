@@ -142,8 +142,7 @@ class SpaceRepair(InterruptibleService):
                 self._unrecorded = False
                 self._snapshots.record_last()  # etcd refused that under the alarm
         pause = await self._early.look() if self._compacts() else IDLE_SECONDS
-        is_coordinator = last.membership and last.membership.is_coordinator
-        return pause if is_coordinator else self._repeater.rest(pause)
+        return self._repeater.rest(pause) if self._early.waits_for_loop() else pause
 
     async def _repair(self, last: Situation) -> float:
         step = repair_step(last, self._progress, compacts=self._compacts())

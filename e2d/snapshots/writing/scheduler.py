@@ -30,7 +30,7 @@ from e2d.cluster.backups.scheduling import (
     is_early,
 )
 from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.interfaces import EtcdError, ISnapshotControl, SnapshotFailed
+from e2d.interfaces import EtcdError, ILoop, ISnapshotControl, SnapshotFailed
 from e2d.snapshots.reading.cluster_state import ClusterState
 from e2d.snapshots.writing.pruning_rounds import PruningRounds
 from e2d.snapshots.writing.taking import (
@@ -137,6 +137,11 @@ class SnapshotService(PeriodicService):
         """Check at once whether a snapshot is due."""
         super().startService()
         self._watcher.start()
+
+    def follow(self, loop: ILoop) -> None:
+        """Wait for the control loop instead of polling it; see `Repeater.rest`."""
+        super().follow(loop)
+        self._watcher.follow(loop)
 
     def stopService(self) -> Deferred[None]:
         """Abort a running snapshot; fires when it is cleaned up."""
@@ -322,7 +327,7 @@ class SnapshotService(PeriodicService):
             self._reviewed_at = -inf
             if self._problem is not None:
                 self._repeater.wake()  # to drop the failure, which is outdated now
-            return WATCH_SECONDS
+            return self._watcher.rest(WATCH_SECONDS)
         await unlogged.look()
         is_urgent = unlogged.reason and self._pace.allows_early(self._clock.seconds())
         if (is_urgent or self._is_review_due()) and not self._taking:
