@@ -48,7 +48,7 @@ class Limits:
 
 
 class Kind(IntEnum):
-    """The predefined types of Go's gob format, with their type numbers."""
+    """The predefined types, with their numbers in gob."""
 
     BOOL = 1
     INT = 2

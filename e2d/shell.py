@@ -63,10 +63,7 @@ def command(fixed: str, *values: str, adding: Sequence[str] = ()) -> str:
 
 
 def with_gone(fixed: str, names: Sequence[str]) -> str:
-    """
-    Append ``--gone`` to the command line ``fixed``, to declare the named voters
-    permanently lost. Without names, nothing is appended.
-    """
+    """Append ``--gone`` with the named voters, if any, to the command ``fixed``."""
     return command(fixed, *gone_option(names))
 
 

@@ -39,10 +39,9 @@ class AgentClient(EtcdClient):
     identity.
 
     etcd may be replaced at any moment, so the identity is checked for each snapshot,
-    and each time that new changes are read for the backup.
+    and for each read of new changes.
 
-    :ivar lineage: the expected cluster's id, which e2d keeps the same through restores;
-        None while backups must not be written.
+    :ivar lineage: the expected lineage; None while backups must not be written.
     """
 
     lineage: str | None = None

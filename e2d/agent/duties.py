@@ -18,10 +18,7 @@ class AgentDuties(SnapshotDuties):
     """
 
     def _recognized(self) -> Observation | None:
-        """
-        The state of etcd that the backup agent last observed; None unless that etcd was
-        recognized as the cluster that the agent backs up.
-        """
+        """The last observation of etcd, if etcd was the expected cluster then."""
         last = self._loop.last_situation()
         return last.observation if last and last.observation.keys else None
 
@@ -34,8 +31,7 @@ class AgentDuties(SnapshotDuties):
 
     def others_go_on(self) -> bool:
         """
-        Whether backups continue if this backup agent stops, because an older agent
-        writes them.
+        Whether backups continue without this agent, because an older one writes them.
 
         This is False for the agent that writes them, since it cannot know whether the
         agents that would take over are being stopped, too.
@@ -44,8 +40,7 @@ class AgentDuties(SnapshotDuties):
 
     def log_folder(self) -> ClusterFolder | None:
         """
-        The store folder to which this backup agent writes the change log; None if it is
-        not the agent that writes the log.
+        The folder to which this agent writes the change log; None unless it does.
 
         While etcd is unreachable the result stays as it was. The writer must not forget
         how far it has got, since the store may be unreachable too.
@@ -57,7 +52,7 @@ class AgentDuties(SnapshotDuties):
 
     def may_prune(self) -> bool:
         """
-        Whether this backup agent may delete old backups now.
+        Whether this agent may delete old backups now.
 
         It may not during an etcd alarm, when etcd can record neither a new snapshot nor
         which agent writes the backups.
@@ -69,8 +64,8 @@ class AgentDuties(SnapshotDuties):
 
     def runs_drills(self) -> bool:
         """
-        Whether this backup agent runs the test restores. They fall to the oldest
-        working agent that reads from an etcd follower, or else to the oldest of all.
+        Whether this agent runs the drills. They fall to the oldest working agent that
+        reads from a follower, or else to the oldest of all.
         """
         observation = self._recognized()
         if (
@@ -85,10 +80,9 @@ class AgentDuties(SnapshotDuties):
 
     def drill_view(self) -> DrillView | None:
         """
-        The state of the cluster by which test restores are scheduled; None if it is not
-        known.
+        The state of the cluster by which drills are scheduled; None if unknown.
 
-        If this backup agent must run them although its etcd is the leader, that etcd is
+        If this agent must run them although its etcd is the leader, that etcd is
         reported as the only voter. Hashing the keys holds up clients on a leader, as it
         does on an only voter.
         """
@@ -106,11 +100,9 @@ class AgentDuties(SnapshotDuties):
 
     def folder_when_full(self) -> ClusterFolder | None:
         """
-        The cluster's folder in the backup store while etcd is out of space; None at
-        other times.
+        The cluster's folder while etcd is out of space; None at other times.
 
-        This case is special because the etcd key that identifies the cluster's backups
-        cannot be written again during NOSPACE, if it was deleted.
+        During NOSPACE, a deleted lineage key cannot be put back.
         """
         observation = self._recognized()
         return self.served_folder() if observation and observation.only_full else None

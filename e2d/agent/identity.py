@@ -1,6 +1,5 @@
 """
-Checks that an etcd is the cluster whose backups are in the snapshot store. They are
-stored under its lineage, an ID that is kept in an etcd key and outlasts restores.
+Checks that an etcd is the cluster whose backups are in the snapshot store.
 
 Note [A lease as a mark]
 
@@ -30,15 +29,12 @@ from e2d.model import LeaseID, StoredCluster
 from e2d.snapshots.reading.cluster_state import read_own_keys
 
 MARK_SECONDS = 10 * 365 * 24 * 3600
-"""
-The TTL, in seconds, of the etcd lease by which a backup agent recognizes its cluster.
-The TTL starts over whenever etcd elects a new leader.
-"""
+"""The TTL of the lease that identifies a cluster. It starts over with each leader."""
 
 
 def mark_of(lineage: str) -> LeaseID:
     """
-    Derive from a cluster's identity (lineage) the ID of the lease that marks its etcd.
+    Derive from a lineage the ID of the lease that marks its etcd.
 
     Like etcd's own lease IDs, it is positive and has 63 bits.
     """
@@ -47,7 +43,7 @@ def mark_of(lineage: str) -> LeaseID:
 
 async def own_lineage(client: EtcdClient, known: Collection[str]) -> str | None:
     """
-    Find out which of the known cluster identities (lineages) an etcd has.
+    Find out which of the known lineages an etcd has.
 
     The result is None for any other cluster. Nothing is written.
 
@@ -67,13 +63,11 @@ async def own_lineage(client: EtcdClient, known: Collection[str]) -> str | None:
 @define(eq=False, repr=False)
 class Identity:
     """
-    Checks that an etcd is the cluster whose backups are in the store, and maintains the
-    etcd key and lease that identify that cluster.
+    Recognizes the backed-up cluster, and maintains the key and lease that identify it.
 
     :param nonce: returns random bytes, given their number.
-    :ivar known: empty until a cluster is recognized. Then it maps the cluster's
-        lineage, an ID that survives restores, to its generation, which grows with each
-        restore.
+    :ivar known: empty until a cluster is recognized. Then it maps its lineage to its
+        generation.
     """
 
     _client: EtcdClient
@@ -87,11 +81,8 @@ class Identity:
         """
         Check that etcd is the cluster whose backups are in the store.
 
-        A cluster is identified by its lineage, an ID that e2d keeps in an etcd key and
-        that survives restores.
-
         :param page: e2d's own keys in etcd, read after the store was read.
-        :param stored: the clusters in the store, the most recently restored last.
+        :param stored: the clusters in the store, the latest generation last.
         :return: those keys, with the lineage corrected if a client has changed it; None
             if etcd is another cluster.
         :raises EtcdError: etcd failed, or has no lineage yet and is too full to store
@@ -127,14 +118,7 @@ class Identity:
         return keys
 
     async def _write(self, page: Page, lineage: str, generation: int) -> None:
-        """
-        Write the etcd key that identifies the cluster, unless another backup agent has
-        written it meanwhile.
-
-        :param page: e2d's keys as this agent last read them from etcd.
-        :param lineage: the id that the cluster keeps through all restores.
-        :param generation: the cluster's number, which rises with each restore.
-        """
+        """Write the lineage key, unless it has changed since ``page`` was read."""
         read_at = next(
             (item.mod_revision for item in page.items if item.key == LINEAGE), 0
         )

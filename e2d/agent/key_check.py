@@ -20,8 +20,7 @@ _CHECK_SECONDS = 10.0
 @define(eq=False, repr=False, kw_only=True)
 class KeyCheck(InterruptibleService):
     """
-    Checks periodically that a standby backup agent's keys can decrypt the newest
-    snapshot.
+    Checks periodically that a standby agent's keys can decrypt the newest snapshot.
 
     :param unlogged: compares the agent's keys with a snapshot's manifest, and reads
         each manifest once. Only this service may use it.

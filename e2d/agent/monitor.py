@@ -47,8 +47,7 @@ _LEADER_CHANGED = "etcdserver: leader changed"
 
 _LEAST_LAG_SECONDS = 8
 """
-The lower limit, in seconds, of the backup lag that a backup agent publishes to the
-other agents.
+The smallest change log lag that an agent publishes to the other agents.
 
 Smaller lags are rounded up to this, since each change of the published value costs a
 write to etcd.

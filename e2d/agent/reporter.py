@@ -1,6 +1,4 @@
-"""
-Builds the status report of a backup agent, and says whether the backups are current.
-"""
+"""Puts the status of an agent together, and says whether the backups are current."""
 
 from __future__ import annotations
 

@@ -50,16 +50,14 @@ class Catalogue:
     The listed objects of a snapshot store, sorted by kind. A listing may be partial.
 
     :param snapshots: the complete backups, grouped by cluster, oldest first.
-    :param unfinished: snapshots without a manifest, the JSON file that describes them.
-        Their upload is running or was abandoned.
+    :param unfinished: snapshots without a manifest. Their upload is running or was
+        abandoned.
     :param unknown: the names of objects that e2d did not write.
     :param missing: manifests whose snapshot was removed by something other than e2d.
-    :param claimed: the generation numbers that e2d's restores have reserved. Each
-        restore gives the cluster a new number, after checking that the old cluster
-        cannot serve any more.
-    :param log: the objects that hold the changes between snapshots.
-    :param with_heartbeat: the clusters for which a heartbeat is listed: the object that
-        a cluster rewrites to show that it is alive.
+    :param claimed: the generations that e2d's restores have claimed, each after a
+        fence.
+    :param log: the objects of change logs.
+    :param with_heartbeat: the clusters for which a heartbeat is listed.
     :param has_founding: whether the claim of a bootstrap is listed.
     """
 
@@ -79,10 +77,7 @@ class Catalogue:
 
     @property
     def seen(self) -> set[ClusterFolder]:
-        """
-        The clusters' folders in the snapshot store that hold anything other than
-        complete snapshots, such as an unfinished upload or a change log.
-        """
+        """The cluster folders that hold any object other than a complete backup."""
         named = {name.folder for name in (*self.unfinished, *self.missing)}
         named |= {part.name.folder for part in self.log}
         places = (ClusterFolder.parse(name.rpartition("/")[0]) for name in self.unknown)
@@ -90,8 +85,8 @@ class Catalogue:
 
     def is_stray(self, folder: ClusterFolder) -> bool:
         """
-        Whether a folder in the snapshot store has no trace of a backup, nor of an
-        unfinished copy of a cluster's status object (heartbeat).
+        Whether a folder in the snapshot store has no trace of a backup, or of a
+        heartbeat being copied.
         """
         used = {name.folder for name in (*self.unfinished, *self.missing)}
         used.update(self.folders)
@@ -106,11 +101,11 @@ class Catalogue:
 
     def traces(self) -> Iterator[tuple[ClusterFolder, int, str]]:
         """
-        Yield the folder, revision and name of each file in the store which suggests
-        that a backup is missing.
+        Yield the folder, revision and name of each object that hints at a missing
+        backup.
 
-        Such a file is either a copying tool's temporary file, or part of the change log
-        of a cluster that has no snapshot.
+        Such an object is either a copying tool's temporary file, or part of the change
+        log of a cluster that has no snapshot.
         """
         folders = self.folders
         for part in self.log:
@@ -183,11 +178,9 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
 
 def _is_metadata(text: str, sizes: Mapping[str, int]) -> bool:
     """
-    Whether the stored object named ``text`` is only bookkeeping, and so is left out of
-    the list of backups.
+    Whether the object named ``text`` is only bookkeeping, which the catalogue omits.
 
-    That is the marker of a bootstrap or restore, a note of prunes or drills, or the
-    manifest of a listed snapshot.
+    That is a claim, a note of prunes or drills, or the manifest of a listed snapshot.
 
     :param sizes: the sizes of the store's objects, by name.
     """

@@ -1,7 +1,6 @@
 """
-The names of the files of the change log, the continuous backup of etcd's writes, and
-the revisions that they cover. Each file has *marks*: revisions with the times at which
-they were read.
+The names of change log objects, and the revisions that they cover. Each object has
+*marks*: revisions with the times at which they were read.
 
 ::
 
@@ -41,8 +40,7 @@ def log_prefix(folder: ClusterFolder) -> str:
 @frozen(kw_only=True, order=True)
 class LogName:
     """
-    The name of a file of backed-up changes in the snapshot store. It consists of the
-    cluster's folder, a range of revisions and an end time.
+    The name of a change log object: its folder, range of revisions and end time.
 
     :param ended_at: in UTC, in whole seconds, rounded down.
     """
@@ -72,19 +70,13 @@ class LogName:
 
     @classmethod
     def joined(cls, parts: Sequence[LogName]) -> LogName:
-        """
-        The name of the file that results from merging consecutive files of the change
-        log.
-        """
+        """The name of the object that results from merging consecutive objects."""
         return evolve(parts[-1], first=parts[0].first)
 
 
 @frozen(order=True)
 class LogObject:
-    """
-    The name and size of one file of backed-up etcd changes, as the snapshot store lists
-    it.
-    """
+    """A change log object in the store's listing: its name and size."""
 
     name: LogName
     stored_bytes: int
@@ -106,10 +98,9 @@ Each object ends later than the previous object.
 
 def spans_of(objects: Iterable[LogObject]) -> list[Span]:
     """
-    Group a cluster's change log files into sequences that each cover a range of
-    revisions without a gap.
+    Group a cluster's change log objects into ranges of revisions without gaps.
 
-    A file is left out if the files before it already cover its revisions.
+    An object is left out if those before it already cover its revisions.
     """
     spans: list[list[LogObject]] = []
     end = 0
@@ -133,9 +124,8 @@ def chain_from(objects: Iterable[LogObject], revision: int) -> Span:
 
 def replaceable(objects: Sequence[LogObject], after: int, until: int) -> Span:
     """
-    The files of the backed-up change log that would be used to replay the revisions
-    after ``after`` up to ``until``, but are not essential because other files hold the
-    same revisions.
+    The objects that a replay after ``after`` up to ``until`` would use, but can do
+    without because others hold the same revisions.
     """
     chain = chain_from(objects, after)
     spare = spans_of(set(objects).difference(chain))

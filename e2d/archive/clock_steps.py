@@ -1,7 +1,6 @@
 """
-Finds the etcd revision at a given time, although the clocks that dated the backups may
-have been wrong. The times come from snapshots and from the log of backed-up changes,
-which is stored as a series of objects.
+Maps a time to a revision, although the clocks that dated backups may have been wrong.
+The times come from marks: see `e2d.archive.change_log`.
 
 A *mark* is a revision with the time at which it was read: see `Mark`.
 
@@ -34,8 +33,7 @@ error.
 
 _MIN_IDLE_LEAP = timedelta(minutes=10)
 """
-The smallest gap between two timestamps of the same revision in a backup that may be
-treated as a clock error.
+The smallest gap between two marks of one revision that may count as a clock error.
 
 A smaller gap may be time that really passed.
 """
@@ -66,8 +64,7 @@ def disputed(
     marks: Iterable[Mark], loose: Collection[Mark] = ()
 ) -> tuple[set[Mark], set[Mark]]:
     """
-    Find the marks whose times contradict the order of their revisions. A mark is an
-    etcd revision with the time at which it was read.
+    Find the marks whose times contradict the order of their revisions.
 
     :param loose: marks whose revision may have been read long before their recorded
         time.
@@ -92,12 +89,10 @@ def disputed(
 
 def borders(marks: Sequence[Mark], moment: datetime) -> list[int]:
     """
-    The indexes of the timestamped revisions in ``marks`` that are needed to find etcd's
-    revision at ``moment``.
+    The indexes of the marks that are needed to find the revision at ``moment``.
 
-    These are the entries just before and after that time. A wrong clock can leave a
-    stretch of timestamps that contradict the order of revisions, so the entries around
-    both ends of each such stretch are included too.
+    These are the marks on both sides of that time, and around both ends of each stretch
+    in which a wrong clock contradicts the order of revisions.
     """
     ahead, behind = disputed(marks)
     sides = [
@@ -112,10 +107,9 @@ def borders(marks: Sequence[Mark], moment: datetime) -> list[int]:
 
 def before_jump(marks: Iterable[Mark], moment: datetime) -> Mark | None:
     """
-    Find the last place where a backup's timestamps jump over ``moment``, and return the
-    timestamped revision before it; None if there is no such jump.
+    The last mark after which the clock jumps over ``moment``, if any.
 
-    A gap between two timestamps of the same revision is not a jump.
+    A gap between two marks of the same revision is not a jump.
     """
     for mark, later in reversed(list(pairwise(marks))):
         if _is_jump(mark, later) and mark.ended_at <= moment < later.ended_at:
@@ -127,15 +121,13 @@ def without_leaps(
     marks: Iterable[Mark], loose: Collection[Mark], log: Sequence[Sequence[Mark]]
 ) -> list[Mark]:
     """
-    Drop the timestamped revisions (marks) that were recorded while a clock was briefly
-    wrong.
+    Drop the marks that were recorded while a clock was briefly wrong.
 
     See Note [Clock steps].
 
     :param loose: the marks whose revision may have been read long before their
         timestamp.
-    :param log: the marks that come from the change log, in one sequence for each of its
-        files.
+    :param log: the marks of the change log, object by object.
     """
     logged = set(chain.from_iterable(log))
     jumps = [pair for part in log for pair in pairwise(part) if _is_jump(*pair)]
@@ -176,11 +168,9 @@ def is_unclear(
     """
     Whether wrong clocks make it impossible to tell etcd's revision at a moment.
 
-    That is so if a timestamped revision next to the moment contradicts others, or is
-    not trusted.
+    That is so if a mark next to the moment contradicts others, or is not trusted.
 
-    :param marks: all timestamped revisions.
-    :param kept: those that are trusted.
+    :param kept: the marks that are trusted.
     :param loose: those whose revision may have been read long before their timestamp.
     """
     before = (mark for mark in kept if mark.ended_at <= moment)
@@ -200,8 +190,7 @@ def is_unclear(
 
 def candidates(marks: Iterable[Mark], moment: datetime) -> list[Mark]:
     """
-    The timestamped revisions that may have been current at ``moment``, the nearest in
-    time first.
+    The marks that may have been current at ``moment``, the nearest in time first.
 
     There can be several if clocks were wrong. After each of them, the timestamps pass
     ``moment``, go backwards, or end.

@@ -59,11 +59,10 @@ class Unread(Exception):
 
 class Marks(list[Mark]):
     """
-    The timestamped etcd revisions that were read from one stored file of the change
-    log, up to any damage in the file.
+    The marks in one change log object, up to any damage.
 
     :ivar last_revision: the revision of the last change that was read. It is later than
-        the last timestamped revision if the log was still catching up with etcd.
+        the last mark if the log was still catching up with etcd.
     """
 
     last_revision: int | None = None
@@ -73,10 +72,9 @@ class Marks(list[Mark]):
 @frozen
 class LogPart:
     """
-    The part of a cluster's backed-up change log whose files are to be listed: after a
-    revision, and up to a revision or time.
+    A range of a change log to list: after a revision, up to a revision or time.
 
-    The listing may include files beyond that part.
+    The listing may extend further.
     """
 
     folder: ClusterFolder
@@ -96,9 +94,7 @@ class Contents:
 
     :param catalogue: a listing that has each cluster and its newest backup, and may
         lack the rest.
-    :param restores: the restores that are recorded in the store and not withdrawn, by
-        the cluster's permanent id and its generation, a number that each restore
-        raises.
+    :param restores: the claims by lineage and generation, unless they are withdrawn.
     :param snapshots: all snapshots of each cluster, the oldest first.
     :param is_listed: whether another listing finds a snapshot that ``catalogue`` lacks.
     :param manifests: each snapshot's checked manifest, or the error from reading it.

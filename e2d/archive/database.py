@@ -72,10 +72,7 @@ class SnapshotChecksum:
         return self._last_bytes == self._database_hash.digest()
 
     def full_hash(self) -> hashlib._Hash:
-        """
-        The SHA-256 of all of the snapshot's bytes so far, including the 32-byte
-        checksum that etcd appends.
-        """
+        """The SHA-256 of all of the snapshot's bytes so far, including the last 32."""
         whole = self._database_hash.copy()
         whole.update(self._last_bytes)
         return whole
@@ -111,9 +108,7 @@ file.
 
 _MAX_DEPTH = 16
 _MAX_BUCKETS = 64
-"""
-The maximum number of top-level buckets read from a bbolt file. etcd has about a dozen.
-"""
+"""The maximum number of top-level buckets that are read. etcd has about a dozen."""
 _MAX_BRANCHES = 10_000
 """
 The maximum number of bbolt branch pages that are remembered while a snapshot streams
@@ -164,8 +159,7 @@ class AuthState:
 @define(eq=False)
 class RevisionFinder:
     """
-    Finds the newest revision in etcd's bbolt database while the file streams by,
-    without keeping the file in memory.
+    Finds the newest revision in a database that streams by, without keeping it.
 
     See Note [Last keys].
 

@@ -72,10 +72,7 @@ class KeyMissing(ArchiveError):
         return KeyMissing(reason, to_open=self.to_open, to_check=self.to_check)
 
     def advice(self, command: Command) -> str:
-        """
-        Return advice to run ``command`` with further options, because the key that
-        decrypts or verifies a backup is missing.
-        """
+        """Advise running ``command`` with options that make up for the missing key."""
         offer = self.offer()
         return offer.advice(command.with_options(*offer.arguments))
 

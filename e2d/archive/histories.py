@@ -1,11 +1,5 @@
 """
-Chooses which cluster to restore if several have written to one backup store: see
-`e2d.archive.history`.
-
-Each restore of a cluster begins a new *generation* of it. e2d first *claims* that
-generation by creating a file in the store, and *fences* the old one by making sure that
-it cannot serve. A *heartbeat* is a status file that a serving cluster keeps rewriting
-in the store.
+Chooses among the clusters that have written to a store: see `e2d.archive.history`.
 
 Note [Successors and forks]
 ---------------------------
@@ -46,17 +40,11 @@ from e2d.archive.refusals import Alternative, Incomplete, NotListed, NotRestorab
 from e2d.model import GIVEN_FILE, ClusterID, MemberID, RestoreProposal, SnapshotSource
 
 MAX_WATCHED = 8
-"""
-The maximum number of a cluster's generations whose last sign of life (heartbeat) is
-read from the snapshot store.
-
-Each restore of the cluster begins a new generation. The latest ones are read.
-"""
+"""The number of a cluster's latest generations whose heartbeats are read."""
 
 _CLOCK_SKEW = timedelta(minutes=1)
 """
-The tolerance for comparing a lost cluster's timestamps with those of the cluster that
-was restored from it.
+The tolerance when times from two generations of a cluster are compared.
 
 The last write of a lost cluster may be only seconds before its restore.
 """
@@ -71,8 +59,7 @@ class LiveState:
     """
     A running cluster's revision and Raft position, to compare with its backups.
 
-    The position that the cluster last wrote to the snapshot store is read first, and
-    this one afterwards.
+    It is read after the cluster's heartbeat.
 
     :param raft_index: the Raft index, read after the revision.
     :param recorded_at: the revision at which the last snapshot was recorded in etcd; 0
@@ -99,9 +86,8 @@ class LiveState:
 
     def is_behind(self, heartbeat: ClusterHeartbeat | None) -> bool:
         """
-        Whether the state that a cluster last wrote to the backup store, ``heartbeat``,
-        cannot be from the running cluster's own past, for example because its Raft term
-        is higher. False if ``heartbeat`` is None.
+        Whether a heartbeat cannot be from the running cluster's own past, for example
+        because its Raft term is higher. False for None.
         """
         return heartbeat is not None and (
             heartbeat.is_shared
@@ -113,13 +99,10 @@ class LiveState:
 
     def _is_elsewhere(self, heartbeat: ClusterHeartbeat) -> bool:
         """
-        Whether the backup store lists this member as the cluster's only voter, but at
-        another address.
+        Whether this member is the heartbeat's only voter, but at another address.
 
         That reveals a clone. A clone of a sole voter has quorum wherever it runs, and
         its data need not be older than the backups.
-
-        :param heartbeat: the cluster's last description of itself in the store.
         """
         is_alone = [member.member_id for member in heartbeat.members] == [
             self.member_id
@@ -136,7 +119,7 @@ class Histories:
     The methods raise the same exceptions as those of `History`.
 
     :param own: the store folder of the running cluster for which the choice is made. By
-        default, its successors (later generations) are then left out.
+        default, later generations are then left out.
     """
 
     _contents: Contents
@@ -148,20 +131,16 @@ class Histories:
 
     @property
     def all(self) -> list[History]:
-        """
-        The backups of each cluster that has snapshots. A restored cluster is listed
-        separately, after the cluster that it replaced.
-        """
+        """The backups of each cluster with snapshots, the latest generation last."""
         return [self.of(folder) for folder in self._contents.catalogue.folders]
 
     # -- which cluster ---------------------------------------------------------------
 
     def rivals(self) -> list[ClusterFolder]:
         """
-        The backup folders of copies of one cluster that ran at the same time, so that
-        none is the newest.
+        The folders of clusters that ran side by side, so that none is the newest.
 
-        Empty if one copy succeeds all others, or if the store holds unrelated clusters.
+        Empty if one cluster succeeds all others, or if the store has several lineages.
         See Note [Successors and forks].
         """
         if len({history.folder.lineage for history in self.all}) != 1:
@@ -197,12 +176,10 @@ class Histories:
 
     def follows(self, folder: ClusterFolder) -> Mapping[str, object] | None:
         """
-        The last heartbeat and revision of up to `MAX_WATCHED` clusters that used the
-        snapshot store before this one, by backup folder.
+        The last heartbeat and revision of up to `MAX_WATCHED` generations that preceded
+        a cluster, by folder.
 
-        A heartbeat is a file that a cluster keeps rewriting in the store while it has
-        quorum. The cluster records this result in its own first heartbeat, and keeps it
-        from then on.
+        The cluster records these in its first heartbeat, and keeps them from then on.
         """
         if (own := self.of(folder).heartbeat) is not None:
             return own.follows
@@ -222,14 +199,11 @@ class Histories:
 
     def line_of(self, lineage: str | None) -> set[ClusterFolder]:
         """
-        Return the backup folders of a cluster and of its predecessors, one for each
-        generation up to the running one. Each restore begins a new generation.
+        Choose one folder for each generation of a lineage, up to the running one.
 
-        Only one folder is chosen even if several clusters have the same generation
-        number.
+        Only one folder is chosen even if several clusters have the same generation.
 
-        :param lineage: the ID that the cluster keeps across restores; None for that of
-            the latest snapshot.
+        :param lineage: None for the lineage of the latest snapshot.
         """
         names = (stored.name for stored in self._contents.catalogue.snapshots)
         folders = [
@@ -253,13 +227,11 @@ class Histories:
 
     def require_one_writer(self, generation: int) -> list[ClusterFolder]:
         """
-        Check that only one cluster, and those restored from it, have written to the
-        store.
+        Check that only one cluster and its successors have written to the store.
 
-        :param generation: the lowest generation to return. Each restore raises a
-            cluster's generation number.
-        :return: the backup folders that have a cluster's status object (heartbeat),
-            with or without snapshots, the latest first.
+        :param generation: the lowest generation to return.
+        :return: the folders that have a heartbeat, with or without snapshots, the
+            latest first.
         :raises NotRestorable: unrelated clusters have written to the store.
         """
         folders = self._contents.catalogue.with_heartbeat
@@ -274,13 +246,11 @@ class Histories:
 
     def must_move(self, folder: ClusterFolder, live: LiveState) -> bool:
         """
-        Whether a running cluster needs a new folder in the snapshot store for its
-        backups.
+        Whether a running cluster needs a new folder for its backups.
 
         It does if the files in ``folder`` are not from the cluster's own past. It also
-        does if ``folder`` has no snapshot, and another folder that stems from the same
-        original cluster has the same or a higher generation, the number that grows with
-        each restore.
+        does if ``folder`` has no snapshot, and another folder of its lineage has the
+        same or a later generation.
         """
         history = self.of(folder)
         catalogue = self._contents.catalogue
@@ -298,9 +268,8 @@ class Histories:
         Whether the newest snapshot in a folder may hold revisions that the running
         cluster never had.
 
-        That is so if the Raft term has changed since the cluster last wrote its status
-        file (heartbeat) to the store, and the snapshot's revision is higher than any
-        that is recorded elsewhere.
+        That is so if the Raft term has changed since the last heartbeat, and the
+        snapshot's revision is higher than any that is recorded elsewhere.
         """
         history = self.of(folder)
         name = history.last_listed
@@ -322,20 +291,14 @@ class Histories:
         return any(self._restores_after(folder))
 
     def next_generation(self, folder: ClusterFolder) -> int:
-        """
-        The number for a cluster's next folder of backups (its generation), above all
-        that the store has used for that cluster or reserved for restores.
-        """
+        """A cluster's next generation, above all that were used or claimed."""
         catalogue = self._contents.catalogue
         known = (folder, *catalogue.folders, *catalogue.with_heartbeat)
         used = [other.generation for other in known if other.lineage == folder.lineage]
         return 1 + max([*used, *catalogue.claimed])
 
     def belong_to(self, cluster_id: ClusterID) -> bool:
-        """
-        Whether all backups in the store are of the running cluster, or of its
-        predecessors that restores have replaced.
-        """
+        """Whether all backups are of the running cluster or its earlier generations."""
         folders = self._contents.catalogue.folders
         # A delete of all keys has removed the lineage, too.
         own = [folder for folder in folders if folder.cluster_id == cluster_id]
@@ -350,11 +313,9 @@ class Histories:
 
     def lines(self, generation: int | None = None) -> list[list[SnapshotName]]:
         """
-        Group the snapshots so that, within a group, a revision number always means the
-        same state of etcd.
+        Group the snapshots so that a revision means only one state within a group.
 
-        After a restore, revision numbers may repeat. The snapshots of one generation,
-        which is a cluster's life between two restores, always share a group.
+        After a restore, revisions may repeat. A group consists of whole generations.
         """
         groups: list[list[SnapshotName]] = []
         histories = self._candidates(generation) if self.all else []
@@ -376,9 +337,6 @@ class Histories:
     def _candidates(self, generation: int | None) -> list[History]:
         """
         The backups of the clusters that a request to restore may refer to; never empty.
-
-        :param generation: the cluster's generation, a number that each restore raises,
-            if the request names one.
         """
         histories = self.all
         lineages = {history.folder.lineage for history in histories}
@@ -465,8 +423,7 @@ class Histories:
         authentication may have been turned on by the wanted revision or time.
 
         :param wanted: a revision, a time, or None for the newest state.
-        :param generation: selects a cluster by its number, which rises with each
-            restore; None to choose automatically.
+        :param generation: None to choose automatically.
         """
         if wanted is None:
             return self.newest(generation)
@@ -478,10 +435,7 @@ class Histories:
     def at(self, wanted: int | datetime, generation: int | None = None) -> Point:
         """
         Find the backed-up state at a revision or time. Its etcd users and roles come
-        from a snapshot, so they may be older than its keys.
-
-        :param generation: if given, the number of the cluster to search. Each restore
-            makes a cluster with a higher number.
+        from a snapshot, so they may be older.
         """
         if isinstance(wanted, datetime):
             point = self._with_later_backups(self._at_time(wanted, generation))
@@ -528,8 +482,7 @@ class Histories:
 
     def _require_nothing_later(self, point: Point, generation: int | None) -> None:
         """
-        Raise an error if the snapshot store shows signs that a backup newer than
-        ``point`` existed and is missing.
+        Raise an error if the store shows signs of a missing backup after ``point``.
 
         See Note [Part of a store].
         """
@@ -563,8 +516,7 @@ class Histories:
 
         See Note [Part of a store].
 
-        :param generation: the requested generation of the cluster; each restore begins
-            a new one. If None, a later generation without a snapshot also causes a
+        :param generation: if None, a later generation without a snapshot also causes a
             warning.
         """
         catalogue = self._contents.catalogue
@@ -592,8 +544,7 @@ class Histories:
 
     def _without_snapshots(self) -> list[History]:
         """
-        The clusters that have written a status file (heartbeat) to the store but no
-        snapshot, newest first.
+        The clusters that have a heartbeat but no snapshot, newest first.
 
         Only those that are newer than every cluster with a snapshot count.
         """
@@ -605,10 +556,7 @@ class Histories:
         return [self.of(folder) for folder in sorted(later, reverse=True)[:MAX_WATCHED]]
 
     def _last_restore(self, folder: ClusterFolder) -> RestoreProposal | None:
-        """
-        The record of the latest restore from a snapshot among the restores that
-        followed the cluster in ``folder``; None if there is none.
-        """
+        """The claim of the latest restore from a backup after ``folder``, if any."""
         for restore in self._restores_after(folder):
             if isinstance(restore.source, SnapshotSource):
                 return restore
@@ -661,10 +609,6 @@ class Histories:
         """
         The backups of the only cluster that had a revision; None if none is known.
 
-        Each restore makes a new generation of a cluster, so a revision may occur in
-        several.
-
-        :param generation: the generation to look in, if one was chosen.
         :param own_has_it: whether the running cluster has the revision in etcd's
             history.
         :raises NotRestorable: several generations had that revision.
@@ -686,11 +630,9 @@ class Histories:
 
     def _nearest(self, revision: int, generation: int | None) -> History:
         """
-        The backups of the cluster that had a revision or, if none had it, of the
-        cluster that came closest, which gives the most helpful error message.
+        The backups of the cluster that had a revision, or else came closest to it.
 
-        :param generation: if given, only clusters with this number are considered. The
-            number rises with each restore.
+        The closest cluster gives the most helpful error message.
         """
 
         def distance(history: History) -> int:
@@ -702,11 +644,8 @@ class Histories:
 
     def containing(self, revision: int, generation: int | None) -> SnapshotName | None:
         """
-        The first snapshot at or after a revision, which has that revision unless it was
-        compacted; None if there is no such snapshot.
-
-        :param generation: the number of the cluster to search, if given. Each restore
-            makes a cluster with a higher number.
+        The first snapshot at or after a revision, if any. It has that revision unless
+        it was compacted.
         """
         owner = self.require_one(revision, generation)
         histories = [owner] if owner else self._candidates(generation)
@@ -716,12 +655,7 @@ class Histories:
         return min(later, key=lambda name: name.revision, default=None)
 
     def _at_time(self, moment: datetime, generation: int | None) -> Point:
-        """
-        The last backed-up state that a cluster provably had reached by a time.
-
-        :param generation: if given, the number of the cluster to search. Each restore
-            makes a cluster with a higher number.
-        """
+        """The last backed-up state that a cluster provably had reached by a time."""
         histories = self._candidates(generation)
         for index, history in reversed(list(enumerate(histories))):
             point = history.at_time(moment)
@@ -769,8 +703,8 @@ class Histories:
 
 def _continues(folder: ClusterFolder, own: ClusterFolder, only: int | None) -> bool:
     """
-    Whether the backup folder ``folder`` is ``own``, or belongs to a later generation of
-    the same cluster. Each restore begins a new generation.
+    Whether the backup folder ``folder`` is ``own``, or holds a later generation of the
+    same cluster.
 
     :param only: the generation that was asked for; later ones count only if it is None.
     """
@@ -780,12 +714,10 @@ def _continues(folder: ClusterFolder, own: ClusterFolder, only: int | None) -> b
 
 def _is_as_noted(history: History, note: object) -> bool:
     """
-    Whether an old cluster has written nothing to the snapshot store since its successor
-    noted how far it had got.
+    Whether a cluster has stored nothing since its successor noted how far it had got.
 
-    :param history: the old cluster's backups.
-    :param note: an entry of `Histories.follows`: the id of the old cluster's last sign
-        of life in the store, and its last revision.
+    :param note: an entry of `Histories.follows`: the id of the last heartbeat, and the
+        last revision.
     """
     match note:
         case [beat, int(revision)]:

@@ -57,28 +57,23 @@ _MAX_MANIFESTS_TRIED = 32
 """The maximum number of a cluster's manifests read to find an undamaged snapshot."""
 
 _OBJECTS_BEFORE_JUMP = 16
-"""
-The number of earlier objects of a continuous backup that are searched for the point
-where its timestamps jumped.
-"""
+"""How many change log objects are searched for the start of a clock's jump."""
 
 
 @frozen(kw_only=True)
 class Point:
     """
-    A state that can be restored: a snapshot, plus the changes that were backed up after
-    it, up to a revision.
+    A state that can be restored: a snapshot, and the change log up to a revision.
 
     :param newest: the last revision that the store has of this cluster.
     :param reached_at: when the cluster had this revision; None if that is not known.
-    :param following: if a time was requested, the next later revision that has a
-        timestamp; None if ``was_idle``.
+    :param following: if a time was requested, the next mark with a later revision; None
+        if ``was_idle``.
     :param was_idle: whether this revision is known to have lasted until the requested
         time.
     :param held_at: the time up to which this state has all writes, if that is before
         ``reached_at``.
-    :param is_replaced: whether the store has a later generation of this cluster, as
-        after a restore.
+    :param is_replaced: whether the store has a later generation.
     :param other_users: the next snapshot, if its users or roles differ.
     :param unchecked: an unreadable later snapshot, which may have had authentication.
     :param warning: a message that the cluster kept running after its last backup in
@@ -103,8 +98,8 @@ class Point:
     @property
     def after_hole(self) -> Mark | None:
         """
-        The next revision with a known time after this restore point, if the two are so
-        far apart in time that the changes between them cannot be dated; otherwise None.
+        The next mark, if it is so much later that the changes in between cannot be
+        dated.
         """
         mark = self.following
         reached_at = self.reached_at
@@ -138,10 +133,7 @@ class History:
 
     @property
     def heartbeat(self) -> ClusterHeartbeat | None:
-        """
-        The cluster's heartbeat: the status object that it keeps rewriting in the
-        snapshot store. None if none was found. Its signature is not checked.
-        """
+        """The cluster's heartbeat, if one was found. Its signature is not checked."""
         return self._contents.heartbeats[self.folder]
 
     @property
@@ -167,10 +159,7 @@ class History:
         return max(in_heartbeat, name.revision if name else 0, log.last if log else 0)
 
     def _logged_revision(self) -> int:
-        """
-        The last revision that continuous backup has stored, according to the heartbeat
-        file that the cluster keeps in the store; 0 if it is not known.
-        """
+        """The change log's last revision according to the heartbeat; 0 if unknown."""
         heartbeat = self.heartbeat
         return heartbeat.logged if heartbeat and heartbeat.logged else 0
 
@@ -187,19 +176,13 @@ class History:
         return [name.taken_at for name in names if name.folder == self.folder]
 
     def logged_times(self) -> list[datetime]:
-        """
-        The end time of each of this cluster's change log files in the listing of the
-        snapshot store.
-        """
+        """The end times of this cluster's listed change log objects."""
         names = (part.name for part in self._contents.catalogue.log)
         return [name.ended_at for name in names if name.folder == self.folder]
 
     @property
     def last_object(self) -> LogName | None:
-        """
-        The name of the last file of changes that were backed up after the last
-        snapshot; None if there is none.
-        """
+        """The last object of the change log, if it is newer than the last snapshot."""
         return max((part.name for part in self._end_of_log()), default=None)
 
     def _end_of_log(self) -> Sequence[LogObject]:
@@ -212,8 +195,7 @@ class History:
         """
         This cluster's snapshot with the latest data; None if it has no snapshot.
 
-        :raises NotListed: the cluster's heartbeat file in the store names a newer
-            snapshot, which the store does not list.
+        :raises NotListed: the heartbeat names a newer snapshot than the store lists.
         """
         listed = self.last_listed
         heartbeat = self.heartbeat
@@ -234,8 +216,7 @@ class History:
 
     def newest(self) -> Point:
         """
-        The newest state that the backups can restore: the newest snapshot, plus the
-        changes that were stored after it.
+        The newest restorable state: the newest snapshot and the change log after it.
 
         :raises NotRestorable: there is no snapshot, or later changes are known to be
             missing from the store.
@@ -265,9 +246,8 @@ class History:
 
     def _best_beside(self, base: SnapshotName) -> Point:
         """
-        The latest state that can be restored from the snapshot ``base`` and the changes
-        backed up after it. A snapshot taken concurrently is used instead if it has a
-        higher revision.
+        The latest state that can be restored from ``base``, or from a snapshot taken
+        concurrently if that has a higher revision.
         """
         point = self._continued(base, self._end_of_log())
         for name in self._snapshots_after(self.manifest(base).previous):
@@ -445,7 +425,7 @@ class History:
         See Note [Times are bounds], and `e2d.archive.clock_steps`.
 
         :raises NotRestorable: the revision at that time is known, but lies in a gap of
-            the backed-up changes; or the timestamps around it contradict each other.
+            the change log; or the timestamps around it contradict each other.
         """
         marks, loose, names = self._marks(moment)
         log = [self._contents.marks[name] for name in names]
@@ -495,8 +475,7 @@ class History:
 
     def _marks(self, moment: datetime) -> tuple[list[Mark], set[Mark], list[LogName]]:
         """
-        Collect the timestamped revisions around a time, from snapshots and the
-        backed-up change log.
+        Collect the marks around a time, from snapshots and the change log.
 
         :return: all of them; those whose revision may have been read long before their
             timestamp; and the names of the change log objects that were read.
@@ -546,10 +525,10 @@ class History:
         self, log: set[LogObject], moment: datetime, start: int
     ) -> list[LogName]:
         """
-        The files of the change log that hold the changes around ``moment``.
+        The change log objects around ``moment``.
 
-        A damaged file is left out only if other files hold all its revisions after
-        ``start``. Those files are then used instead.
+        A damaged object is replaced by others only if they hold all its revisions after
+        ``start``.
         """
         for name in self._damaged(_objects_around(log, moment)):
             after = max(start, name.first - 1)
@@ -709,10 +688,7 @@ def first_base(
 
 
 def mark_of(name: SnapshotName) -> Mark:
-    """
-    Take the revision from a snapshot's name, together with the time by which etcd had
-    reached that revision.
-    """
+    """The revision in a snapshot's name, with the time by which it was reached."""
     return Mark(name.taken_at, name.taken_at + _SECOND, name.revision)
 
 
@@ -730,8 +706,8 @@ def _around(snapshots: Sequence[SnapshotName], revision: int) -> Sequence[Snapsh
 
 def _objects_around(log: Iterable[LogObject], moment: datetime) -> list[LogName]:
     """
-    Choose the files of backed-up changes that must be read to find etcd's revision at a
-    time: those written around that time, or around a jump of the wall clock.
+    The objects needed to find the revision at a time: those around that time, or around
+    a step of the clock.
     """
     names = [part.name for span in spans_of(log) for part in span]
     ends = list(map(_end_of, names))

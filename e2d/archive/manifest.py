@@ -121,10 +121,7 @@ def _signature(document: Mapping[str, object], key: bytes) -> str:
 FORMAT = 1
 
 MAX_MANIFEST_BYTES = 64 * 1024
-"""
-The maximum size of a manifest, the JSON file that describes a snapshot. A usual one has
-about 1000 bytes.
-"""
+"""The maximum size of a manifest. A usual one has about 1000 bytes."""
 
 _MAX_NUMBER = (1 << 63) - 1
 """The largest number in a manifest: etcd's revisions are signed 64-bit integers."""
@@ -165,7 +162,7 @@ class Replacement:
 @frozen(kw_only=True)
 class Manifest:
     """
-    The description of one backup, which is stored as JSON beside its snapshot.
+    The description of one backup.
 
     :param name: the name of the backup's files without their suffix. It is signed, so
         the manifest can't be used for another backup.
@@ -183,12 +180,12 @@ class Manifest:
     :param stored_bytes: the size of the stored snapshot, after compression and
         encryption.
     :param stored_sha256: the SHA-256 of the stored snapshot, in hexadecimal.
-    :param previous: the short name (version) of the backup before this one; None if
-        this is the first.
-    :param keys: the snapshot's encryption key, wrapped once for each key or passphrase
-        that may decrypt it; empty if the snapshot is not encrypted.
+    :param previous: the version of the backup before this one; None if this is the
+        first.
+    :param keys: the data key, wrapped once for each recipient; empty if the snapshot is
+        not encrypted.
     :param key_hash: the ``HashKV`` of the member that sent the snapshot; None unless
-        the snapshot was taken for a test restore.
+        the snapshot was taken for a drill.
     :param verified_at: when the backup last passed a drill of e2d 1.2 or older; None if
         it never did.
     :param replacement: the size, hash and keys after a re-encryption. They apply if the
@@ -218,10 +215,7 @@ class Manifest:
 
     @property
     def verified(self) -> str:
-        """
-        The backup's level of verification: ``uploaded``, or ``drilled`` after a trial
-        restore.
-        """
+        """The level of verification: ``uploaded``, or ``drilled`` after a drill."""
         return "uploaded" if self.verified_at is None else _DRILLED
 
     def settled(self, stored_keys: tuple[WrappedKey, ...]) -> Manifest:
@@ -369,17 +363,13 @@ def _check_origin(
 HEARTBEAT_FORMAT = 1
 
 HEARTBEAT_NAME = "head.json"
-"""
-The name of the object in a cluster's backup folder that the cluster rewrites to show
-that it is alive.
-"""
+"""The name of the heartbeat in a cluster's folder."""
 
 
 @frozen(kw_only=True)
 class ClusterHeartbeat:
     """
-    The document that a cluster regularly writes to the snapshot store to show it has
-    quorum.
+    The content of a heartbeat.
 
     :param folder: where the cluster's snapshots are. It is signed, so the heartbeat
         can't be used for another cluster.
@@ -392,8 +382,8 @@ class ClusterHeartbeat:
     :param interval: seconds between two heartbeats; None if it does not say.
     :param snapshot: the name of the newest complete backup in this folder, without its
         suffix; None if there is none, or the heartbeat does not say.
-    :param logged: a revision that the snapshots and the changes backed up after them
-        reach; None if the heartbeat does not say.
+    :param logged: a revision that the snapshots and the change log reach together; None
+        if the heartbeat does not say.
     :param instances: the instance ids of those members that have one.
     :param scopes: the scope of each instance id, such as its account and region, where
         it is known.
@@ -403,8 +393,8 @@ class ClusterHeartbeat:
     :param recorded_at: the revision at which etcd recorded the last snapshot.
     :param auth_was_on: the last auth revision at which authentication is known to have
         been on, as in `Manifest`.
-    :param follows: for the folder of each predecessor of this cluster, its ``beat`` and
-        last revision at this cluster's first heartbeat; None if that is not known.
+    :param follows: for each earlier generation's folder, its ``beat`` and last revision
+        at this cluster's first heartbeat; None if that is not known.
     :param address: the writer's configured peer address; None if it does not say.
     :param is_shared: whether a second cluster has found this one in its folder.
     """
@@ -430,26 +420,17 @@ class ClusterHeartbeat:
     is_shared: bool = False
 
     def is_of_term(self, raft_term: int) -> bool:
-        """
-        Whether the cluster wrote this sign of life to the snapshot store during the
-        given Raft term. Also true if it records no term.
-        """
+        """Whether this heartbeat was written in that Raft term, or records no term."""
         return self.raft_term in (0, raft_term)
 
 
 def heartbeat_path(folder: ClusterFolder) -> str:
-    """
-    The name in the snapshot store of a cluster's heartbeat: the object that it keeps
-    rewriting to show that it is alive.
-    """
+    """The name of a cluster's heartbeat in the store."""
     return f"{folder}/{HEARTBEAT_NAME}"
 
 
 def encode_heartbeat(heartbeat: ClusterHeartbeat, signing_key: bytes | None) -> bytes:
-    """
-    Encode as JSON the heartbeat that a cluster regularly writes to the snapshot store
-    to show that it has quorum. It is signed if a key is given.
-    """
+    """Encode a cluster's heartbeat as JSON, signed if a key is given."""
     voters = [member for member in heartbeat.members if member.role is EtcdRole.VOTER]
     instances = {
         member_id: instance_fields(instance_id, heartbeat.scopes)
@@ -490,8 +471,7 @@ def decode_heartbeat(
     content: bytes, folder: ClusterFolder, signing_keys: Sequence[bytes]
 ) -> ClusterHeartbeat:
     """
-    Decode a cluster's status file (heartbeat) from the backup store, and check its
-    signature.
+    Decode a heartbeat and check its signature.
 
     :param folder: the folder that it was read from.
     :param signing_keys: see `decode_manifest`.

@@ -42,12 +42,7 @@ __all__ = [
 
 FOUNDING_CLAIM = re.compile(r"founding-(?P<number>[0-9]{6})\.json")
 RESTORE_CLAIM = re.compile(r"(?P<lineage>[0-9a-f]{16})/(?P<generation>[0-9]{6})\.json")
-"""
-Matches the name of the file that a restore creates in the snapshot store, so that no
-competing restore makes the same successor (generation) of a cluster.
-
-See `e2d.snapshots.reading.claims`.
-"""
+"""Matches the name of a restore's claim. See `e2d.snapshots.reading.claims`."""
 
 
 _DIGIT = "0123456789"
@@ -63,15 +58,13 @@ restore or bootstrap.
 
 def skippable_prefix(name: str) -> str | None:
     """
-    Find the shortest prefix of an object's name under which a search of the snapshot
-    store for clusters need not list further objects.
+    The shortest prefix of an object's name that a search for clusters can skip.
 
-    No other cluster's objects have that prefix, nor does any record of a restore or
-    bootstrap.
+    No other cluster's objects have that prefix, nor does any claim.
 
     :return: the cluster's folder with its slash, or a prefix that e2d never uses. None
-        if nothing can be skipped: the name is that of such a record, or is itself a
-        prefix of a name that e2d may use.
+        if nothing can be skipped: the name is that of a claim, or is itself a prefix of
+        a name that e2d may use.
     """
     in_folder = _matching(name, _FOLDER_LETTERS)
     if in_folder == len(_FOLDER_LETTERS):

@@ -125,10 +125,7 @@ class SnapshotPacker:
     _stored_hash: hashlib._Hash = field(factory=hashlib.sha256, init=False)
 
     def update(self, data: bytes) -> bytes:
-        """
-        Add the snapshot's next piece to the checksum, apply any compression and
-        encryption, and return the bytes to store.
-        """
+        """Hash the next piece, and return it compressed and encrypted as needed."""
         self.snapshot_bytes += len(data)
         self._checksum.update(data)
         self._finder.update(data)

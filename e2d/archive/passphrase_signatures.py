@@ -27,11 +27,10 @@ _ADDED_LATER = {
     "verified_at",
 }
 """
-The fields of a snapshot's manifest that are left out when it is signed with a
-passphrase.
+The fields of a manifest that the passphrase's signature does not cover.
 
-``verified`` and ``verified_at`` are added after a test restore, perhaps by a node that
-lacks the passphrase or runs an older e2d.
+``verified`` and ``verified_at`` are added after a drill, perhaps by a node that lacks
+the passphrase or runs an older e2d.
 """
 
 
@@ -58,7 +57,7 @@ def is_signed_by_passphrase(
     passphrases: Sequence[Passphrase],
 ) -> bool:
     """
-    Whether one of the passphrases has signed a backup's metadata document.
+    Whether one of the passphrases has signed a backup's manifest or header.
 
     :param wrapped: the encrypted copies of the backup's data key.
     :raises ArchiveError: a passphrase decrypts the data key, but the signature does not

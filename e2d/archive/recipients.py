@@ -224,10 +224,7 @@ class Secret:
 
     @property
     def name(self) -> str:
-        """
-        A name for this encryption key that is safe to show in messages, since it is
-        derived from the key by a one-way function.
-        """
+        """The secret's name in messages, derived from it by a one-way function."""
         return f"secret {self._derived(b' name')[:_ID_BYTES].hex()}"
 
     def wrap(self, key: bytes) -> WrappedKey:

@@ -1,7 +1,4 @@
-"""
-The errors for a requested revision or time that the backups cannot restore. They
-suggest what can be restored instead.
-"""
+"""The errors for a state that the backups cannot restore, with alternatives to it."""
 
 from __future__ import annotations
 
@@ -41,10 +38,7 @@ class Alternative:
 
     @property
     def offer(self) -> RestoreOffer:
-        """
-        Describe this backed-up state as a suggestion to the operator, with the ``e2d
-        snapshot restore`` arguments that select it.
-        """
+        """The suggestion to restore this state, with the arguments that select it."""
         return RestoreOffer(f"for {self.what}", tuple(self.arguments))
 
 
@@ -83,8 +77,7 @@ class LogBroken(NotRestorable):
 
 class Incomplete(NotRestorable):
     """
-    A restore is refused because there are signs that the newest backup is missing from
-    the snapshot store.
+    The store shows signs that its newest backup is missing.
 
     :param name: the name of that backup, or the known prefix of the name.
     """

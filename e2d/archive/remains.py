@@ -56,11 +56,9 @@ class Remains:
     The methods raise `e2d.archive.contents.Unread` if they need something that has not
     been read from the store yet.
 
-    :param generation: the latest generation of the cluster that may be suggested. Each
-        restore begins a new generation.
+    :param generation: the latest generation that may be suggested.
     :param until: the last revision of that generation that may be suggested.
-    :param damaged: the short name (version) of a snapshot that has failed its content
-        check.
+    :param damaged: the version of a snapshot that has failed its content check.
     """
 
     _contents: Contents
@@ -125,10 +123,7 @@ class Remains:
                 yield history.manifest(name).revision, name
 
     def _readable(self, point: Point) -> Point:
-        """
-        Return the restore point, with a lower revision if the last file of backed-up
-        changes that it needs is damaged, so that the restore ends before the damage.
-        """
+        """Move a point back to before any damage in its last change log object."""
         folder = point.base.folder
         first = History(folder, self._contents).manifest(point.base).revision
         log = self._contents.logs[LogPart(folder, first, point.revision)]

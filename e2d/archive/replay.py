@@ -57,10 +57,7 @@ _LEASE_ID = struct.Struct(">q")
 
 
 class OtherHistory(ArchiveError):
-    """
-    A batch of backed-up changes cannot be applied, because it and the database have
-    different data at the same revision.
-    """
+    """A change log segment is from another history than the data it should continue."""
 
     def __init__(self, revision: int) -> None:
         super().__init__(
@@ -86,10 +83,7 @@ class _Fingerprints:
     _kept: dict[bytes, bytes | None] = field(factory=dict, init=False)
 
     def add(self, changes: Sequence[Change]) -> None:
-        """
-        Process more of etcd's changes, to update the hashes of the last put in the
-        tracked revision. Changes of other revisions are ignored.
-        """
+        """Update the hashes from more changes. Those of other revisions are ignored."""
         own = (change for change in changes if change.revision == self._revision)
         for change in own:
             if change.is_delete and not self._kept:
@@ -101,18 +95,14 @@ class _Fingerprints:
 
     @property
     def compacted(self) -> bytes | None:
-        """
-        The hash of this revision's last put, counting only the puts that remain after
-        etcd compacts at this revision; None if no put remains.
-        """
+        """The hash of the last put that survives a compaction here, if any."""
         return next(reversed(self._kept.values()), None)
 
 
 @define(eq=False)
 class Replay:
     """
-    Applies backed-up puts and deletes to a snapshot's database. They come in batches,
-    called segments, whose revisions may overlap.
+    Applies change log segments to a snapshot's database. Segments may overlap.
 
     :param file: the database; None to only check the segments.
     :param target: the revision at which to stop.
@@ -160,8 +150,7 @@ class Replay:
 
         Call this if `may_lack_put` is true.
 
-        :param parts: the records of a piece of the change log that includes the
-            database's revision.
+        :param parts: the records of a segment that includes the database's revision.
         """
         fingerprints = _Fingerprints(self.revision)
         for part in parts:
@@ -178,8 +167,7 @@ class Replay:
 
     def apply(self, segment: Segment, data_key: bytes | None) -> None:
         """
-        Apply one batch of backed-up changes to the snapshot's database, skipping the
-        revisions that it has already. Check `needs` first.
+        Apply a segment's new revisions to the database. Check `needs` first.
 
         After any error the database cannot be used, unless `may_lack_put` is true.
 

@@ -101,8 +101,8 @@ def needed_by_log(
     revisions: Mapping[SnapshotName, int],
 ) -> set[SnapshotName]:
     """
-    The snapshots onto which the backed-up changes in ``log`` would be replayed. They
-    are kept despite the retention policy. See `first_base`.
+    The snapshots onto which ``log`` would be replayed. They are kept despite the
+    retention policy. See `first_base`.
 
     :param snapshots: the cluster's snapshots, the oldest first.
     :param revisions: each snapshot's revision according to its manifest.
@@ -119,13 +119,12 @@ def needed_by_log(
 
 def logged_hours(log: Iterable[LogObject]) -> list[LogName]:
     """
-    Group the change log's files by hour, and return the name of the first file of each
-    hour, in the order of revisions.
+    The first change log object of each hour, in the order of revisions.
 
     Only hours with changes count towards the retention period, so nothing expires
-    through downtime. All files between an hour's first and last file belong to that
-    hour, whatever their timestamps. So files among them that were dated by a wrong
-    clock add no hours, and expire with their neighbours.
+    through downtime. All objects between an hour's first and last belong to that hour,
+    whatever their timestamps. So those among them that were dated by a wrong clock add
+    no hours, and expire with their neighbours.
     """
     names = sorted(part.name for part in log)
     hours = [hour_of(name.ended_at) for name in names]
@@ -151,14 +150,12 @@ def expired_revision(
     log: Sequence[LogObject], snapshots: Iterable[SnapshotName], oldest_kept: LogName
 ) -> int:
     """
-    The revision up to which the changes backed up between snapshots may be removed; 0
-    if none may.
+    The revision up to which the change log may be removed; 0 if none may.
 
     It is the revision of the last snapshot before the hour in which ``oldest_kept``
     ends.
 
-    :param log: the files that hold the changes.
-    :param oldest_kept: the oldest of those files that must be kept.
+    :param oldest_kept: the oldest object of the log that must be kept.
     """
     first = min(part.name.first for part in log if part.name >= oldest_kept)
     horizon = oldest_kept.ended_at.replace(minute=0, second=0)

@@ -46,10 +46,7 @@ def key_in(row: bytes) -> bytes:
 
 
 def numbers_in(row: bytes) -> bytes:
-    """
-    Extract from etcd's protobuf ``KeyValue`` the bytes that hold its revisions and its
-    version, without decoding them.
-    """
+    """The bytes of a protobuf ``KeyValue`` that encode its revisions and version."""
     size, at = read_varint(row, 1) if row else (0, 0)
     return _numbers(row, at + size)
 

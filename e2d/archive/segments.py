@@ -70,11 +70,9 @@ While the change log is being written, it records a `Mark` every second.
 
 MAX_SEGMENT_BYTES = 1 << 36
 """
-The maximum size of one batch (segment) of backed-up etcd changes, which is as much as
-AES-GCM can encrypt.
+The maximum size of a segment, which is as much as AES-GCM can encrypt.
 
-The limit is so high because a revision is never split across segments, and one revision
-may delete all keys.
+A revision is never split across segments, and may delete all keys.
 """
 
 MAX_RECORD_BYTES = 256 * 1024 * 1024
@@ -85,10 +83,7 @@ etcd accepts 1.5 MiB by default, and advises against more than 10.
 """
 
 HELD_BYTES = 8 * 1024 * 1024
-"""
-The maximum size of a backed-up batch of changes (a segment's payload) that is read into
-memory. Larger ones are streamed.
-"""
+"""The size of the largest segment payload held in memory. Larger ones are streamed."""
 
 PIECE_BYTES = 256 * 1024
 
@@ -119,8 +114,7 @@ class Mark:
 @frozen(kw_only=True)
 class Position:
     """
-    A revision in the backup change log at which one batch of changes (segment) ends and
-    the next begins.
+    A position in the change log, at which one segment ends and the next begins.
 
     :param hash: the `public_hash` of the revision's last put; None if the position
         comes from a snapshot.
@@ -135,15 +129,13 @@ class Position:
 @frozen(kw_only=True)
 class Header:
     """
-    The header of a segment, which is one batch of backed-up puts and deletes in the
-    change log. The header is not encrypted.
+    A segment's header, which is not encrypted.
 
     :param start: where the change log ended before; the segment has the revisions after
         it.
     :param end: where the change log ends with this segment.
     :param records_bytes: the size of the segment's records before they were compressed.
-    :param keys: the key that encrypts the records, itself encrypted for each recipient;
-        empty if the records are not encrypted.
+    :param keys: the data key, wrapped for each recipient; empty without encryption.
     """
 
     folder: ClusterFolder
@@ -156,8 +148,7 @@ class Header:
 @frozen
 class Records:
     """
-    A batch of puts, deletes and leases from one segment of the change log, the
-    continuous backup of etcd's writes.
+    A batch of puts, deletes and leases from one segment.
 
     :param leases: TTLs in seconds, by lease ID. A lease comes before the puts that use
         it.
@@ -172,8 +163,7 @@ class Records:
 @frozen
 class Payload:
     """
-    The body of a segment (a batch of backed-up puts and deletes) as it is stored:
-    compressed, and perhaps encrypted.
+    The body of a segment as it is stored: compressed, and perhaps encrypted.
 
     :param pieces: the body's bytes. A body larger than `HELD_BYTES` is streamed: it can
         be read only once, and before the next segment is read. If it is damaged,
@@ -188,8 +178,7 @@ class Payload:
 @frozen
 class Segment:
     """
-    One stored piece of the change log: a header, and all of etcd's changes in a range
-    of revisions.
+    A stored segment: a header, and all changes in a range of revisions.
 
     :param head: the raw bytes before the payload; empty unless the segment was read
         from the store.
@@ -205,8 +194,7 @@ class Segment:
         self, signing_key: bytes | None, passphrase: Passphrase | None = None
     ) -> Iterator[bytes]:
         """
-        Yield this batch of backed-up changes as bytes for the snapshot store: the
-        header with any signatures, then the payload.
+        Yield the bytes to store: the header with any signatures, then the payload.
 
         See Note [The format of a segment].
         """
@@ -226,18 +214,14 @@ class Segment:
         yield from self.payload.pieces
 
     def with_keys(self, keys: Sequence[WrappedKey]) -> Segment:
-        """
-        A copy of this batch of backed-up changes that other keys can decrypt. ``keys``
-        replaces the encrypted copies of the data key in its header.
-        """
+        """A copy of this segment, with its data key wrapped for other recipients."""
         return Segment(evolve(self.header, keys=tuple(keys)), self.payload)
 
     def open(
         self, data_key: bytes | None, zstd: zstandard.ZstdDecompressor | None = None
     ) -> Iterator[Records]:
         """
-        Decrypt and decode the puts, deletes and other records in this piece (segment)
-        of the change log, and yield them in batches.
+        Decrypt and decode this change log segment's records, in batches.
 
         No batch can be trusted until the last has been read without an error.
 
@@ -259,13 +243,7 @@ class Segment:
 
 @frozen
 class DataKey:
-    """
-    A symmetric key that encrypts many pieces of the change log, the continuous backup
-    of etcd's writes.
-
-    :param wrapped: this key, encrypted once for each key or passphrase that may decrypt
-        the backups.
-    """
+    """A symmetric key for many segments, with a wrapped copy for each recipient."""
 
     key: bytes = field(repr=False)
     wrapped: tuple[WrappedKey, ...]
@@ -310,12 +288,7 @@ class SegmentWriter:
         self._seal(self._packer.compress(records))
 
     def finish(self, folder: ClusterFolder, start: Position, end: Position) -> Segment:
-        """
-        Finish compressing this batch of etcd's changes, and return it as one segment of
-        the backed-up change log. The segment can be encoded only once.
-
-        :param folder: the cluster's folder in the snapshot store.
-        """
+        """Finish compressing, and return the segment. It can be encoded only once."""
         self._seal(self._packer.flush())
         if self._cipher is not None:
             self._write(self._cipher.finalize() + self._cipher.tag)
@@ -343,8 +316,8 @@ def fingerprint(changes: Sequence[Change], revision: int) -> bytes | None:
     """
     The SHA-256 of a revision's last put; None if the changes have no such put.
 
-    A restore uses it to check that each part of the change log continues the data
-    before it. See Note [The chain].
+    A restore uses it to check that each segment continues the data before it. See
+    Note [The chain].
     """
     row = _last_put(changes, revision)
     return None if row is None else hashlib.sha256(row).digest()
@@ -373,8 +346,7 @@ def read_segments(
     source: Iterator[bytes], trust: Callable[[Header, Mapping[str, object]], None]
 ) -> Iterator[Segment]:
     """
-    Parse a backup file of etcd's changes, and yield its segments. Each holds some whole
-    revisions, and is checked against the size and checksum in its header.
+    Yield an object's segments, each checked against its header's size and checksum.
 
     See `Payload` for how large segments are read.
 

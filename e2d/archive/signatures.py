@@ -2,14 +2,13 @@
 Signatures that authorize a restore to replace clusters, made with a key that decrypts
 their backups.
 
-A restore writes a record to the snapshot store, its claim, which tells the old members
-to stop. The HMAC on the claim needs a secret that old and new nodes share. After the
-loss of the CA's key there is no such secret, but the old nodes know the keys for which
-they encrypted their backups.
+A restore's claim tells the old members to stop. The HMAC on the claim needs a secret
+that old and new nodes share. After the loss of the CA's key there is no such secret,
+but the old nodes know the keys for which they encrypted their backups.
 
 Only the ids of the replaced clusters are signed. A command can do that before the
-restore begins, so the daemon never sees the operator's spare (escrow) key. A signature
-that is copied into another claim stops the same clusters, and no other.
+restore begins, so the daemon never sees the operator's escrow key. A signature that is
+copied into another claim stops the same clusters, and no other.
 """
 
 from __future__ import annotations
@@ -31,10 +30,7 @@ It is more than a node has keys. With RSA-4096 they take 12 kB.
 def sign_replacement(
     replaced: Iterable[ClusterID], keys: Sequence[Key]
 ) -> list[dict[str, str]]:
-    """
-    Authorize a restore to replace the given clusters, by signing their IDs with each
-    key that can sign. Return the signatures as JSON objects.
-    """
+    """Sign the replaced clusters' IDs with each key that can sign; return JSON."""
     message = _message(replaced)
     return [
         {"key": key.name, "signature": b64encode(signature).decode("ascii")}

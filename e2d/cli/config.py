@@ -162,8 +162,7 @@ def schema(*, as_json: bool) -> None:  # noqa: ARG001 - it is JSON either way
 
 def file_or_packaged(path: str | None) -> str | None:
     """
-    Return ``path``, or else the path of the configuration file of e2d's installed
-    system service; None if there is neither.
+    The given configuration file, or else that of the packaged service, if any.
 
     Only commands that destroy nothing may fall back on the service's file.
     """

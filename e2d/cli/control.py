@@ -147,8 +147,8 @@ def judge_restart(status: Status, *, starts: int, turns: int) -> Status | Pendin
     again, else `Pending`.
 
     :param starts: how often etcd had been started before it was stopped.
-    :param turns: how often the daemon's control loop had run when etcd was stopped. A
-        halt in that run or the next is ignored, as it may have been decided before the
+    :param turns: how many turns the control loop had made when etcd was stopped. A halt
+        in that turn or the next is ignored, as it may have been decided before the
         stop.
     :raises click.ClickException: the restart has failed.
     """

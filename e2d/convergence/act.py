@@ -143,10 +143,7 @@ class StepRunner:
         return 0 if self._recovery is None else self._recovery.restores
 
     def begin_turn(self) -> None:
-        """
-        Record when an iteration of the control loop begins, so that a membership change
-        can be refused if it was decided too long ago.
-        """
+        """Record when a turn begins, so that a stale membership change is refused."""
         self._changer.begin_turn()
 
     async def perform(self, plan: Plan) -> str:
@@ -166,14 +163,14 @@ class StepRunner:
 
     async def adopt(self) -> bool:
         """
-        Take over an etcd that an earlier e2d left running here, if there is one.
+        Adopt an etcd that an earlier e2d left running here, if there is one.
 
         This is done even if the data directory is `Unreadable`: the process is
         recognised without the data, and its cluster needs a member that runs. Left
         alone, the process would be unsupervised, and would outlive e2d.
 
         :return: whether e2d has looked for such an etcd. If False, call this again in
-            the next run of the control loop.
+            the next turn.
         """
         if not isinstance(self._server.state(), Absent):
             return True  # e2d has started one since
@@ -409,8 +406,7 @@ def _with_current_name(
     proposal: BootstrapProposal, step: StartCluster
 ) -> BootstrapProposal:
     """
-    Put this node's current name and peer URL into the member list proposed for a new
-    cluster, if it is the only member.
+    Update a one-member bootstrap proposal to this node's current name and peer URL.
 
     Both may change until etcd first writes data: no write was acknowledged, and no
     other node knows them.

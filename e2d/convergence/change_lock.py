@@ -26,7 +26,7 @@ from e2d.model import LeaseID, NodeID
 
 class ChangeLock:
     """
-    One use of the lock in etcd that serializes membership changes and restarts.
+    One use of the membership lock, for a membership change or a restart.
 
     The methods that take ``expected`` and ``writes`` add these conditions and writes to
     their etcd transaction. They return whether the transaction succeeded, or raise
@@ -52,14 +52,7 @@ class ChangeLock:
     async def take_or_renew(
         self, seconds: int, expected: Sequence[Compare], writes: Sequence[Put]
     ) -> bool:
-        """
-        Take the lock in etcd that allows one membership change or restart at a time, if
-        it is free or held by an earlier attempt of this node. Return whether it was
-        taken.
-
-        :param expected: further conditions of the transaction that takes the lock.
-        :param writes: further writes of that transaction.
-        """
+        """Take the lock if it is free, or held by an earlier attempt of this node."""
         free = await self._if_own() or [Compare.holds(CHANGE, None)]
         return await self._take(seconds, [*expected, *free], writes)
 
@@ -92,11 +85,8 @@ class ChangeLock:
         self, expected: Sequence[Compare], writes: Sequence[Put]
     ) -> bool:
         """
-        Apply ``writes`` in an etcd transaction. If this node still holds the lock on
-        membership changes from an earlier action, the transaction also releases it.
-
-        :param expected: the conditions of the transaction.
-        :return: whether the transaction succeeded.
+        Apply ``writes``, and release the lock if this node holds it from an earlier
+        step.
         """
         own = await self._if_own()
         deletion = [Delete(CHANGE)] if own else []

@@ -25,8 +25,7 @@ from e2d.support.jobs import JobRunner
 @define(eq=False, repr=False, kw_only=True)
 class DefragJob:
     """
-    Starts the background job that defragments this node's member, when it is that
-    member's turn.
+    Starts the job that defragments this node's member, when that is next in line.
 
     The control loop does nothing else until the job has ended, and then starts etcd if
     it was stopped.
@@ -68,9 +67,8 @@ class DefragJob:
 
     async def start_on_spare(self, request: DefragRequest) -> None:
         """
-        Start an offline defragmentation of this node's member, a learner that stands by
-        to replace a voter. If that is impossible the job fails, since a learner cannot
-        be defragmented online.
+        Start to defragment this node's spare learner offline. If that is impossible the
+        job fails, since a learner cannot be defragmented online.
         """
         problem = await self._defragmenter.offline_problem()
         if problem is None:

@@ -79,7 +79,7 @@ Each member that an operator had removed leaves a key: a few pages after years.
 @frozen(kw_only=True)
 class Answers:
     """
-    Etcd's answers (status, members, alarms, keys) in one iteration of the control loop.
+    Etcd's answers (status, members, alarms, keys) in one turn.
 
     See `e2d.cluster.observation.Observation` for the fields.
 

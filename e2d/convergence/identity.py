@@ -18,12 +18,10 @@ def first_identity(
     keys: ClusterKeys, cluster_id: ClusterID, lineage: str | None
 ) -> ClusterFolder | None:
     """
-    Infer the cluster's identity, which names its folder of backups, for a node that has
-    none recorded on its disk.
+    Infer the cluster's identity for a node that has none recorded on its disk.
 
-    :param lineage: the ID that a cluster keeps through all restores, as it was when
-        this member was bootstrapped or joined.
-    :return: None if the ID in etcd's lineage key is to be trusted.
+    :param lineage: the lineage with which this member was bootstrapped or joined.
+    :return: None if etcd's lineage key is to be trusted.
     """
     last = keys.snapshot and SnapshotName.parse(keys.snapshot.name)
     if last and last.folder.cluster_id == cluster_id:
@@ -40,10 +38,8 @@ def believed_keys(
     Return e2d's keys from etcd, corrected by ``own``, the cluster identity on this
     node's disk.
 
-    An identity is a permanent id (lineage) and a number that each restore raises
-    (generation). The disk's identity replaces etcd's, unless etcd has the same id with
-    the same or a plausible later number, or has a different id from another node's
-    disk.
+    The disk's identity replaces etcd's, unless etcd has the same lineage with the same
+    or a plausible later generation, or a different lineage from another node's disk.
     """
     in_etcd = (keys.lineage, keys.generation)
     from_a_disk = keys.put_back == encode_put_back(own.cluster_id, keys.lineage)

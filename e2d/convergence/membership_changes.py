@@ -122,18 +122,15 @@ async def or_refuse(call: Awaitable[_T]) -> _T:
 
 
 MAX_COMPARISON_AGE = 1.0
-"""
-The maximum number of seconds between checking the member list and sending a membership
-change.
-"""
+"""The maximum seconds between checking the member list and sending a change to it."""
 
 MAX_DECISION_AGE = 15.0
 """
 The maximum age in seconds of a decision to change etcd's membership. An older one is
 not carried out.
 
-The age counts from the start of the control loop iteration that made the decision. An
-iteration takes less than this even if its queries are answered slowly.
+The age counts from the start of the turn that made the decision. A turn takes less than
+this even if its queries are answered slowly.
 """
 
 SAME_ID_SECONDS = 1.2
@@ -170,10 +167,7 @@ class MembershipChanger:
     _vacated: dict[str, float] = field(factory=dict, init=False)
 
     def begin_turn(self) -> None:
-        """
-        Record when an iteration of the control loop begins, so that stale membership
-        changes can be refused.
-        """
+        """Record when a turn begins, so that a stale membership change is refused."""
         self._looked_at = self._now()
         self._skipped_before = self._skipped_seconds()
 
@@ -210,8 +204,7 @@ class MembershipChanger:
 
     async def record(self, step: RecordCluster) -> None:
         """
-        Write the cluster's target size and lineage (the ID that survives restores) to
-        etcd, unless another node has.
+        Write the cluster's target size and lineage to etcd, unless another node has.
 
         :raises StepRefused: the target size was changed since the decision.
         """
@@ -229,8 +222,8 @@ class MembershipChanger:
 
     async def record_lineage(self, step: RecordLineage) -> None:
         """
-        Write to etcd the lineage and generation, which track the cluster across
-        restores, unless the stored ones have changed since the step was planned.
+        Write to etcd the lineage and generation, unless the stored ones have changed
+        since the step was planned.
         """
         item = await self._client.get(LINEAGE)
         keys = read_keys([(LINEAGE, item.value)] if item else [])
@@ -303,8 +296,8 @@ class MembershipChanger:
         If ``step`` has removed a member, delete e2d's keys about that member, and keep
         its peer URL from being reused at once.
 
-        This runs before the lock on membership changes is released. After a removal
-        without that lock, the keys are deleted later.
+        This runs before the membership lock is released. After a removal without that
+        lock, the keys are deleted later.
         """
         if isinstance(step, RemoveMember):
             if not step.vacated:
@@ -407,8 +400,7 @@ def _records_before(step: MembershipChange) -> list[Put]:
 
 def _unchanged(item: KeyValue | None, size: SizeInForce | None) -> Compare:
     """
-    Check that the cluster's target number of voters has not changed since a step was
-    planned.
+    Check that the target size has not changed since a step was planned.
 
     :param item: the etcd key that holds the target, as just read; None if it is
         missing.

@@ -33,8 +33,7 @@ from e2d.support.loop_state import LoopState
 @define(eq=False, repr=False, kw_only=True)
 class NodeControl:
     """
-    Carries out an operator's commands to pause or resume e2d's automatic actions, and
-    to restart etcd.
+    Carries out an operator's commands to pause, to resume, and to restart etcd.
 
     It only records the pause or stops etcd. The control loop does the rest.
     """
@@ -78,8 +77,8 @@ class NodeControl:
 
     async def restart_etcd(self, by: str) -> Sequence[str]:
         """
-        Reload the configuration, and stop etcd so that the node's control loop starts
-        it again.
+        Reload the configuration, and stop etcd so that the control loop starts it
+        again.
 
         See `IDaemonControl.restart_etcd`.
 

@@ -96,12 +96,12 @@ it was removed. It may be waiting for a cluster that has moved to other addresse
 class Observer:
     """
     Observes this node, its cluster and its gossip ring, and remembers what decisions
-    need of earlier iterations of the control loop.
+    need of earlier turns.
 
     :param wall_clock: the time of day, by which a pause ends.
     :param override: ``overrideName``, which wins over every other name.
     :param fresh_name: the name for a member that never had one.
-    :param nonce: returns n random bytes, for the id of a proposal to create a cluster.
+    :param nonce: returns n random bytes, for the id of a bootstrap proposal.
     :param boot_id: identifies this boot of the machine; None: not known.
     :param ring: None where this node does not gossip.
     :param certificates: the problems of this node's certificates.
@@ -112,10 +112,9 @@ class Observer:
         age.
     :param look_up_after: returns whether ``instances`` were looked up after a given
         time, and requests a lookup if not.
-    :param store_fails: whether the last heartbeat, the cluster's periodic sign of life,
-        could not be written to the snapshot store.
-    :param change_log: the state of this node's continuous backup of etcd's changes.
-    :param jobs: the last background job of each kind.
+    :param store_fails: whether the last heartbeat could not be written.
+    :param change_log: the state of this node's change log.
+    :param jobs: the last job of each kind.
     :param instances: the machines that discovery lists now; None without a provider.
     :param space: the room that etcd has; None where nothing is defragmented.
     :param reported: this node's copy of the state of rolling restarts, if etcd could
@@ -271,8 +270,8 @@ class Observer:
 
     async def _add_history(self, observation: Observation) -> Observation:
         """
-        Add to a new observation of the cluster what depends on the control loop's
-        earlier iterations, such as the peers seen before.
+        Add to a new observation what depends on earlier turns, such as the peers seen
+        before.
         """
         if self._instances is not None:
             listed = self._instances()
@@ -320,9 +319,9 @@ class Observer:
         Check the cluster identity that e2d keeps in etcd's keys against the one on this
         node's disk, and return ``answers`` with those keys corrected.
 
-        The resulting identity is remembered for later iterations of the control loop.
+        The resulting identity is remembered for later turns.
 
-        :param answers: what etcd has answered in this iteration.
+        :param answers: what etcd has answered in this turn.
         :param record: this node's record of restores.
         """
         member = answers.status or self._data_at_start
@@ -540,8 +539,8 @@ class Observer:
 
     async def _had_quorum(self, observation: Observation) -> bool:
         """
-        Whether the creation of a new cluster was called off, but this node's data
-        directory suggests that the cluster has already had quorum.
+        Whether a bootstrap was withdrawn, but this node's data directory suggests that
+        the cluster has already had quorum.
 
         Such a cluster is not abandoned.
         """
@@ -575,8 +574,7 @@ def _should_ask_leader(membership: Membership) -> bool:
     Whether this node should fetch the etcd leader's metrics, to find members from which
     the leader receives no traffic.
 
-    The metrics are long, and only the node that is in charge of membership changes uses
-    them.
+    The metrics are long, and only the coordinator uses them.
     """
     worth_it = membership.is_coordinator and needs_closer_look(membership.situation)
     return worth_it and membership.leader_answers

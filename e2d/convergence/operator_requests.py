@@ -40,8 +40,7 @@ from e2d.status.report import ClusterReport
 @define(eq=False, repr=False, kw_only=True)
 class OperatorRequests:
     """
-    Stores an operator's requests for cluster changes in etcd. The node that currently
-    manages the membership carries them out.
+    Writes requests to change the cluster to etcd. The coordinator carries them out.
 
     :param client: a client of this node's own member.
     :param configured_size: ``requiredClusterSize``.

@@ -25,7 +25,7 @@ from e2d.model import OrderKind
 
 _WITHDRAW_ATTEMPTS = 8
 """
-The maximum number of attempts to withdraw an operator's recovery request.
+The maximum number of attempts to withdraw a recovery order.
 
 An attempt fails if the recovery's state on disk changes meanwhile, and a running
 restore changes it a few times before it commits.
@@ -39,7 +39,7 @@ class RecoveryOrders:
     Previews an operator's disaster recovery commands, and records them on disk for the
     control loop.
 
-    :param situation: runs one pass of the control loop, and returns what it observed.
+    :param situation: takes a turn of the control loop, and returns what it observed.
     :param recent: like ``situation``, but may reuse a recent observation to answer
         sooner.
     """
@@ -68,8 +68,7 @@ class RecoveryOrders:
         self, command: RecoveryCommand, premise: str | None = None
     ) -> RecoveryPreview:
         """
-        Store an operator's disaster recovery command for the control loop to carry out,
-        and return its expected effects; see `IRecoveryControl.order`.
+        Record a recovery order, and return its preview; see `IRecoveryControl.order`.
 
         :param premise: a fingerprint of the preview that the operator confirmed. If
             given, it must still match, or the command is refused.

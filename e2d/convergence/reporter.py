@@ -1,7 +1,4 @@
-"""
-Builds the daemon's status report from the control loop's last iteration and from each
-feature.
-"""
+"""Builds the daemon's status report from the last turn and from each feature."""
 
 from __future__ import annotations
 

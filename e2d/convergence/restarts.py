@@ -1,5 +1,5 @@
 """
-Accepts requests for rolling restarts and defragmentations, and carries them out.
+Accepts orders for rolling restarts and defragmentations, and carries them out.
 
 Note [Two keys for a restart]
 -----------------------------
@@ -70,8 +70,8 @@ DEFRAG_BYTES_PER_SECOND = 20_000_000
 """
 The assumed speed of a defragmentation on a slow disk, in bytes per second.
 
-The lock that allows one change of the cluster at a time gets a lease that is longer by
-the time the defragmentation would take at this speed.
+The membership lock gets a lease that is longer by the time the defragmentation would
+take at this speed.
 """
 
 ORDER_ATTEMPTS = 3
@@ -272,13 +272,13 @@ async def restart_refusal(server: IEtcdServer, *, upgrade: bool = False) -> str 
 @define(eq=False, repr=False, kw_only=True)
 class RestartOrders:
     """
-    Writes an operator's requests for rolling restarts or defragmentations to etcd.
+    Writes an operator's orders for rolling restarts or defragmentations to etcd.
 
     :param client: a client of this node's own member.
     :param reported: holds the state of rolling restarts while etcd refuses writes.
-    :param task: whether restarts or defragmentations are requested.
-    :param situation: runs one pass of e2d's control loop, and returns what it observed.
-    :param wake: starts a pass of the control loop.
+    :param task: whether restarts or defragmentations are ordered.
+    :param situation: takes a turn of the control loop, and returns what it observed.
+    :param wake: starts a turn.
     """
 
     _client: IEtcdClient
@@ -290,12 +290,12 @@ class RestartOrders:
 
     async def order(self, by: str) -> tuple[int, bool]:
         """
-        Request a rolling restart or defragmentation of all members.
+        Order a rolling restart or defragmentation of all members.
 
         See `e2d.interfaces.IRestartControl.order`.
 
-        :param by: who requests it.
-        :return: the request's number, and whether it is a new request.
+        :param by: who orders it.
+        :return: the order's number, and whether it is new.
         """
         order, written = await self._update(partial(with_order, task=self._task), by)
         if written:

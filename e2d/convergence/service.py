@@ -48,9 +48,7 @@ from e2d.support.loop_state import LoopState
 from e2d.support.services import Repeater
 
 RING_INTERVAL_SECONDS = 1.0
-"""
-The seconds between iterations of the control loop while the gossip ring keeps changing.
-"""
+"""The seconds between turns while the gossip ring keeps changing."""
 
 RING_BURST = 5
 """
@@ -73,7 +71,7 @@ class ConvergenceService(Service):
     Runs the node's control loop (observe, decide, act) whenever etcd's process or the
     gossip peers change, and every few seconds.
 
-    :param state: receives what each iteration has observed and decided.
+    :param state: receives what each turn has observed and decided.
     :param ring: the gossip ring; None if this node does not gossip.
     :param may_act: asked in each turn, which ends there unless it agrees.
     """
@@ -100,7 +98,7 @@ class ConvergenceService(Service):
         self._state.when_stuck(self._announce_summary)
 
     def startService(self) -> None:
-        """Start the control loop, and run its first iteration at once."""
+        """Start the control loop, and run its first turn at once."""
         super().startService()
         self._server.subscribe(self._repeater.wake)
         if self._ring is not None:
@@ -109,10 +107,7 @@ class ConvergenceService(Service):
         self._state.monitor.startService()
 
     def stopService(self) -> Deferred[None]:
-        """
-        Stop the control loop, but not etcd. The result fires when no iteration is under
-        way.
-        """
+        """Stop the control loop, but not etcd. Fires when no turn is under way."""
         super().stopService()
         cancel_timer(self._ring_timer)
         return Deferred.fromCoroutine(self._stop())

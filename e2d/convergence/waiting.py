@@ -37,8 +37,8 @@ class NodeChecks:
     """
     The checks of ``e2d wait`` for this node: serving, joined and safe-to-stop.
 
-    Each check waits for a new iteration of the control loop. It returns why its
-    condition is not met, or None if it is met.
+    Each check waits for a new turn of the control loop. It returns why its condition is
+    not met, or None if it is met.
 
     :param join_problem: given the cluster's voters and database size, returns why this
         node's etcd could not join, or None.
@@ -205,9 +205,8 @@ def _learner_problem(situation: Situation, cluster: Answers) -> str | None:
     """
     Describe a learner that is down or behind; None if there is none.
 
-    This is only checked if spare learners, which wait to replace a member, are
-    configured. It is skipped if this node's own etcd answers, since this node could
-    then be the spare.
+    This is only checked if spare learners are configured. It is skipped if this node's
+    own etcd answers, since this node could then be the spare.
     """
     if not situation.policy.spares or situation.observation.status is not None:
         return None

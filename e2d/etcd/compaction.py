@@ -49,10 +49,7 @@ log.
 
 
 async def no_log(_revision: Revision) -> None:
-    """
-    Do nothing. On a node without continuous backup, this replaces the wait for a
-    revision to be backed up before it is compacted.
-    """
+    """Return at once: without a change log, a compaction has nothing to wait for."""
 
 
 async def oldest_revision(client: IEtcdClient, newest: Revision) -> Revision:

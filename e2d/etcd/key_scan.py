@@ -67,10 +67,7 @@ A member does not answer while it is defragmented or restarted.
 """
 
 NEW_REVISIONS_FRACTION = 0.1
-"""
-A scan of etcd's keys counts a key as new if it was created within this latest fraction
-of all revisions.
-"""
+"""A key counts as new if it was created in this latest fraction of all revisions."""
 
 _KEY_NUMBER_BYTES = 512
 """
@@ -84,8 +81,7 @@ _TO_THE_END = b"\0"
 
 class _Ranges:
     """
-    Chooses the key range of each request in a scan of etcd's keys; see Note [Small
-    ranges].
+    Chooses the key range of each request in a scan; see Note [Small ranges].
 
     :ivar start: the key at which the next request starts; None once the scan is
         complete.

@@ -61,8 +61,7 @@ EAGER_SECONDS = 15.0
 When the repair of a full database has to wait, each of its checks observes the cluster
 anew for this many seconds.
 
-Each observation costs an iteration of the control loop. Most waits are shorter than
-this.
+Each observation costs a turn of the control loop. Most waits are shorter than this.
 """
 
 RETRY_SECONDS = 10.0
@@ -203,8 +202,7 @@ class SpaceRepair(InterruptibleService):
 
     async def _save(self) -> None:
         """
-        Try to take a snapshot before etcd's history is compacted to repair a full
-        database.
+        Try to take a snapshot before the history is compacted.
 
         The repair goes on if the snapshot store fails or hangs, since the cluster would
         otherwise stay read-only.

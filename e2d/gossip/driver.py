@@ -69,10 +69,9 @@ class Driver:
         call those of its methods that return actions to carry out.
     :param on_events: called with the new gossip events, once the pending actions have
         been carried out.
-    :param on_exchange: called with the result of each full exchange of state with a
-        peer (push/pull).
-    :param is_own_state: tells whether the application data received in such an exchange
-        was written by this node itself.
+    :param on_exchange: called with the result of each push/pull.
+    :param is_own_state: tells whether the application data received in a push/pull was
+        written by this node itself.
     """
 
     _stream_options: StreamOptions

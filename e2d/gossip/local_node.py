@@ -1,4 +1,4 @@
-"""Builds the metadata and state reports that this node gossips about itself."""
+"""Builds the metadata and reports that this node gossips about itself."""
 
 from __future__ import annotations
 
@@ -92,11 +92,9 @@ class LocalNode:
 
     def report(self, incarnation: int, sequence: int) -> PeerReport:
         """
-        Build the report that this node gossips about its disk and its etcd. Only other
-        e2d nodes read it.
+        Build this node's report. Only other e2d nodes read it.
 
-        :param incarnation: this node's current incarnation number in the gossip
-            protocol.
+        :param incarnation: this node's current SWIM incarnation.
         :param sequence: the report's number, which must be higher than that of any
             earlier report.
         """

@@ -1,4 +1,4 @@
-"""Collects the metadata, state reports and statuses of the other gossip members."""
+"""Collects the metadata, reports and statuses of the other gossip members."""
 
 from __future__ import annotations
 
@@ -59,8 +59,7 @@ def name_of(peer: bytes) -> NodeName:
 @define(eq=False, repr=False)
 class MemberTable:
     """
-    Combines the gossip ring's member list with the metadata and state reports of the
-    nodes.
+    Combines the gossip ring's member list with the metadata and reports of the nodes.
 
     :param payloads: decodes metadata and reports.
     :param own_name: the name of this node.
@@ -176,7 +175,7 @@ class MemberTable:
 
     def _peer_joined(self, peer: Peer) -> None:
         """
-        Record a peer that has joined the gossip ring, and forget its old state reports.
+        Record a peer that has joined the gossip ring, and forget its old reports.
 
         Its SWIM incarnation number may have started from 1 again, which would make its
         new reports look older than those.

@@ -147,7 +147,7 @@ class Payloads:
         )
 
     def push_pull_state(self, report: PeerReport, status: NodeStatus) -> bytes:
-        """Encode this node's state report as the payload of a gossip state exchange."""
+        """Encode this node's report as the payload of a gossip state exchange."""
         packed = encode_report(report)
         if self._compat is None:
             return packed

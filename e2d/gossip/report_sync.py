@@ -1,5 +1,5 @@
 """
-Sends this node's newest state report to each node of its cluster, over TCP.
+Sends this node's newest report to each node of its cluster, over TCP.
 
 Note [Lost reports]
     A report that was sent need not be stored. A receiver that does not know the sender
@@ -30,7 +30,7 @@ from e2d.swim.messages import PeerAddress, UserMessage
 
 MAX_TARGETS = 32
 """
-The maximum number of nodes to which this node sends its state report directly.
+The maximum number of nodes to which this node sends its report directly.
 
 This is far more than a cluster has. Other nodes get the report by push/pull.
 """
@@ -38,14 +38,14 @@ This is far more than a cluster has. Other nodes get the report by push/pull.
 RETRY_SECONDS = 1.0
 LONGEST_RETRY_SECONDS = 8.0
 """
-The maximum delay between attempts to send this node's state report to a peer.
+The maximum delay between attempts to send this node's report to a peer.
 
 A node that was unreachable gets the newest report soon after it is back.
 """
 
 RESEND_SECONDS = 0.5
 """
-The initial delay before a state report is sent again to a peer that lacks it.
+The initial delay before a report is sent again to a peer that lacks it.
 
 Two nodes that join send at the same time: a missing report may be on its way already.
 """
@@ -54,7 +54,7 @@ Two nodes that join send at the same time: a missing report may be on its way al
 @frozen
 class ReportTarget:
     """
-    A gossip peer to which this node sends its state reports.
+    A gossip peer to which this node sends its reports.
 
     :param name: its name in the ring.
     :param address: the address of its gossip port.
@@ -68,7 +68,7 @@ class ReportTarget:
 @define(eq=False, repr=False, kw_only=True)
 class ReportSync:
     """
-    Sends this node's newest state report to its peers, one message at a time to each.
+    Sends this node's newest report to its peers, one message at a time to each.
 
     :param send: sends a message by stream; raises `StreamFailed`.
     :param find_report: returns the newest report of a node that this one has.
@@ -87,8 +87,7 @@ class ReportSync:
 
     def publish(self, report: PeerReport) -> None:
         """
-        Set this node's newest state report, and send it to all peers that receive
-        reports.
+        Set this node's newest report, and send it to all peers that receive reports.
         """
         self.newest = report
         for sender in tuple(self._senders.values()):
@@ -96,7 +95,7 @@ class ReportSync:
 
     def set_target(self, name: bytes, target: ReportTarget | None) -> None:
         """
-        Add, change or remove a gossip peer to which this node's state reports are sent.
+        Add, change or remove a peer to which this node's reports are sent.
 
         This call takes no longer with many peers, since an attacker may invent
         thousands.
@@ -114,8 +113,7 @@ class ReportSync:
 
     def _start_senders(self) -> None:
         """
-        Start sending state reports to the peers that do not get them yet, up to a
-        limit.
+        Start sending reports to the peers that do not get them yet, up to a limit.
         """
         while not self._closed and len(self._senders) < MAX_TARGETS:
             # Only targets with a sender are skipped, so the search is short.
@@ -133,8 +131,7 @@ class ReportSync:
 
     def stop_sender(self, name: bytes) -> None:
         """
-        Stop sending state reports to a node that is gone, or has restarted and lost
-        them.
+        Stop sending reports to a node that is gone, or has restarted and lost them.
         """
         sender = self._senders.pop(name, None)
         if sender is not None:
@@ -144,23 +141,20 @@ class ReportSync:
         self, name: bytes, version: ReportVersion | None
     ) -> None:
         """
-        Handle a peer's notice of which version of this node's state report it has; None
-        means that it has none.
+        Handle a peer's notice of which version of this node's report it has; None means
+        that it has none.
         """
         sender = self._senders.get(name)
         if sender is not None:
             sender.handle_acknowledgement(version)
 
     def is_outdated(self, version: ReportVersion | None) -> bool:
-        """
-        Whether a peer that has ``version`` of this node's state report (None for no
-        report) lacks the newest one.
-        """
+        """Whether a peer with this version (None: no report) lacks the newest one."""
         newest = self.newest
         return newest is not None and (version is None or version < version_of(newest))
 
     def close(self) -> None:
-        """Stop sending state reports. Messages in progress are not aborted."""
+        """Stop sending reports. Messages in progress are not aborted."""
         self._closed = True
         for name in tuple(self._senders):
             self.stop_sender(name)
@@ -169,7 +163,7 @@ class ReportSync:
 @define(eq=False, repr=False)
 class _ReportSender:
     """
-    Sends this node's state reports to one peer, and resends them if necessary.
+    Sends this node's reports to one peer, and resends them if necessary.
 
     :ivar _resend_requested: the target lacks the newest report, which was not sent
         since.
@@ -190,8 +184,8 @@ class _ReportSender:
 
     def report_changed(self) -> None:
         """
-        Send this node's newest state report to the peer, unless it was sent already or
-        a retry is scheduled.
+        Send this node's newest report to the peer, unless it was sent already or a
+        retry is scheduled.
         """
         newest = self._sync.newest
         if newest is None or version_of(newest) == self._sent_version:
@@ -203,8 +197,7 @@ class _ReportSender:
 
     def handle_acknowledgement(self, version: ReportVersion | None) -> None:
         """
-        Resend this node's state report if the peer acknowledges an older version, or
-        none.
+        Resend this node's report if the peer acknowledges an older version, or none.
 
         See Note [Lost reports].
         """
@@ -221,12 +214,12 @@ class _ReportSender:
             self._resend()
 
     def close(self) -> None:
-        """Stop sending state reports to this peer, and cancel any retry."""
+        """Stop sending reports to this peer, and cancel any retry."""
         self._closed = True
         self._cancel_timer()
 
     def _resend(self) -> None:
-        """Send this node's state report to the peer again, with exponential backoff."""
+        """Send this node's report to the peer again, with exponential backoff."""
         if self._sending or self._timer is not None:
             return
         seconds = min(RESEND_SECONDS * 2.0**self._resends, LONGEST_RETRY_SECONDS)
@@ -257,7 +250,7 @@ class _ReportSender:
 
     async def _send(self, report: PeerReport) -> bool:
         """
-        Send this node's state report to the peer.
+        Send this node's report to the peer.
 
         :return: whether that succeeded.
         """

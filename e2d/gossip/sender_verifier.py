@@ -25,8 +25,7 @@ from e2d.swim.messages import Ack, Message, PeerAddress, UserMessage
 MAX_REQUESTS = 16
 REQUEST_WINDOW_SECONDS = 10.0
 """
-The period in which a node is asked at most `MAX_REQUESTS` times to confirm gossip
-messages that came in its name from an unexpected address.
+The period in which a node is asked at most `MAX_REQUESTS` times to confirm messages.
 
 Bootstrapping a cluster or changing a gossip key uses half of that allowance, all within
 a second.
@@ -34,11 +33,10 @@ a second.
 
 MAX_NODES = 16
 """
-The maximum number of nodes to ask at once whether they really sent a gossip message
-that came from an unexpected address.
+The maximum number of nodes that are asked at once to confirm their messages.
 
-A cluster has fewer nodes than this. The state reports of any further nodes still arrive
-by gossip's periodic push/pull exchange.
+A cluster has fewer nodes than this. The reports of any further nodes still arrive by
+the periodic push/pull.
 """
 
 MAX_QUERIES = 16
@@ -53,12 +51,11 @@ everything else.
 @define(eq=False, repr=False)
 class _NodeRequests:
     """
-    The recent and pending requests that ask one node whether it really sent a gossip
-    message that came from an unexpected address.
+    The recent and pending requests that ask one node to confirm its messages.
 
     :ivar requested_at: the times of the latest requests.
-    :ivar waiting_source: the source address of the latest unverified state report that
-        the node has not been asked about yet.
+    :ivar waiting_source: the source address of the latest unverified report that the
+        node has not been asked about yet.
     :ivar current_source: the source address of the report that it is being asked about.
     """
 
@@ -69,8 +66,7 @@ class _NodeRequests:
 
     def try_request(self, now: float) -> float:
         """
-        Apply the rate limit to a request that asks a peer whether it really sent a
-        gossip message. An allowed request is counted.
+        Count a request to confirm a message, if the rate limit allows one.
 
         :return: 0 if the request is allowed now; else the seconds to wait.
         """
@@ -83,10 +79,7 @@ class _NodeRequests:
         return 0.0
 
     def is_idle(self, now: float) -> bool:
-        """
-        Whether this node has no recent, queued or running request that asks the peer
-        whether it really sent a gossip message.
-        """
+        """Whether there is no recent, queued or running request to this peer."""
         window_ended = now >= self.requested_at[-1] + REQUEST_WINDOW_SECONDS
         return (
             window_ended and self.waiting_source is None and self.current_source is None
@@ -112,8 +105,8 @@ class SenderVerifier:
 
     def request_state(self, to: PeerAddress, source: PeerAddress) -> None:
         """
-        Ask the node at ``to`` for its gossip state, because a state report in its name
-        came from an unexpected address.
+        Ask the node at ``to`` for its gossip state, because a report in its name came
+        from an unexpected address.
 
         Requests to a node are rate-limited, and those that have to wait are combined
         into one.
@@ -129,8 +122,8 @@ class SenderVerifier:
         """
         Record that a gossip state exchange with a node has ended, successfully or not.
 
-        :return: if the exchange was to verify a state report that came in the node's
-            name from an unexpected address, that address; otherwise None.
+        :return: if the exchange was to verify a report that came in the node's name
+            from an unexpected address, that address; otherwise None.
         """
         node = self._nodes.get(to)
         if node is None:
@@ -168,8 +161,7 @@ class SenderVerifier:
 
     def _node(self, to: PeerAddress) -> _NodeRequests | None:
         """
-        Get or create the record of the requests that ask one gossip peer whether it
-        really sent a message.
+        Get or create the record of the requests to one peer.
 
         :return: None if there is no room for a new record, because too many other peers
             have recent or pending requests.

@@ -194,7 +194,7 @@ class RingSession:
 
     def complete(self, view: RingView) -> RingView:
         """
-        Return a copy of ``view`` with the gossip ring's current members and their state
+        Return a copy of ``view`` with the gossip ring's current members and their
         reports added.
         """
         swim = self.driver.swim
@@ -417,8 +417,8 @@ class RingSession:
 
     def _read_report(self, source: PeerAddress, payload: bytes) -> None:
         """
-        Store a gossip peer's state report, if it is new and came from that peer's IP
-        address. A peer that is not known yet sends its report again later.
+        Store a gossip peer's report, if it is new and came from that peer's IP address.
+        A peer that is not known yet sends its report again later.
         """
         try:
             message = unpack_report_message(payload)
@@ -466,7 +466,7 @@ class RingSession:
 
     def _report_target(self, name: bytes) -> ReportTarget | None:
         """
-        The named peer as a recipient of this node's state reports, if it qualifies.
+        The named peer as a recipient of this node's reports, if it qualifies.
 
         It must be another live e2d node with the same cluster name.
         """
@@ -500,7 +500,7 @@ class RingSession:
 
     def _publish_report(self) -> None:
         """
-        Send this node's state report to its peers if the report has changed. A new SWIM
+        Send this node's report to its peers if the report has changed. A new SWIM
         incarnation number also needs a new report, because peers order reports by it.
         """
         incarnation = self.driver.swim.incarnation

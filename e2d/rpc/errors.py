@@ -109,10 +109,7 @@ def is_compacted(details: str) -> bool:
 
 
 def is_from_etcd(details: str) -> bool:
-    """
-    Whether the message of a failed gRPC call comes from etcd itself, which shows that
-    the connection works.
-    """
+    """Whether an error message comes from etcd itself, so the connection works."""
     return details.startswith(_ETCD_PREFIXES)
 
 

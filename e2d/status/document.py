@@ -151,7 +151,7 @@ class NewestSnapshot(Snapshot):
 
 @frozen
 class Verified:
-    """The last snapshot that passed a drill (a trial restore), and when it did."""
+    """The last snapshot that passed a drill, and when it did."""
 
     version: str | None
     at: datetime
@@ -161,7 +161,7 @@ class Verified:
 
 @frozen(kw_only=True)
 class Drill:
-    """The results of trial restores of backups, in ``/status``; see `DrillReport`."""
+    """The results of drills, in ``/status``; see `DrillReport`."""
 
     verified: Verified | None
     problem: str | None
@@ -240,10 +240,7 @@ class Status:
 
 @frozen
 class Decisions:
-    """
-    The JSON document at ``/decisions``: what the daemon recently decided to do and why,
-    oldest first.
-    """
+    """The document at ``/decisions``: the control loop's last plans, oldest first."""
 
     decisions: tuple[Decision, ...]
 

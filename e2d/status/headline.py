@@ -2,8 +2,8 @@
 The first line of ``e2d status``, which ``systemctl status`` shows too.
 
 Scripts match its first words: ``serving``, ``NOT serving`` or ``NOT KNOWN``. A backup
-agent, which runs no etcd, says ``backups current`` instead of ``serving``, and
-``backups AT RISK`` instead of ``NOT serving``.
+agent says ``backups current`` instead of ``serving``, and ``backups AT RISK`` instead
+of ``NOT serving``.
 """
 
 from __future__ import annotations

@@ -80,10 +80,7 @@ A step may lose a race, and etcd adds no member for 5 s after a voter connects.
 
 
 def plan_report(plan: Plan) -> PlanReport:
-    """
-    Describe, for the status, what the control loop has decided to do or wait for, and
-    why.
-    """
+    """Describe the control loop's plan for the status."""
     last = plan.steps[-1] if plan.steps else None
     code = None
     remedy = None
@@ -150,8 +147,7 @@ def abandoned_report(error: str) -> PlanReport:
 
 def plan_in_force(plan: PlanReport, loop: LoopReport) -> PlanReport:
     """
-    What the status shows as the daemon's next action: the control loop's last decision,
-    ``plan``, or a report that the loop is stuck.
+    The plan to show: the last one, or a report that the control loop is stuck.
 
     If ``plan`` reports an exception in the loop, it is shown even then, since it says
     more.
@@ -163,10 +159,9 @@ def plan_in_force(plan: PlanReport, loop: LoopReport) -> PlanReport:
 
 def stuck_report(problem: str) -> PlanReport:
     """
-    Make a status that says that the control loop is stuck, to be shown in place of the
-    loop's latest decision.
+    Report that the control loop is stuck, in place of its plan.
 
-    :param problem: one line that says which pass of the loop is late or lasts too long.
+    :param problem: one line that says which turn is late or lasts too long.
     """
     remedy = "check dmesg for disk errors; if there are none, restart e2d"
     return waiting_report(Code.STANDS_STILL, problem, remedy, look_again=0.0)

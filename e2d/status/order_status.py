@@ -26,8 +26,7 @@ from e2d.status.warnings import StatusWarning
 
 def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
     """
-    Build the part of the status that describes past restores of the cluster, and any
-    disaster recovery that is under way.
+    Report the cluster's past restores, and any recovery that is under way.
 
     :param restores: how often this e2d has restored the cluster.
     """

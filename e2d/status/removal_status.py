@@ -1,8 +1,8 @@
 """
 Says when a failed voter will be replaced. Pure.
 
-Only the node that coordinates membership changes tracks why and for how long a voter
-has failed. So the other nodes show the text that it reports.
+Only the coordinator tracks why and for how long a voter has failed. So the other nodes
+show the text that it reports.
 """
 
 from __future__ import annotations

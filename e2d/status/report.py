@@ -112,8 +112,7 @@ class ClusterReport:
     :param alarms: member id in hexadecimal and the alarm; None: not known.
     :param denied: etcd's message if it denied a query; None: it denied none.
     :param list_denied: a majority has denied e2d the list of members.
-    :param size: the target size, which is how many members the cluster should have;
-        None: not known.
+    :param size: the target size; None: not known.
     :param size_undecodable: whether the record of the size can't be decoded.
     :param member_reports: e2d's judgement of the members, as far as it has one.
     :param first_to_go: the voters in the order in which they would be removed if there
@@ -200,7 +199,7 @@ class LoopReport:
 @frozen(kw_only=True)
 class DrillReport:
     """
-    The results of the drills, which are trial restores of backups.
+    The results of the drills.
 
     :param record: what the cluster's drills have found; None: there was none.
     :param passed: how many have passed on this node since e2d was started.
@@ -215,7 +214,7 @@ class DrillReport:
 @frozen(kw_only=True)
 class ChangeLogReport:
     """
-    The state of the change log, the continuous backup between snapshots.
+    The state of the change log.
 
     All fields but ``writer`` are None unless this node writes the log.
 
@@ -224,7 +223,7 @@ class ChangeLogReport:
     :param lag_seconds: the age of the oldest change that may not be stored yet; 0 if
         none.
     :param problem: why the log has fallen behind.
-    :param merge_problem: why the log's files were not merged or removed.
+    :param merge_problem: why the log's objects were not merged or removed.
     :param gaps: the number of gaps in the log within its retention period.
     """
 
@@ -270,11 +269,10 @@ class SnapshotReport(LossCost):
         set up to keep them all.
     :param blind: whether snapshots are encrypted with a key that this node doesn't
         have.
-    :param changes: the state of the change log, the continuous backup of etcd's writes;
-        None if it is switched off.
+    :param changes: the state of the change log; None if it is switched off.
     :param stored_age_seconds: the age of the newest change that the store had when it
         was last checked.
-    :param drill: the state of test restores; None if they are switched off.
+    :param drill: the state of drills; None if they are switched off.
     :param failure: why any part of the backups fails on this node.
     :param late: a warning that the change log is far behind, whichever node writes it.
     """
@@ -339,8 +337,7 @@ class OtherNode:
     """
     Another reachable node of this cluster, as the status shows it.
 
-    :param summary: what it gossips for display, such as warnings and jobs; None if it
-        has sent nothing. Older versions of e2d never do.
+    :param summary: None if it has sent none. An older e2d never sends one.
     """
 
     name: str
@@ -350,17 +347,15 @@ class OtherNode:
 @frozen(kw_only=True)
 class RecoveryReport:
     """
-    The status of the cluster's past restores, and of any disaster recovery that is
-    under way.
+    The cluster's past restores, and any recovery that is under way.
 
-    :param generation: the cluster's number as stored in etcd, which rises with each
-        restore; None if unknown.
+    :param generation: the generation that is stored in etcd; None if unknown.
     :param committed: the generation that the last known restore created, if any.
     :param restores: how often this e2d has restored the cluster.
     :param two_clusters: whether another cluster has the same name and data of its own.
-    :param order: the kind of the recovery request in force, if any.
-    :param by: who made that request; None if e2d itself did, or there is none.
-    :param problem: why the last request was given up.
+    :param order: the kind of the recovery order in force, if any.
+    :param by: who gave that order; None if e2d itself did, or there is none.
+    :param problem: why the last order was given up.
     :param waits_for: what a restore waits for, if anything.
     :param as_of: the time up to which the restored backup had all writes; None if
         unknown.
@@ -551,8 +546,8 @@ class Report:
         Whether etcd serves clients on this node, with quorum.
 
         False while e2d's control loop has a problem, or the alarm CORRUPT is raised:
-        see Note [Ready in alarm]. A backup agent, which runs no etcd, is ready while
-        the backups are current.
+        see Note [Ready in alarm]. A backup agent is ready while the backups are
+        current.
         """
         if self.agent is not None:
             return self.agent.risk is None

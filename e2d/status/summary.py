@@ -22,7 +22,7 @@ from e2d.status.warnings import display_order
 
 RESEND_SECONDS = 60.0
 """
-The delay before a status summary is gossiped again if only its warnings' texts changed.
+The delay before a summary is gossiped again if only its warnings' texts changed.
 
 Those texts change constantly, because they say how long ago something happened. Each
 new summary wakes the control loops of all other nodes.
@@ -39,12 +39,11 @@ def other_nodes(
     peers: Sequence[Peer], ring: Sequence[GossipMember]
 ) -> tuple[OtherNode, ...]:
     """
-    The other live nodes, each with the status summary that it gossips.
+    The other live nodes, each with its summary.
 
-    Nodes that gossip suspects to be dead are left out, since their summaries may be out
-    of date.
+    Suspect nodes are left out, since their summaries may be out of date.
 
-    :param peers: the other nodes, as of the control loop's last iteration.
+    :param peers: the other nodes, as of the last turn.
     :param ring: the current members of the gossip ring, which tell who is alive.
     """
     alive = {member.name for member in ring if member.gossip_state is GossipState.ALIVE}

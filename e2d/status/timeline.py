@@ -9,10 +9,7 @@ from attrs import frozen
 
 @frozen(kw_only=True)
 class RestorableSpan:
-    """
-    A range of etcd revisions that the backup change log covers without a gap, so that
-    each of them can be restored.
-    """
+    """A gapless range of the change log, in which each revision can be restored."""
 
     generation: int
     first_revision: int
@@ -33,8 +30,7 @@ class StoredPoint:
 @frozen(kw_only=True)
 class Timeline:
     """
-    The backups of this cluster, including those from before its restores, according to
-    a listing of the store.
+    The backups of this cluster and its earlier generations, by the store's listing.
 
     :param listed_at: None until the store has been listed.
     :param spans: the periods that can be restored, oldest first. The snapshots are in

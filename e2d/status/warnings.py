@@ -87,9 +87,9 @@ def urgency(code: str) -> int:
     """
     The sort rank of a warning's code; lower is more urgent.
 
-    First come halts, which need an operator, and then the risks in `CONCERNS`. Next are
-    the codes that say what e2d waits for. Failures that put no data at risk follow, at
-    `FAILURE_URGENCY`. The warnings in `STANDING` come last.
+    First come halts, and then the risks in `CONCERNS`. Next are the codes that say what
+    e2d waits for. Failures that put no data at risk follow, at `FAILURE_URGENCY`. The
+    warnings in `STANDING` come last.
     """
     if code in CONCERNS:
         return 1 + list(CONCERNS).index(code)

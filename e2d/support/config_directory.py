@@ -1,7 +1,4 @@
-"""
-Finds the directory of a configuration file. With ``portable: true``, relative paths in
-the file refer to that directory.
-"""
+"""Finds the directory that relative paths in a portable configuration refer to."""
 
 import os
 import re

@@ -174,17 +174,11 @@ class DecisionLog:
         return tuple(self._decisions)
 
     def show_restart(self) -> None:
-        """
-        Make the node's status say that etcd is restarting, instead of what the node was
-        doing before etcd stopped.
-        """
+        """Make the status say that etcd is restarting, instead of the last plan."""
         self.plan = _RESTARTING
 
     def show_plan(self, report: PlanReport) -> None:
-        """
-        Remember what the control loop has just decided to do or wait for, and log
-        whatever is new about that decision.
-        """
+        """Store the control loop's new plan, and log what is new about it."""
         self.plan = report
         self._log.write(report)
 
@@ -216,10 +210,7 @@ class DecisionLog:
 
 
 def _comparable(report: PlanReport) -> tuple[object, ...]:
-    """
-    A value by which to tell whether two passes of the control loop decided the same,
-    ignoring times and counters.
-    """
+    """A value by which to compare plans, ignoring their times and counters."""
     # The step of a plan that waits repeats its reason.
     steps = report.steps if report.kind == "acting" else ()
     return (report.kind, steps, cause_of(report))
@@ -316,8 +307,7 @@ class _Outage:
 @define(eq=False, repr=False, kw_only=True)
 class PlanLog:
     """
-    Logs what the control loop is doing or waiting for, with few repetitions; see
-    Note [Few lines].
+    Logs the control loop's plans, with few repetitions; see Note [Few lines].
 
     :param seconds: the reactor's clock.
     """
@@ -331,9 +321,7 @@ class PlanLog:
     _last: tuple[PlanReport, float] | None = field(default=None, init=False)
 
     def write(self, report: PlanReport) -> None:
-        """
-        Log what the control loop has decided to do or wait for, as far as that is new.
-        """
+        """Log what is new about the control loop's plan, if anything is."""
         now = self._seconds()
         self._add_time_of_last(now)
         self._last = (report, now)

@@ -56,7 +56,7 @@ class JobRunner:
     _listeners: list[Callable[[], None]] = field(factory=list, init=False)
 
     def subscribe(self, listener: Callable[[], None]) -> None:
-        """Call ``listener`` whenever a background job, such as a restore, has ended."""
+        """Call ``listener`` whenever a job has ended."""
         self._listeners.append(listener)
 
     def jobs(self) -> Mapping[JobKind, Job]:

@@ -1,5 +1,5 @@
 """
-Watches whether the turns (iterations) of the control loop start, end, and succeed.
+Watches whether the turns of the control loop start, end, and succeed.
 
 Note [Stuck and failing]
 ------------------------
@@ -23,21 +23,15 @@ from e2d.status.report import LoopReport, PlanReport
 from e2d.support.services import PeriodicService
 
 TURN_LIMIT = 60.0
-"""
-Seconds that one turn (iteration) of the control loop may last. Every query in a turn
-has a shorter limit of its own.
-"""
+"""Seconds that one turn may last. Every query in it has a shorter limit of its own."""
 
 LATE_LIMIT = 30.0
-"""
-Seconds by which the control loop's next iteration may be late before the loop counts as
-stuck.
-"""
+"""Seconds by which the next turn may be late before the loop counts as stuck."""
 
 FAILING_LIMIT = 60.0
 """
 Seconds for which the control loop may keep failing before that is reported: about sixty
-iterations. A failing disk may recover meanwhile.
+turns. A failing disk may recover meanwhile.
 """
 
 LONGEST_ERROR = 240
@@ -62,13 +56,13 @@ class LoopHealth:
     _failing: tuple[float, str] | None = field(default=None, init=False)
 
     def began(self, now: float) -> None:
-        """Record that an iteration of the control loop has started."""
+        """Record that a turn has started."""
         self._began = now
         self._turns += 1
 
     def ended(self, now: float, now_at: datetime, look_again: float) -> None:
         """
-        Record that an iteration of the control loop has succeeded.
+        Record that a turn has succeeded.
 
         :param look_again: seconds until the next one is due.
         """
@@ -77,9 +71,7 @@ class LoopHealth:
         self._due = now + look_again
 
     def failed(self, now: float, error: BaseException) -> None:
-        """
-        Record that an iteration of the control loop raised. The next is due at once.
-        """
+        """Record that a turn raised. The next is due at once."""
         self._began = None
         self._failures += 1
         since = now if self._failing is None else self._failing[0]

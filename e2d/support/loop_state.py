@@ -1,7 +1,4 @@
-"""
-Lets the rest of the daemon see what the control loop last observed of the cluster, and
-which steps it decided on.
-"""
+"""Shares the control loop's last observation and plan with the rest of the daemon."""
 
 from __future__ import annotations
 
@@ -63,9 +60,7 @@ class LoopState:
             take_turn()
 
     def last_situation(self) -> Situation | None:
-        """
-        The control loop's last view of the cluster; None before its first iteration.
-        """
+        """The control loop's last view of the cluster; None before its first turn."""
         return self._situation
 
     async def next_situation(self) -> Situation:
@@ -89,10 +84,7 @@ class LoopState:
         return await self.next_situation()
 
     def follow(self, on_plan: Callable[[Situation, PlanReport], None]) -> None:
-        """
-        Call ``on_plan`` each time the control loop decides what to do, with the cluster
-        state that it observed and its decision.
-        """
+        """Call ``on_plan`` with each situation and plan of the control loop."""
         self._followers.append(on_plan)
 
     def summarize_with(self, summarize: Callable[[], NodeSummary]) -> None:
@@ -120,7 +112,7 @@ class LoopState:
 
     def summary(self) -> NodeSummary | None:
         """
-        The summary of this node's status that the other nodes display.
+        This node's summary.
 
         An exception while it is built is only logged, so that the control loop goes on.
         """
@@ -136,8 +128,8 @@ class LoopState:
     def waiting(self) -> Sequence[Deferred[Situation]]:
         """
         The Deferreds that wait for the control loop's next view of the cluster
-        (`next_situation`). An iteration of the loop fires only the Deferreds that were
-        created before it began.
+        (`next_situation`). A turn fires only the Deferreds that were created before it
+        began.
         """
         return tuple(self._waiting)
 

@@ -170,8 +170,7 @@ class GossipSender:
 
     :param members: the member list, from which the receivers are chosen.
     :param packet_overhead: how many bytes the label and encryption add to a packet.
-    :param emit: called with each packet to send, and each event, for the caller to
-        handle.
+    :param emit: called with each effect: a packet to send, or an event.
     """
 
     def __init__(

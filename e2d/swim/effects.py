@@ -50,11 +50,10 @@ class SendPacket:
 @frozen(kw_only=True)
 class ExchangeState:
     """
-    An instruction to push/pull: send our full gossip state to a peer by TCP, and read
-    the peer's.
+    An effect that asks for a push/pull with a peer.
 
-    Pass the reply to `Swim.handle_state_reply`, together with this instruction. A
-    missing reply need not be reported, since the next push/pull is with another peer.
+    Pass the reply to `Swim.handle_state_reply`, together with this effect. A missing
+    reply need not be reported, since the next push/pull is with another peer.
 
     :ivar state: the state to send. Its `PushPull.join` is set if `Swim.join` or
         `Swim.push_pull` asked for that.

@@ -27,17 +27,11 @@ class Awareness:
         self.score = 0
 
     def apply_delta(self, delta: int) -> None:
-        """
-        Add ``delta`` to this node's gossip health score, within its range. Lower is
-        healthier.
-        """
+        """Add ``delta`` to the health score, within its range. Lower is healthier."""
         self.score = min(max(self.score + delta, 0), self._max_score)
 
     def scale_timeout(self, seconds: float) -> float:
-        """
-        Lengthen a gossip timeout according to how slow or badly connected this node
-        seems to be.
-        """
+        """Lengthen a timeout according to how bad this node's health score is."""
         return seconds * (self.score + 1)
 
 

@@ -48,7 +48,7 @@ class StateUpdates:
     :param members: the member list. This node is in it after `start`.
     :param awareness: this node's health score. It worsens whenever the node has to
         refute a message about itself, since it did not answer in time.
-    :param emit: called with each event or I/O action for the caller to handle.
+    :param emit: called with each effect.
     :raises ValueError: an alive message about this node does not fit in a packet.
     """
 

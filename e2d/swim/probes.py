@@ -283,8 +283,7 @@ class Prober:
 
 def _health_penalty(probe: _Probe) -> int:
     """
-    The amount by which a failed gossip probe of a peer worsens this node's own health
-    score.
+    The amount by which a failed probe worsens this node's own health score.
 
     A peer that was asked for an indirect ping sends a nack if it gets no answer. If
     nacks are missing as well, our own network is probably at fault. If no nack was

@@ -222,10 +222,7 @@ class Swim:
         return self._take_effects()
 
     def send_failed(self, to: PeerAddress, now: float) -> list[Effect]:
-        """
-        Handle the failure to send a gossip packet to this address, whatever the reason.
-        Return the actions that the caller must carry out.
-        """
+        """Handle the failure to send a packet to this address, whatever the reason."""
         core_now = self._advance_clock(now)
         self._prober.send_failed(to, core_now)
         return self._take_effects()
@@ -246,8 +243,7 @@ class Swim:
 
     def resume(self, now: float, *, paused_seconds: float) -> list[Effect]:
         """
-        Continue gossiping after the process was suspended, and return the events and
-        I/O actions for the caller to handle.
+        Continue gossiping after the process was suspended.
 
         See Note [Pauses].
 
@@ -261,8 +257,7 @@ class Swim:
 
     def leave(self, now: float) -> list[Effect]:
         """
-        Leave the gossip ring on purpose, broadcast that, and return the actions for the
-        caller to perform.
+        Leave the gossip ring on purpose, and broadcast that.
 
         A `BroadcastDone` follows when the ring knows, or when no other peer is alive.
         Messages are still answered for as long as the caller passes them in. Leaving a

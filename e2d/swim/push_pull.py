@@ -1,9 +1,9 @@
 """
 Push/pull: two gossip peers exchange their full states by TCP.
 
-This makes up for missed gossip, and merges two separate groups of peers into one. The
-peer that answers sends its state before it merges the other's, so that no peer gets
-back what it has just sent.
+This makes up for missed gossip, and merges two rings into one. The peer that answers
+sends its state before it merges the other's, so that no peer gets back what it has just
+sent.
 """
 
 from __future__ import annotations
@@ -168,8 +168,8 @@ class PushPullSync:
         self, exchange: ExchangeState, remote: PushPull, now: float
     ) -> None:
         """
-        Merge the gossip state that a peer sent in reply to ours. If this exchange
-        (push/pull) was a join and the two states disagreed, exchange them again.
+        Merge the gossip state that a peer sent in reply to ours. If this push/pull was
+        a join and the two states disagreed, exchange them again.
 
         After a network partition, each side believes that the other's nodes are dead.
         The first exchange lets those nodes refute this with a higher incarnation

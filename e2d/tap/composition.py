@@ -68,10 +68,7 @@ class DaemonParts(Parts):
 
     @property
     def resources(self) -> Sequence[IService]:
-        """
-        The daemon's services that only hold a resource: the data directory's lock,
-        threads and connections.
-        """
+        """The passive services: the data directory's lock, threads and connections."""
         return _resources(self._services)
 
     def open_api(self) -> None:
@@ -117,10 +114,7 @@ class _LoopParts(Feature):
 
 @frozen(eq=False, repr=False)
 class _WaitParts(Feature):
-    """
-    The part of the daemon that answers when ``e2d wait`` asks about this node's role in
-    the cluster.
-    """
+    """The feature that answers ``e2d wait`` about this node's role in the cluster."""
 
     _checks: NodeChecks
     _reservations: Reservations

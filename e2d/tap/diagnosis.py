@@ -31,7 +31,7 @@ def diagnosis_parts(
     reactor: IDaemonReactor, etcd: EtcdParts, loop: ILoop, performance: Performance
 ) -> Feature:
     """
-    Create the daemon's services that diagnose a slow etcd and corrupt members.
+    Create the feature that diagnoses a slow etcd and corrupt members.
 
     :param performance: receives etcd's scraped metrics. The event log reads it too.
     """

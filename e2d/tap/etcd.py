@@ -67,8 +67,7 @@ def released(release: Callable[[], Awaitable[None]]) -> IService:
 @frozen(eq=False, repr=False)
 class EtcdParts(Feature):
     """
-    The part of the daemon that holds this node's etcd process, data directory and etcd
-    clients.
+    The feature that holds this node's etcd process, data directory and clients.
 
     Its Twisted services manage the data directory's lock, the threads and the
     connections.

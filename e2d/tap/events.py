@@ -58,8 +58,8 @@ class EventParts(Feature):
 
     def record(self, situation: Situation, plan: PlanReport) -> None:
         """
-        Record the cluster events found in one iteration of the control loop, and queue
-        for the hooks those that this node must send.
+        Record the cluster events found in one turn, and queue for the hooks those that
+        this node must send.
         """
         summary = summarize(situation, plan, self._backups())
         summary = evolve(summary, slowness=self._slowness(), failed_at=self._failed_at)
@@ -95,8 +95,7 @@ def event_parts(
     slowness: Callable[[], Sequence[StatusWarning] | None] = lambda: None,
 ) -> EventParts:
     """
-    Create the part of the daemon that records cluster events, and sends them to the
-    configured commands and webhooks.
+    Create the feature that records events, and sends them to the hooks.
 
     :param report: builds the daemon's status; called at most once in a turn.
     """

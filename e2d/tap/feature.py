@@ -75,24 +75,13 @@ class LateFeature:
         self.services[0].start_now()
 
     def report(self, report: Report) -> Report:
-        """
-        Let the wrapped part of the daemon add its fields to the status report.
-
-        That part is created late, so as not to delay etcd's start. Until then nothing
-        is added.
-        """
+        """Let the wrapped feature add its fields to the report, once it is created."""
         return self._feature.report(report)
 
     def warnings(self) -> Iterable[StatusWarning]:
-        """
-        The status warnings of a part of the daemon that is created late, so as not to
-        delay etcd's start; none until it is created.
-        """
+        """The wrapped feature's warnings; none until it is created."""
         return self._feature.warnings()
 
     def commands(self) -> Mapping[str, Command]:
-        """
-        Return no API commands. The wrapped component of the daemon is created after
-        etcd's start, so it may not exist yet when the API collects the commands.
-        """
+        """Return no commands: the API may collect them before the feature exists."""
         return {}

@@ -93,8 +93,7 @@ class _KeptSource(SourceFileLoader):
 
     def compress(self) -> None:
         """
-        Compress this loader's in-memory copy of a Python module's source to about a
-        third.
+        Compress the module's source in memory to about a third.
 
         This is a separate step, since doing it for all modules would delay the start.
         """

@@ -111,11 +111,10 @@ class OfflineNode:
 
     async def carry_out(self, notify: Callable[[str], None]) -> int:
         """
-        Carry out the restore that the operator has requested; withdraw the request if
-        the restore fails or is interrupted.
+        Carry out the ordered restore; withdraw the order if it fails or is interrupted.
 
         :param notify: called with a message about what the restore waits for.
-        :return: the cluster's new generation, a number that grows with each restore.
+        :return: the cluster's new generation.
         :raises ClusterChangeRefused: nothing was restored.
         """
         runner = self._parts.recovery
@@ -131,11 +130,10 @@ class OfflineNode:
 
     async def take_back(self, notify: Callable[[str], None]) -> int | None:
         """
-        Withdraw the operator's request for an offline restore, and clean up.
-        Idempotent.
+        Withdraw the order for an offline restore, and clean up. Idempotent.
 
         :return: None, unless the restore was committed already. Then it is the
-            cluster's new generation, a number that grows with each restore.
+            cluster's new generation.
         """
         runner = self._parts.recovery
         view = (await self._observe()).recovery
@@ -145,10 +143,9 @@ class OfflineNode:
 
     async def _clean_up(self, notify: Callable[[str], None]) -> None:
         """
-        Cancel a restore that is not yet final, withdraw its announcement in the
-        snapshot store, and delete its working files.
+        Cancel an uncommitted restore, withdraw its claim, and delete its working files.
 
-        :param notify: called with a warning if the announcement may still be in effect.
+        :param notify: called with a warning if the claim may still be in effect.
         """
         await self._settle()
         await self._parts.recovery.perform(StartJob(DiscardRestore()))

@@ -101,10 +101,7 @@ class Parts:
 
 @frozen(eq=False, repr=False)
 class _ProcessParts(Feature):
-    """
-    The part of the daemon that provides configuration warnings and the command ``e2d
-    reexec``.
-    """
+    """The feature that provides configuration warnings and ``e2d reexec``."""
 
     _configuration_warnings: Callable[[], Sequence[StatusWarning]]
     _reexec: Reexec | None

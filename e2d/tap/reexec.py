@@ -109,8 +109,7 @@ class Reexec:
 
     async def request(self, jobs: Jobs) -> Sequence[str]:
         """
-        Re-execute the daemon as soon as no background job, such as a restore, is
-        running. Idempotent.
+        Re-execute the daemon as soon as no job is running. Idempotent.
 
         :return: the jobs that have to end first.
         :raises ConfigurationRefused: the daemon can't be re-executed.

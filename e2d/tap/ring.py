@@ -100,8 +100,7 @@ _LOOPBACK = "127.0.0.1"
 @frozen(eq=False, repr=False)
 class RingParts(Feature):
     """
-    The part of the daemon that runs gossip, manages its encryption keys, and discovers
-    peers.
+    The feature that runs gossip, manages its encryption keys, and discovers peers.
 
     :param current_keys: returns the keys that gossip uses now, if any.
     :param derived_keys: None unless the gossip key is derived from ``caKey``.

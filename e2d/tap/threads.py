@@ -19,11 +19,10 @@ MAX_THREADS = 48
 """
 The maximum number of threads in a pool for the blocking calls of backups.
 
-Three upload the parts of a file. One each runs a test restore, writes the heartbeat
-file, claims the right to create or restore the cluster, and checks the store.
-Downloading ahead takes 24 for a test restore, 4 for merging the change log, and 4 for
-each of two checks of that log. The others are for calls that were cancelled and still
-hang.
+Three upload the parts of a file. One each runs a drill, writes the heartbeat, writes a
+claim, and checks the store. Downloading ahead takes 24 for a drill, 4 for merging the
+change log, and 4 for each of two checks of that log. The others are for calls that were
+cancelled and still hang.
 """
 
 

@@ -53,16 +53,13 @@ The node that writes the backup change log then warns, too.
 """
 
 _LISTING_LAG = timedelta(seconds=10)
-"""
-The time by which the backed-up change log may trail a new snapshot in a listing of the
-snapshot store.
-"""
+"""The time by which the change log may trail a new snapshot in a listing."""
 
 
 @frozen(kw_only=True)
 class Hole:
     """
-    A period whose revisions are missing from the backed-up change log.
+    A period whose revisions are missing from the change log.
 
     :param after: the last revision before it.
     :param is_restore: whether it lies between the cluster's histories before and after
@@ -79,7 +76,7 @@ def current_spans(
     timeline: Timeline, snapshots: Snapshots, generation: int | None, now: datetime
 ) -> list[RestorableSpan]:
     """
-    The periods of time to which the backed-up change log can restore the cluster.
+    The periods to which the change log can restore the cluster.
 
     They come from a listing of the snapshot store. While a node writes the log, the
     last one may be extended to the present, less any unusual backup lag in the node's
@@ -118,10 +115,7 @@ def current_spans(
 def holes_of(
     spans: Sequence[RestorableSpan], snapshots: Snapshots, now: datetime
 ) -> Iterator[Hole]:
-    """
-    Yield the periods for which etcd's changes are not backed up: the gaps between the
-    restorable ``spans``, and the time up to ``now`` if the backup lags.
-    """
+    """Yield the gaps between ``spans``, and one up to ``now`` if the log lags."""
     for before, after in pairwise(spans):
         yield Hole(
             first_at=min(before.last_at, after.first_at),
@@ -179,12 +173,11 @@ def draw(
     now: datetime,
 ) -> Tag:
     """
-    Draw the status page's timeline of backups, and its legend. The text beside it has
-    the same facts.
+    Draw the backup timeline and its legend. The text beside it has the same facts.
 
     :param spans: the periods that can be restored.
     :param holes: the periods that cannot.
-    :param drills: the time of each test restore, and the style in which to mark it.
+    :param drills: the time of each drill, and the style in which to mark it.
     """
     taken = [snapshot.taken_at for snapshot in timeline.snapshots]
     oldest = min([*taken, *(at for at, _tone in drills)], default=now)

@@ -16,10 +16,7 @@ import struct
 from attrs import frozen
 
 PAGE = struct.Struct("<QHHI")
-"""
-The header of a bbolt page: its number, flags, count of elements, and count of overflow
-pages.
-"""
+"""A page's header: its number, flags, count of elements, and overflow pages."""
 
 BRANCH_PAGE = 0x01
 LEAF_PAGE = 0x02
@@ -47,18 +44,13 @@ BRANCH_ELEMENT = struct.Struct("<IIQ")
 """An element of a branch page: key position, key size, and child page number."""
 
 LEAF_ELEMENT = struct.Struct("<IIII")
-"""
-The layout of an element of a bbolt leaf page: flags, key position, key size, and value
-size.
-"""
+"""An element of a leaf page: flags, key position, key size, and value size."""
 
 BUCKET_VALUE = 0x01
-"""The flag in a bbolt leaf page that marks an element's value as a bucket."""
+"""The flag of an element whose value is a bucket."""
 
 BUCKET = struct.Struct("<QQ")
-"""
-A bbolt bucket's header: its root page (0 if the bucket is inline) and its sequence.
-"""
+"""A bucket's header: its root page, 0 if it is inline, and its sequence."""
 
 NO_FREELIST = (1 << 64) - 1
 """
@@ -85,7 +77,7 @@ class Meta:
 
 
 def parse_meta(page: bytes) -> Meta | None:
-    """Parse a meta page of a bbolt file; None if it is not valid."""
+    """Parse a meta page; None if it is not valid."""
     if len(page) < META_BYTES:
         return None
     _, flags, _, _ = PAGE.unpack_from(page)

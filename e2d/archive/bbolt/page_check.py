@@ -33,10 +33,7 @@ from e2d.archive.bbolt.layout import (
 from e2d.archive.errors import ArchiveError
 
 _MAX_DEPTH = 32
-"""
-The maximum depth of nested bucket trees in a bbolt file, in levels. One tree has about
-five.
-"""
+"""The maximum depth of nested bucket trees, in levels. One tree has about five."""
 
 _MAX_KEY_BYTES = 32768
 """The maximum size of a key: bbolt's ``MaxKeySize``."""
@@ -58,8 +55,7 @@ _ALL_KEYS = (b"", None)
 @frozen
 class _Page:
     """
-    A page of a bbolt file together with its overflow pages, or an inline bucket within
-    a page.
+    A page with its overflow pages, or an inline bucket within a page.
 
     :param head: its first bytes, which have been read.
     """

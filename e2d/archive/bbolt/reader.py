@@ -56,9 +56,7 @@ Read = Callable[[int, int], bytes]
 
 
 Entry = tuple[bytes, int]
-"""
-An element of a bbolt branch page: a child's first key, and the child's page number.
-"""
+"""An element of a branch page: a child's first key, and the child's page number."""
 
 
 class BboltError(Exception):
@@ -66,10 +64,7 @@ class BboltError(Exception):
 
 
 _Pair = tuple[bytes, bytes, int]
-"""
-An entry of a bbolt leaf page: its key, its value, and whether the value is a nested
-bucket.
-"""
+"""An element of a leaf page: its key, its value, and whether that is a bucket."""
 
 
 @define(eq=False)
@@ -83,7 +78,7 @@ class Database:
 
     def buckets(self) -> dict[bytes, bytes]:
         """
-        The raw values of a bbolt file's top-level buckets, by bucket name.
+        The values of the top-level buckets, by their names.
 
         :raises BboltError: a page that was read is damaged.
         """
@@ -144,8 +139,7 @@ class Database:
 
     def last_key(self, bucket: bytes) -> bytes | None:
         """
-        The greatest key of a top-level bbolt bucket. The bucket's values may have any
-        size.
+        The greatest key of a top-level bucket. Its values may have any size.
 
         :return: None if the bucket is empty, or there is none.
         :raises BboltError: a page that was read is damaged.
@@ -154,10 +148,7 @@ class Database:
         return key
 
     def last_pair(self, bucket: bytes) -> tuple[bytes, bytes] | None:
-        """
-        The greatest key of a top-level bbolt bucket, with its value; None if there is
-        no key.
-        """
+        """The greatest key of a top-level bucket with its value, or None."""
         return self._last(bucket, self._part)
 
     def leaf_bytes(self, number: int) -> int:
@@ -199,10 +190,7 @@ class Database:
         return next((top for key, top, nested in pairs if nested and key == name), None)
 
     def _part(self, number: int, at: int, size: int) -> bytes:
-        """
-        Read ``size`` bytes at offset ``at`` of a bbolt page. They may lie in its
-        overflow pages.
-        """
+        """Read bytes at offset ``at`` of a page. They may lie in its overflow pages."""
         if number >= self.meta.page_count or size > self._page_bytes:
             raise BboltError(f"database page {number} is out of bounds")
         return _slice(self._read(number * self.meta.page_size + at, size), 0, size)
@@ -214,7 +202,7 @@ class Database:
         return self._page(root) if root else value[BUCKET.size :]
 
     def _page(self, number: int) -> bytes:
-        """Read a page of the bbolt file, together with its overflow pages."""
+        """Read a page together with its overflow pages."""
         size = self.meta.page_size
         if not _FIRST_PAGE <= number < self.meta.page_count:
             raise BboltError(f"database page {number} is out of bounds")

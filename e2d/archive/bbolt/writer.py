@@ -58,10 +58,7 @@ class Tree:
         self._branch_capacity = (self._file.page_size - PAGE.size) // element_bytes
 
     def add(self, rows: Iterable[Row]) -> None:
-        """
-        Append key-value pairs to the bbolt bucket. Their keys must be greater than all
-        earlier keys.
-        """
+        """Append rows, whose keys must be greater than all earlier keys."""
         page_size = self._file.page_size
         for row in rows:
             key, value = row
@@ -133,10 +130,7 @@ class BboltWriter:
         return self.old.meta.page_size
 
     def append_to(self, bucket: bytes) -> Tree:
-        """
-        Return a B+tree writer that appends keys after the last key of a top-level bbolt
-        bucket.
-        """
+        """Return a tree that adds rows after the last row of a top-level bucket."""
         if bucket not in self._buckets:
             raise BboltError(f"the database has no bucket {bucket.decode()}")
         edge = self.old.right_edge(bucket)
@@ -146,10 +140,7 @@ class BboltWriter:
         return tree
 
     def replace(self, bucket: bytes) -> Tree:
-        """
-        Replace the content of a top-level bbolt bucket with an empty B+tree, and return
-        that tree to be filled.
-        """
+        """Return an empty tree that replaces the content of a top-level bucket."""
         tree = self._trees[bucket] = Tree(self)
         return tree
 
@@ -167,9 +158,7 @@ class BboltWriter:
         return self._next_page * self.page_size
 
     def write_leaf(self, rows: Sequence[Row], flags: int = 0) -> int:
-        """
-        Write a bbolt leaf page with these keys and values, and return its page number.
-        """
+        """Write a leaf page with these rows, and return its page number."""
         elements = []
         content: list[bytes] = []
         element_bytes = LEAF_ELEMENT.size
@@ -181,7 +170,7 @@ class BboltWriter:
         return self._write_page(LEAF_PAGE, elements, content, table_bytes + position)
 
     def write_branch(self, entries: Sequence[Entry]) -> int:
-        """Write a bbolt branch page with these entries, and return its page number."""
+        """Write a branch page with these entries, and return its page number."""
         elements = []
         position = table_bytes = BRANCH_ELEMENT.size * len(entries)
         for key, page in entries:

@@ -59,7 +59,7 @@ def with_backup(
     """
     Choose a backup, run ``work`` with it, and return the backup and the result.
 
-    :param version: a snapshot's short name, or the path of a snapshot file, if the
+    :param version: a snapshot's version, or the path of a snapshot file, if the
         operator gave one.
     :param opening: the options for decrypting the backup and checking its signature.
     :param wanted: the restore point. If ``version`` is given, this can only be a
@@ -252,8 +252,7 @@ def with_store(
     as_of: Period | None = None,
 ) -> _T:
     """
-    Run the coroutine function ``work`` with a thread pool and the configured backup
-    store, and return its result.
+    Run ``work`` with a thread pool and the configured store, and return its result.
 
     :param path: a file to use instead of the store.
     :param as_of: use the store as it was at this time (``--store-as-of``).

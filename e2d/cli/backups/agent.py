@@ -85,9 +85,9 @@ async def last_heartbeat(
     store: ISnapshotStore, backup: Backup
 ) -> ClusterHeartbeat | None:
     """
-    The heartbeat (a status record in the backup store) of a backup's cluster, from the
-    latest generation that has one (each restore starts a generation). None if there is
-    none, or if the backup is a file outside the store.
+    The heartbeat of the latest generation of a backup's lineage that has one.
+
+    None if there is none, or if the backup is a file outside the store.
     """
     if backup.folder is None or backup.copied:
         return None
@@ -113,8 +113,8 @@ async def restore_steps(
     store: ISnapshotStore, backup: Backup, given: list[str], distribution: Distribution
 ) -> str:
     """
-    Write instructions for restoring a backup by hand, with a command for each etcd
-    member that was last recorded in the snapshot store.
+    Write instructions for restoring a backup by hand, with a command for each member in
+    the last heartbeat.
 
     :param given: the command line arguments to repeat in the suggested e2d commands.
     """

@@ -171,10 +171,7 @@ def _check_age(run: CopyRun, interval: float) -> None:
 
 
 async def _newest(run: CopyRun) -> Point | None:
-    """
-    The newest state that can be restored from the store to which backups were copied;
-    None if that store cannot be restored as it is.
-    """
+    """The newest point in the target store; None if it cannot be restored as it is."""
     store = run.transfers.target
     if any(folder.target.harmful() for folder in run.folders):
         return None

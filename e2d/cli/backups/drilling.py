@@ -1,4 +1,4 @@
-"""``e2d snapshot verify --drill``: runs a test restore without the daemon."""
+"""``e2d snapshot verify --drill``: runs a drill without the daemon."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def drill_by_hand(
     backup: Backup,
 ) -> DrillResult:
     """
-    Run a drill (a test restore), and record it in the store if the backup is there.
+    Run a drill, and record it in the store if the backup is there.
 
     :param key_files: the files given with ``--key``.
     :raises click.ClickException: the drill failed, or can't run here.
@@ -85,8 +85,8 @@ def _is_absent(path: str) -> bool:
 
 def _directory(configuration: Configuration, stack: ExitStack) -> str:
     """
-    The directory for a test restore: the daemon's own if the daemon runs as this user,
-    and otherwise a temporary one.
+    The directory for a drill: the daemon's own if the daemon runs as this user, and
+    otherwise a temporary one.
     """
     directory = drill_directory(configuration)
     parent = os.path.dirname(directory)

@@ -74,12 +74,9 @@ def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @frozen
 class Wanted:
     """
-    The state to restore, as the user chose it with ``--revision``, ``--time`` and
-    ``--generation``.
+    The point chosen with ``--revision``, ``--time`` and ``--generation``.
 
     :param at: a revision or a time; None for the newest state.
-    :param generation: the number of the cluster whose backups to use; it rises with
-        each restore. None if not given.
     """
 
     at: int | datetime | None
@@ -111,10 +108,8 @@ generation_option = click.option(
 
 def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """
-    Add the options that select a backed-up state to a click command: ``--revision``,
-    ``--time`` and ``--generation``.
-
-    The command receives them together as a `Wanted`, in its argument ``wanted``.
+    Add ``--revision``, ``--time`` and ``--generation`` to a command, which receives
+    them as a `Wanted` in ``wanted``.
     """
 
     @generation_option
@@ -183,11 +178,7 @@ def local_time(moment: datetime) -> str:
 
 
 def state_lines(point: Point, wanted: int | datetime | None) -> list[str]:
-    """
-    Return lines that tell the user the revision and the time of the state to restore.
-
-    :param wanted: the revision or time that the user asked for, if any.
-    """
+    """Describe the revision and the time of a restore point."""
     at = "" if point.reached_at is None else f", as of {local_time(point.reached_at)}"
     asked = f"For {local_time(wanted)}, the" if isinstance(wanted, datetime) else "The"
     lines = [f"{asked} state is that of revision {point.revision}{at}."]
@@ -206,11 +197,7 @@ def state_lines(point: Point, wanted: int | datetime | None) -> list[str]:
 
 
 def point_lines(point: Point, wanted: int | datetime | None) -> list[str]:
-    """
-    Describe a backed-up state of the cluster, and what a restore to it would lose.
-
-    :param wanted: the revision or time that the operator asked for, if any.
-    """
+    """Describe a restore point, and what a restore to it would lose."""
     lines = state_lines(point, wanted)
     if (
         isinstance(wanted, datetime)

@@ -33,10 +33,7 @@ if TYPE_CHECKING:
     from e2d.tap.threads import SnapshotThreads
 
 _MAX_PRUNED = 10_000
-"""
-The approximate maximum number of a cluster's snapshots that one ``e2d snapshot prune``
-removes.
-"""
+"""The approximate limit on a cluster's snapshots that one ``prune`` removes."""
 
 _FORKED = (
     "two clusters of lineage {} have written to the snapshot store side by side, so all"

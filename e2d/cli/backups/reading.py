@@ -250,7 +250,7 @@ async def _verify(
 
 def _drill_remark(configuration: Configuration, not_compared: object) -> str:
     """
-    The end of the line that reports a successful test restore.
+    The end of the line that reports a successful drill.
 
     :param not_compared: the reason why the keys were not compared, if they were not.
     """

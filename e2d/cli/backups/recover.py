@@ -46,7 +46,7 @@ _POLL_SECONDS = 0.25
 _WITHDRAWAL_POLLS = 60
 """
 The maximum number of times to ask, a second apart, whether a restore was cancelled. The
-restoring node learns of a cancellation within seconds, unless it is cut off.
+restorer learns of a cancellation within seconds, unless it is cut off.
 """
 
 _ADVICE = Advice(
@@ -280,8 +280,8 @@ async def _withdraw(
     """
     Try to cancel a recovery after Ctrl-C, and return a message about the result.
 
-    :param earlier: the id of a recovery that was requested before this command. That
-        one is not cancelled.
+    :param earlier: the id of an order that was given before this command. That one is
+        not cancelled.
     :param discard: called if the recovery was cancelled.
     :param taken: the daemon's answer to this command's request.
     """

@@ -174,9 +174,8 @@ async def _warn_of_log(
     fetcher: SnapshotFetcher, backup: Backup, *, unsigned: bool
 ) -> None:
     """
-    If a backup's change log (the writes after its snapshot) may lack signatures, check
-    its first and last files, so that warnings appear before the user confirms the
-    restore.
+    Read both ends of a backup's change log if it may be unsigned, so that warnings
+    appear before the user confirms the restore.
     """
     may_lack = fetcher.keys.encrypts and (unsigned or not fetcher.keys.signing_keys)
     if may_lack and backup.manifest and backup.folder and backup.up_to:

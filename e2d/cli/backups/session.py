@@ -57,8 +57,8 @@ class Session:
 
     def require_known(self, generation: int | None) -> None:
         """
-        Check that the wanted generation of the cluster (each restore starts one) is the
-        live one, or that a backup store is configured.
+        Check that the wanted generation is the live one, or that a backup store is
+        configured.
 
         :raises WrongUsage: only backups could have that generation, and there are none.
         """
@@ -69,10 +69,7 @@ class Session:
             )
 
     def serves(self, generation: int | None) -> bool:
-        """
-        Whether etcd serves and, if ``generation`` is given, is in that generation. Each
-        restore of a cluster starts a new one.
-        """
+        """Whether etcd serves and, if ``generation`` is given, is in that one."""
         cluster = self.cluster
         return cluster is not None and generation in (None, cluster.generation)
 
@@ -83,8 +80,7 @@ class Session:
         Return a selection of keys with the API server's key prefix filled in, if it
         selects Kubernetes objects. Check that all exclusions lie within the selection.
 
-        :param generation: whose backups to search if etcd does not show the prefix;
-            each restore of a cluster starts a new generation.
+        :param generation: whose backups to search if etcd does not show the prefix.
         :param at: a past revision at which to look if etcd has no Kubernetes keys now.
         """
         if isinstance(selection, Kubernetes) and not selection.key:
@@ -132,8 +128,6 @@ class Session:
         Compare the selected keys with their state at a past revision or time, and
         record the differences in ``comparison``.
 
-        :param generation: which incarnation of the cluster is meant; each restore
-            starts a new one.
         :return: the past revision that was used, and where it was read from.
         """
         assert self.cluster is not None
@@ -159,14 +153,7 @@ class Session:
     async def value(
         self, key: bytes, wanted: int | datetime, generation: int | None
     ) -> tuple[bytes | None, Past]:
-        """
-        Return a key's past value, and a description of where it was read: in etcd or in
-        a backup. The value is None if the key did not exist.
-
-        :param wanted: the past revision or time.
-        :param generation: which of the cluster's histories to read, if the user chose
-            one. Each restore starts a new history.
-        """
+        """A key's past value (None if it did not exist), and where that was read."""
         selection = Selection(key, is_prefix=False)
         comparison = Comparison()
         if self.cluster is not None:

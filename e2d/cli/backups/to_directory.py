@@ -1,7 +1,7 @@
 """
 ``e2d snapshot restore --to-dir``: builds one member's data directory from a backup, for
-an etcd cluster that e2d backs up but does not run. With ``--cluster-reset``, it builds
-a snapshot instead: see Note [Cluster reset].
+an agent's etcd. With ``--cluster-reset``, it builds a snapshot instead: see
+Note [Cluster reset].
 
 Note [One attempt]: the command is run once for each member, at different times, while
 the store changes. So the first run decides everything, and prints the arguments for the

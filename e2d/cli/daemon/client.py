@@ -107,10 +107,10 @@ class DaemonClient:
 
     async def order_restarts(self, task: str) -> RestartOrder:
         """
-        Ask the daemon for a rolling ``restart`` or ``defrag`` of all members. The local
-        etcd may be stopping meanwhile.
+        Order a rolling ``restart`` or ``defrag`` of all members. The local etcd may be
+        stopping meanwhile.
 
-        :return: the operation's ID, and whether this request started it.
+        :return: the order's number, and whether this request started it.
         """
         path = "restart/rolling" if task == "restart" else task
         answer = await self.post(path)
@@ -121,7 +121,7 @@ class DaemonClient:
         Cancel a rolling restart or defragmentation; return False if it is not under
         way.
 
-        :param order: the number that identifies it.
+        :param order: the order's number.
         :param task: ``restart`` or ``defrag``.
         """
         body = {"order": order}

@@ -45,10 +45,7 @@ class Interrupted(Failed):
 
 
 class NoProgress(Failed):
-    """
-    `poll_status` gave up waiting, because the daemon's status showed no progress within
-    the time limit.
-    """
+    """The daemon's status showed no progress within the time limit of `poll_status`."""
 
 
 @frozen
@@ -144,14 +141,14 @@ async def follow_order(
     withdraw: Callable[[_T], Awaitable[str | None]] | None = None,
 ) -> _R:
     """
-    Start an operation in the daemon, and wait for its end. After Ctrl-C, try to cancel
-    it if ``withdraw`` is given; see Note [An interrupt].
+    Give the daemon an order, and wait for its end. After Ctrl-C, try to cancel it if
+    ``withdraw`` is given; see Note [An interrupt].
 
-    :param give: requests the operation, and returns the daemon's answer.
-    :param follow: called with that answer; returns when the operation is done.
-    :param advice: tells the user how to watch or stop an operation that keeps running.
-    :param withdraw: called with that answer to cancel the operation. It describes the
-        outcome, or returns None if the operation keeps running.
+    :param give: sends the order, and returns the daemon's answer.
+    :param follow: called with that answer; returns when the order is carried out.
+    :param advice: tells the user how to watch or stop an order that keeps running.
+    :param withdraw: called with that answer to cancel the order. It describes the
+        outcome, or returns None if the order keeps running.
     :raises Interrupted: the command was interrupted.
     """
     from twisted.internet.defer import CancelledError

@@ -35,10 +35,7 @@ SET_FILES = "for TLS, set ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY"
 
 
 class Refusal(Failed):
-    """
-    A failure of ``e2d init`` that lists the individual problems below its message, one
-    on each line.
-    """
+    """A failure of ``e2d init`` with a line for each problem below its message."""
 
     def __init__(self, message: str, *findings: object) -> None:
         super().__init__(message)

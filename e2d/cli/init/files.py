@@ -39,8 +39,8 @@ _CA_LIFETIME = timedelta(days=3650)
 
 def cluster_secrets() -> dict[str, bytes]:
     """
-    Generate a cluster's CA, a spare (escrow) key for its backups and a client
-    certificate, and return the files' contents by path.
+    Generate a cluster's CA, an escrow key for its backups and a client certificate, and
+    return the files' contents by path.
     """
     now = datetime.now(tz=UTC)  # noqa: TID251 - a command, at the time of day
     new_key = KEY_TYPES[DEFAULT_KEY_TYPE]

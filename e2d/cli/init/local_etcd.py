@@ -169,10 +169,7 @@ def _keys_of(route: Route) -> dict[str, object]:
 
 
 def _file_problems(route: Route) -> list[str]:
-    """
-    The warnings that a backup agent would give about its TLS files if it connected to
-    etcd with the address and files in ``route``. Blocks.
-    """
+    """The warnings that an agent would give about a route's TLS files. Blocks."""
     keys = {"kind": AGENT_KIND, "snapshot": {"file": "file:///-/"}, **_keys_of(route)}
     try:
         loaded = load(yaml.safe_dump(keys), source="", host=HostFacts(host_ip=None))

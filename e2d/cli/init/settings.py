@@ -63,7 +63,7 @@ recovery:
 The section of the configuration that turns on automatic recovery from a lost quorum.
 
 It is only written if there is a backup store. A majority that is merely cut off keeps
-writing to that store, which shows the other nodes that it is not lost.
+writing its heartbeat, which shows the other nodes that it is not lost.
 """
 
 _ANY_MACHINE = "192.0.2.1"

@@ -1,7 +1,4 @@
-"""
-Compares the present and past values of the etcd keys selected for ``e2d keys diff`` or
-``e2d keys restore``.
-"""
+"""Compares the keys that ``e2d keys diff`` or ``restore`` selects with their past."""
 
 from __future__ import annotations
 
@@ -84,11 +81,8 @@ class ComparedKeys:
         self, wanted: int | datetime, generation: int | None, until: int | None
     ) -> None:
         """
-        Compare the selected keys with their state at the past revision or time
-        ``wanted``.
+        Compare the selected keys with their state at a past revision or time.
 
-        :param generation: if given, the number of the cluster whose past is read. Each
-            restore of the whole cluster raises that number.
         :param until: if given, keep only the keys that were deleted up to this
             revision.
         """

@@ -35,10 +35,7 @@ LARGE_DELETE_KEYS = 10
 """The number of keys from which a delete is highlighted in the history."""
 
 DiffCommand = Callable[[int, int | None], str]
-"""
-A function that returns the ``e2d keys diff`` command for a revision and a generation of
-the cluster. Each restore starts a new generation.
-"""
+"""Returns the ``e2d keys diff`` command for a revision and a generation."""
 
 
 @frozen(kw_only=True)

@@ -51,10 +51,7 @@ The Kubernetes resources that have another name in etcd's keys, by that name: se
 """
 
 _MAX_NAMED = 3
-"""
-The maximum number of Kubernetes objects that one sentence of ``e2d keys history``
-names.
-"""
+"""The maximum number of Kubernetes objects that one sentence names."""
 
 _Entry = dict[str, Any]
 """
@@ -456,7 +453,7 @@ def _headline(incident: Incident) -> str:
 
 
 def _counts(deletions: Sequence[Deletion]) -> dict[str, Counter[str]]:
-    """The numbers of deleted Kubernetes objects, by namespace and resource."""
+    """The numbers of deleted objects, by namespace and resource."""
     counts = defaultdict[str, Counter[str]](Counter)
     for name in sorted({gone.name for gone in deletions}):
         counts[short_key(name.namespace) if name.namespace else ""][_plural(name)] += 1

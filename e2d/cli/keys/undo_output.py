@@ -324,8 +324,8 @@ class RestoreOutput:
 
     def begin(self, revision: int, undo: str) -> None:
         """
-        Print etcd's current revision and the command that undoes this ``e2d keys
-        restore``. Call this before any key is written.
+        Print etcd's revision and the command to undo the restore. Call before any
+        write.
         """
         self._undo = {"revision_before": revision, "undo": undo}
         self._print(

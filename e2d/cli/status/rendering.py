@@ -50,9 +50,7 @@ STALE_SECONDS = 30.0
 """Seconds after which the status mentions when the control loop last succeeded."""
 
 NAME_WIDTH = 24
-"""
-The maximum number of characters shown of a member's name; ``--json`` shows it in full.
-"""
+"""The maximum width of a member's name; ``--json`` shows it in full."""
 
 PLAN_WORDS = {"content": "idle", "wait": "waiting", "halt": "halted"}
 

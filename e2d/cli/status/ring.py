@@ -26,10 +26,7 @@ This is enough for the longest IPv6 address with a port.
 """
 
 MAX_SHOWN = 5
-"""
-The maximum number of nodes that ``e2d status`` names for each kind of gossip problem,
-such as unreachable peers.
-"""
+"""The maximum number of nodes that are named for each kind of gossip problem."""
 
 SLOW_HEALTH_SCORE = 2
 """

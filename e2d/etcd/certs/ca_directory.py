@@ -167,8 +167,8 @@ class CADirectory:
 
     def record(self) -> tuple[RotationOrder | None, bool]:
         """
-        Read an operator's last recorded request to rotate the CA, and whether that
-        rotation is finished; ``(None, True)`` if there is no request.
+        Read the last order to rotate the CA, and whether that rotation is finished;
+        ``(None, True)`` if there is none.
 
         A finished rotation never changes the certificate files again.
         """
@@ -221,8 +221,6 @@ class CADirectory:
         """
         Complete this node's certificate files for its current stage of a CA rotation,
         and check the files that later stages will need.
-
-        :param order: the requested rotation, which names the old and the new CA.
         """
         stage = self.stage(order)
         if stage is None:
@@ -243,8 +241,6 @@ class CADirectory:
         """
         If this node already uses the new CA of a rotation, check that it has the files
         to return to the old CA.
-
-        :param order: the operator's request for the rotation, which names both CAs.
         """
         if self.issuer() == order.new:
             self._source(order.old, order, now)
@@ -255,9 +251,6 @@ class CADirectory:
         next or the previous stage of a CA rotation.
 
         Call `prepare` afterwards to complete the stage.
-
-        :param order: the operator's rotation command, which names the old and the new
-            CA.
         """
         first = order.old
         second = order.new

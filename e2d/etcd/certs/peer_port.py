@@ -56,10 +56,7 @@ class PeerPort(PeriodicService):
     _stored: bool | None = field(default=None, init=False)
 
     async def may_restrict(self, start: EtcdStart) -> bool:
-        """
-        Whether etcd may be started so that its peer port accepts only certificates with
-        the common name `PEER_NAME`.
-        """
+        """Whether this start of etcd may require `PEER_NAME` in peer certificates."""
         await self._load()
         named = await self._run_in_pool(self._files.has_peer_name)
         situation = self._loop.last_situation()
@@ -100,8 +97,7 @@ class PeerPort(PeriodicService):
         Update which members' peer certificates are known to have the common name (CN)
         that e2d uses for peers.
 
-        Called in each iteration of the control loop, before that iteration can stop
-        etcd.
+        Called in each turn of the control loop, before that turn can stop etcd.
         """
         self.once_named = once_named(situation, self.once_named)
         if self.all_named is not None and situation.observation.ca_file is not None:

@@ -136,10 +136,7 @@ class _Watch:
     _is_fragment: bool = field(default=False, init=False)
 
     async def wait_for_answer(self) -> None:
-        """
-        Wait until etcd begins its first response to the watch, then cancel the watch so
-        that etcd stops sending further changes.
-        """
+        """Wait until the watch's first response begins, then cancel the watch."""
         self._bytes_left = await self.stream.next_message()
         self.stream.send(_request(cancel_request={"watch_id": 0}))
 

@@ -113,10 +113,7 @@ class NoCredentials(EtcdUnavailable):
 
 
 def no_redirect() -> None:
-    """
-    Return None, meaning that etcd is at its usual address. This is the `Redirect`
-    callback for a member that never has a temporary address.
-    """
+    """The `Redirect` of a member that is always at its usual address."""
 
 
 @frozen(kw_only=True)

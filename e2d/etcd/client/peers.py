@@ -65,8 +65,7 @@ class OwnEtcd:
     :param advertised: the address that other nodes use.
     :param address: the address that this node uses.
     :param tls: for ``address``; None for plain text.
-    :param redirect: returns the address to use instead while a freshly restored etcd is
-        closed to clients.
+    :param redirect: returns the address to use instead during a quarantine.
     """
 
     advertised: Address

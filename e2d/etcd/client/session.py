@@ -181,8 +181,8 @@ class Session:
 
     def forget(self) -> None:
         """
-        Discard the etcd login token. A call with an old token can hang on a restored
-        cluster; see Note [Tokens of another cluster].
+        Discard the token, which could hang a call; see
+        Note [Tokens of another cluster].
         """
         self.token = None
         self._token_time = None

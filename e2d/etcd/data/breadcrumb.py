@@ -93,8 +93,7 @@ def find_breadcrumb(
     data_directory: str, state_directory: str | None
 ) -> tuple[str, Breadcrumb | None] | None:
     """
-    Find a data directory's breadcrumb: the file on another volume which shows that the
-    directory once had data. Blocks.
+    Find a data directory's breadcrumb. Blocks.
 
     The search includes the places beside all directories above, because any of them may
     have been the mount point.
@@ -119,8 +118,7 @@ def _paths_to_write(
     data_directory: str, state_directory: str | None, program: str
 ) -> Iterator[str]:
     """
-    Yield the paths at which to write the breadcrumb: a small file outside the data
-    volume, by which e2d tells an unmounted volume from a new machine.
+    Yield the paths at which to write the breadcrumb.
 
     :param program: a file of e2d's program. If it is on the data volume, no breadcrumb
         is written beside the mount point.
@@ -141,10 +139,7 @@ def _is_on_other_volume(state_directory: str | None, data_directory: str) -> boo
 
 
 def _paths_to_search(data_directory: str, state_directory: str | None) -> Iterator[str]:
-    """
-    The possible paths of the breadcrumb, a file outside the data volume that names this
-    host's etcd member. It tells an unmounted volume from a new machine.
-    """
+    """The paths at which the breadcrumb may be."""
     if state_directory is not None:
         yield _path_in_state_directory(data_directory, state_directory)
     above = data_directory

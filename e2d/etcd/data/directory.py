@@ -130,12 +130,10 @@ class DataDirectory:
     :param peer_url: this node's peer URL, used to look up the member's name if a lookup
         by id fails.
     :param nonce: returns as many random bytes as asked for.
-    :param utc_now: the wall clock, for naming the directories to which old data is
-        moved.
+    :param utc_now: the wall clock, for naming the directories that are set aside.
     :param lock: the lock of the data directory, acquired already.
     :ivar warnings: for the operator, one line for each breadcrumb that could not be
-        written. That is a file outside the directory by which e2d detects an unmounted
-        volume.
+        written.
     """
 
     path: str
@@ -258,7 +256,7 @@ class DataDirectory:
         return await self._read(read_bootstrap_record)
 
     async def lineage(self) -> str | None:
-        """Read the cluster's lineage, the ID that survives restores, if recorded."""
+        """Read the cluster's lineage, if it is recorded."""
         return await self._read(read_lineage)
 
     async def identity(self) -> ClusterFolder | None:
@@ -274,10 +272,7 @@ class DataDirectory:
         await self._write(lambda: self._write_if_changed(IDENTITY, record))
 
     async def record_bootstrap(self, bootstrap: BootstrapRecord) -> None:
-        """
-        Record on disk this node's part in creating a new cluster. If the record marks
-        the bootstrap as started, prepare etcd's ``member/`` directory first.
-        """
+        """Record a bootstrap; if it has started, prepare ``member/`` first."""
         node_id = await self.node_id()
 
         def record() -> None:
@@ -320,11 +315,9 @@ class DataDirectory:
 
     async def record_member(self, member_data: HoldsMember) -> None:
         """
-        Record which member etcd serves as, both in the data directory and in a file
-        outside it. That file, the breadcrumb, lets e2d tell an unmounted volume from a
-        new machine.
+        Record which member etcd serves as, in the data directory and its breadcrumb.
 
-        A failure to write the breadcrumb becomes one of the `warnings`.
+        A breadcrumb that can't be written becomes one of the `warnings`.
         """
         self._state_if_lost = _lost_state(member_data)
         breadcrumb = Breadcrumb(
@@ -377,12 +370,7 @@ class DataDirectory:
         )
 
     async def record_pause(self, pause: Pause) -> None:
-        """
-        Save on disk that an operator has paused e2d's changes to the cluster.
-
-        This replaces any earlier pause, so saving one that has already expired resumes
-        e2d.
-        """
+        """Record a pause in place of any earlier one; an expired one resumes e2d."""
         await self._records.write(_PAUSE, pause_to_json(pause))
 
     async def recovery_record(self) -> RecoveryRecord:
@@ -399,8 +387,7 @@ class DataDirectory:
 
     async def install_restored(self, proposal: RestoreProposal) -> bool:
         """
-        Move the data that was built for the restore ``proposal`` into etcd's
-        ``member/`` directory; return False if there is no such data.
+        Move restored data into ``member/``; return False if there is no such data.
 
         Etcd must be stopped.
         """
@@ -419,10 +406,7 @@ class DataDirectory:
         return True
 
     async def _read(self, read: Callable[[str], _T]) -> _T:
-        """
-        Call ``read`` in the thread pool with the path of ``<dataDir>/e2d``, where e2d
-        keeps its state files.
-        """
+        """Call ``read`` in the thread pool with the path of ``<dataDir>/e2d``."""
         return await self._run_in_pool(lambda: read(self._e2d_directory))
 
     async def _write(self, write: Callable[[], _T]) -> _T:

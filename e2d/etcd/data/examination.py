@@ -86,8 +86,8 @@ class DirectoryExaminer:
     lock.
 
     :param path: the data directory.
-    :param state_directory: one of the places to look for the file which shows that the
-        data directory once had data; None if the host has no such directory.
+    :param state_directory: one of the places to look for the breadcrumb; None if the
+        host has no such directory.
     :param peer_url: this node's peer URL, by which the member's name is found if its id
         is not listed; None to search by id only.
     """
@@ -157,13 +157,7 @@ class DirectoryExaminer:
         return _unreadable(member, files)
 
     def _with_data_set_aside(self, lost: Lost) -> Lost:
-        """
-        Look in ``e2d/aside/`` for a member's missing data, since e2d moves data there
-        instead of deleting it.
-
-        :return: ``lost``, with the path added if the data last moved there is that
-            member's.
-        """
+        """Add the path to ``lost`` if the data last set aside is that member's."""
         try:
             aside = last_set_aside(self.path)
             log = None if aside is None else read_wal_head(os.path.join(aside, WAL))

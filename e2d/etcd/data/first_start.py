@@ -5,10 +5,10 @@ All functions block. The caller passes the state of the directory, because the c
 may remember data that left no trace on disk.
 
 Note [Abandoned bootstrap]: what etcd wrote for a new cluster that never had quorum is
-first moved to ``e2d/aside/``. Then this node records that it has withdrawn from
-creating that cluster. If e2d is killed in between, the directory is as before,
-`Swapping` or `Lost`. It is `Empty` only once the withdrawal is on disk, which keeps the
-abandoned cluster from ever starting here again.
+first set aside. Then this node records that it has withdrawn from that bootstrap. If
+e2d is killed in between, the directory is as before, `Swapping` or `Lost`. It is
+`Empty` only once the withdrawal is on disk, which keeps the abandoned cluster from ever
+starting here again.
 """
 
 from __future__ import annotations
@@ -221,8 +221,8 @@ def _prepare_member_directory(path: str, mark: bytes) -> None:
 
 def abandon_bootstrap(path: str, now_at: datetime) -> bool:
     """
-    Undo this node's part in creating a new cluster that was started but never had
-    quorum: see Note [Abandoned bootstrap].
+    Undo this node's part in a bootstrap that was started but never had quorum: see
+    Note [Abandoned bootstrap].
 
     :param path: the data directory.
     :param now_at: an aware datetime, for the name of the directory that is set aside.

@@ -26,10 +26,7 @@ from e2d.support.files import (
 _T = TypeVar("_T")
 
 _LIMIT_BYTES = 64 * 1024
-"""
-The maximum size of one of e2d's JSON state files, which hold only a few names and
-numbers.
-"""
+"""The maximum size of a JSON record, which has only a few names and numbers."""
 
 _NAME = re.compile(r"[a-z][a-z0-9-]{0,63}")
 

@@ -54,10 +54,7 @@ The name of the JSON file that records this node's part in bootstrapping a clust
 """
 
 IDENTITY = "identity"
-"""
-The name of the JSON file with the cluster's identity: its etcd ID, an id that survives
-restores (lineage), and a number that rises with each restore (generation).
-"""
+"""The name of the JSON file with the cluster's ID, lineage and generation."""
 
 JOINING = "joining"
 """The name of the JSON file that records how this node last joined a cluster."""
@@ -98,10 +95,7 @@ class LastStart:
 
     @property
     def lost_state(self) -> Lost:
-        """
-        Describe the data directory as having lost its etcd data, with the former
-        member's ID and cluster ID if they are known.
-        """
+        """The state to report for the data directory if this member's data is gone."""
         known = self.member or self.start
         if isinstance(known, MemberRef | Joining):
             return Lost(member_id=known.member_id, cluster_id=known.cluster_id)
@@ -127,7 +121,7 @@ def read_last_start(e2d_directory: str) -> LastStart:
 
 def read_lineage(e2d_directory: str) -> str | None:
     """
-    Read the lineage, the ID that survives restores, of this disk's cluster. Blocks.
+    Read the lineage of this disk's cluster. Blocks.
 
     :return: None if there is none on record.
     :raises DataDirectoryError: a record can't be read.
@@ -143,8 +137,7 @@ def read_lineage(e2d_directory: str) -> str | None:
 
 def read_identity(e2d_directory: str) -> ClusterFolder | None:
     """
-    Read the record in the data directory that identifies this node's cluster, and thus
-    its backup folder. Blocks.
+    Read the cluster's recorded ID, lineage and generation. Blocks.
 
     :return: None if the record is missing or unreadable.
     """
@@ -159,8 +152,8 @@ def is_own_folder(own: ClusterFolder | None, folder: ClusterFolder) -> bool:
     """
     Whether a node may write backups into ``folder`` of the snapshot store.
 
-    If the folder has the etcd cluster ID of ``own``, it must belong to that same
-    cluster, or to a plausible later restore of it. All other folders are allowed.
+    If the folder has the etcd cluster ID of ``own``, it must have the same lineage, and
+    the same or a plausible later generation. All other folders are allowed.
 
     :param own: the cluster identity that is recorded on the node's disk, if any.
     """

@@ -113,10 +113,7 @@ def _prepare(
     path: str, proposal: RestoreProposal, identity: MemberRef, now_at: datetime
 ) -> None:
     """
-    Prepare the data directory at ``path`` for restored data: set the old etcd data
-    aside, and record the new member's name and IDs.
-
-    :param proposal: describes the restore.
+    Set the old data aside and record the new member, before restored data moves in.
     """
     e2d_directory = os.path.join(path, "e2d")
     restorer = proposal.restorer
@@ -140,8 +137,7 @@ def _vacate(path: str, now_at: datetime) -> None:
     Clear etcd's ``member/`` directory, so that restored data can be renamed into its
     place.
 
-    If it holds only e2d's own files, they are deleted. Otherwise it is moved to
-    ``e2d/aside/``.
+    If it holds only e2d's own files, they are deleted. Otherwise it is set aside.
     """
     member = os.path.join(path, "member")
     try:

@@ -71,8 +71,7 @@ def set_aside(data_directory: str, reason: str, now_at: datetime) -> str:
 
 def check_can_set_aside(data_directory: str) -> None:
     """
-    Check that etcd's ``member/`` directory may be moved into ``e2d/aside/``, which
-    keeps a limited number of old ones. Blocks.
+    Check that one more ``member/`` may be set aside; their number is limited. Blocks.
 
     :raises DataDirectoryError: `MAXIMUM_ASIDE` is reached, or the disk fails.
     """
@@ -129,8 +128,8 @@ def _unfinished_name(data_directory: str) -> str | None:
 
 def finish_swap(data_directory: str) -> None:
     """
-    Finish an interrupted move of etcd's ``member/`` directory into ``e2d/aside/``, if
-    there is one. Blocks. Idempotent.
+    Finish an interrupted move of ``member/`` into ``e2d/aside/``, if there is one.
+    Blocks. Idempotent.
 
     :raises DataDirectoryError: the disk fails, or the directory is in both places or in
         neither. The move then stays recorded as unfinished, and an operator must look.

@@ -323,8 +323,7 @@ class AdoptedChild:
 @define(eq=False, repr=False)
 class ProcessGroup:
     """
-    The Unix process group of a started etcd, including any script that wraps etcd; see
-    Note [Wrappers].
+    The process group of a started etcd, with any wrapper; see Note [Wrappers].
 
     :param group: the id of the group.
     :param on_exit: called once, when `terminate` finds no process left.

@@ -316,8 +316,8 @@ def address_flags(settings: EtcdSettings, start: EtcdStart) -> dict[str, str]:
     """
     The flags with etcd's client and peer URLs for one start.
 
-    While clients are kept out after a restore, etcd listens for them only on a loopback
-    address; see Note [Quarantine].
+    During a quarantine, etcd listens for clients only on a loopback address; see
+    Note [Quarantine].
     """
     clients = settings.client.listen_addresses
     if start.quarantined:

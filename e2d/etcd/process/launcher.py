@@ -188,10 +188,7 @@ class Launcher:
         return self.settings.options.line if self._chooser.chooses else None
 
     def allow_upgrade(self) -> None:
-        """
-        Allow etcd to be upgraded towards the configured ``etcd.version`` at its next
-        start. The permission does not carry over to later starts.
-        """
+        """Let etcd's next start, and no later one, move towards ``etcd.version``."""
         self._ordered_line = self.wanted_line
 
     @property
@@ -627,8 +624,7 @@ class Launcher:
 
     async def compare_settings(self, launch: LaunchRecord | None) -> str | None:
         """
-        Compare the settings of an etcd that was found running with those of one that
-        would be started now.
+        Compare the settings of an adopted etcd with those that it would get now.
 
         This asks the binary for its version, which may take a while. May be cancelled.
 

@@ -108,8 +108,7 @@ class SupervisionLimits:
 @define(eq=False, repr=False)
 class SupervisedProcess:
     """
-    The etcd process and all that is known about it: the data of the state machine that
-    starts, watches and stops etcd.
+    The etcd process and all that is known about it: the data of the state machine.
 
     :param diagnose: starts to find out why a process ended; `LifecycleInputs.diagnosed`
         follows.
@@ -289,10 +288,7 @@ class SupervisedProcess:
         return gone
 
     def finish_cleanup(self) -> None:
-        """
-        End the cleanup after etcd's process has exited: report the process as `Absent`,
-        and wake the callers that wait for this.
-        """
+        """Report the process as `Absent`, and wake callers that await the cleanup."""
         self.stop_requested = False
         self.is_cleaning_up = False
         self.set_state(Absent())

@@ -92,8 +92,7 @@ class Processes:
 
     def etcd_group_of(self, pid: int) -> int:
         """
-        The ID of the process group of ``pid``, if e2d created that group when it
-        started etcd.
+        The process group of ``pid``, if e2d created it when it started etcd.
 
         :return: ``pid`` itself if the process is not in such a group, or has ended.
         """

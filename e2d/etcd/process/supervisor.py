@@ -154,10 +154,7 @@ class EtcdSupervisor:
         return self._process.has_crashed
 
     def quarantine_address(self) -> Address | None:
-        """
-        The address at which etcd listens while clients are kept out after a restore;
-        None unless etcd is running in that mode.
-        """
+        """The address of an etcd in quarantine; None unless one is running."""
         quarantined = self._process.child is not None and self._process.quarantined
         return self._settings.quarantine_address if quarantined else None
 
@@ -484,8 +481,8 @@ class EtcdSupervisor:
 @define(eq=False, repr=False)
 class _StartAttempt:
     """
-    A context manager around starting etcd, or taking over an etcd that already runs. It
-    tells the supervisor's state machine if the attempt fails or is cancelled.
+    A context manager around starting or adopting etcd. It tells the supervisor's state
+    machine if the attempt fails or is cancelled.
 
     :param succeeded: whether there is an etcd process now. From then on an ``OSError``
         is only logged.

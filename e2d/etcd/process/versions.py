@@ -102,7 +102,7 @@ def corruption_check_gates(version: EtcdVersion) -> tuple[tuple[str, str], ...]:
 @frozen(kw_only=True)
 class Defect:
     """
-    A bug in some releases of etcd that can lose or damage data.
+    A defect of some releases that can lose or damage data.
 
     :param patches: by minor version, the patch releases that have it.
     :param effect: what may happen, as the end of a sentence.

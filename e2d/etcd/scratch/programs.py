@@ -99,7 +99,7 @@ class Program(ClosesPipes):
 
     @property
     def problem(self) -> str:
-        """The reason why this temporary etcd or etcd tool exited, in one line."""
+        """The reason why the process ended, in one line."""
         if self.exit_code == _KILLED_EXIT_CODE:
             return "the process was killed, perhaps for lack of memory"
         line = (self._fatal_line or self._last_line).removeprefix("Error: ")

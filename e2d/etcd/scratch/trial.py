@@ -1,6 +1,5 @@
 """
-Rehearses the last steps of a restore on a temporary etcd, before the real one is
-started.
+The trial start: rehearses the last steps of a restore on a scratch etcd.
 
 See "A trial start comes first" in docs/internals/safety.rst.
 """
@@ -28,16 +27,13 @@ _LARGEST_PROPOSAL = RestoreProposal(
     first_revision=0,
     as_of=datetime.max.replace(tzinfo=UTC),
 )
-"""
-A dummy description of a restore, which a trial restore writes to a scratch etcd. Its
-values are at least as long as those of any real restore.
-"""
+"""A dummy proposal for a trial start. No real proposal has longer values."""
 
 _FUTURE_REVISION = Revision(1 << 62)
 
 _QUOTA_MARGIN_BYTES = 64 * 1024 * 1024
 """
-If a trial restore's database is within this many bytes of the quota, the trial also
+If a trial start's database is within this many bytes of the quota, the trial also
 compacts it.
 
 The first write and the first compaction make bbolt copy pages, which could push such a

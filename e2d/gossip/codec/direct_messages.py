@@ -112,7 +112,7 @@ _REPORT_VALUE_COUNT = 4
 @frozen(kw_only=True)
 class ReportMessage:
     """
-    A message that carries a node's state report to one other node.
+    A message that carries a node's report to one other node.
 
     :param report: the sender's report.
     :param acknowledged: the version of the newest report of the receiver that the
@@ -126,21 +126,21 @@ class ReportMessage:
 
 def is_report_message(payload: bytes) -> bool:
     """
-    Whether a direct message carries a node's state report; see Note [Kinds of direct
-    messages].
+    Whether a direct message carries a node's report; see
+    Note [Kinds of direct messages].
     """
     return is_of_kind(payload, _REPORT_KIND)
 
 
 def pack_report_message(message: ReportMessage) -> bytes:
-    """Encode a message that carries this node's state report to a peer."""
+    """Encode a message that carries this node's report to a peer."""
     incarnation, sequence = message.acknowledged or (None, None)
     return pack((_REPORT_KIND, encode_report(message.report), incarnation, sequence))
 
 
 def unpack_report_message(payload: bytes) -> ReportMessage:
     """
-    Decode a message that carries a peer's state report.
+    Decode a message that carries a peer's report.
 
     :raises PayloadError: it is invalid.
     """

@@ -37,10 +37,7 @@ _ID_BYTES = 8
 _VERSION_PARTS = 3
 _VALUE_COUNT = 11
 _OUTER_COUNT = 3
-"""
-The number of fields at the start of a node's gossip metadata that the original Go e2d
-has too: name, client URL and peer URL.
-"""
+"""The number of leading metadata fields (name and URLs) that Go e2d has too."""
 
 _NO_STATUS = 0
 _STATUS_NUMBERS = {

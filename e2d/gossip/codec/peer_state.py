@@ -58,7 +58,7 @@ from e2d.model.summary import NodeSummary
 from e2d.model.trust import TrustReport
 
 MAX_STORE_BYTES = 64
-"""The maximum size of the snapshot store's identifier in a node's state report."""
+"""The maximum size of the snapshot store's identifier in a node's report."""
 
 _MAX_UNANSWERED = 64
 _MAX_PEERS = 64
@@ -67,7 +67,7 @@ _MAX_HOLDERS = 16
 
 _MAX_VOTERS = 16
 """
-The maximum number of voters in a node's state report: more than any cluster has.
+The maximum number of voters in a node's report: more than any cluster has.
 
 A longer list is left out, because a partial list is of no use.
 """
@@ -77,7 +77,7 @@ _MAX_VOTER_BYTES = 256
 
 _MAX_MEMBER_BYTES = 512
 """
-The maximum combined size of a member's name and peer URL in a state report.
+The maximum combined size of a member's name and peer URL in a report.
 
 A node's gossip metadata, which contains both and more, has the same limit.
 """

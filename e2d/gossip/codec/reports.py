@@ -1,5 +1,5 @@
 """
-Encodes and stores state reports, in which a node describes itself to other nodes.
+Encodes and stores the nodes' reports.
 
 Metadata is small and goes to all nodes at each change. A report is as large as it needs
 to be, and goes to one node at a time. A node reports only on itself, never on what it
@@ -18,14 +18,14 @@ from e2d.model import NodeID, NodeName, PeerReport
 
 MAX_REPORT_BYTES = 16 * 1024
 """
-The maximum size of a node's encoded state report.
+The maximum size of a node's encoded report.
 
 It is far more than a report needs, and far less than would slow a push/pull down.
 """
 
 _MAX_REPORTS = 1024
 """
-The maximum number of nodes whose state reports are kept: more than any ring has.
+The maximum number of nodes whose reports are kept: more than any ring has.
 
 Reports with further node ids are ignored.
 """
@@ -33,20 +33,17 @@ Reports with further node ids are ignored.
 _ID_BYTES = 8
 _REQUIRED_COUNT = 5
 _OPTIONAL_COUNT = 1
-"""
-The number of fields that may be missing from a node's gossiped state report. The only
-one is ``PeerState``, which the format's first version lacked.
-"""
+"""The number of optional fields in a report: the first format lacked ``PeerState``."""
 
 
 def encode_report(report: PeerReport) -> bytes:
     """
-    Encode a node's state report for its gossip peers.
+    Encode a report.
 
-    Parts are left out until the report fits, in this order: the status summary, the
-    invitation for another node to join, the list of voters, and the state of restores.
-    A report is only too long with dozens of members, or very long names and URLs, which
-    no real cluster has.
+    Parts are left out until the report fits, in this order: the summary, the invitation
+    for another node to join, the list of voters, and the state of restores. A report is
+    only too long with dozens of members, or very long names and URLs, which no real
+    cluster has.
     """
     packed = _pack(report)
     for part in ("summary", "invitation", "voter_list", "recovery"):
@@ -73,7 +70,7 @@ def _pack(report: PeerReport) -> bytes:
 
 def decode_report(data: bytes) -> PeerReport:
     """
-    Decode the state report of a gossip peer.
+    Decode the report of a gossip peer.
 
     :raises PayloadError: it is invalid, or has another format.
     """
@@ -92,16 +89,12 @@ def decode_report(data: bytes) -> PeerReport:
 
 
 ReportVersion = tuple[int, int]
-"""
-The sort key of the state reports that a node gossips: its SWIM incarnation number, then
-the report's sequence number.
-"""
+"""The sort key of a node's reports: the SWIM incarnation, then the sequence number."""
 
 
 def version_of(report: PeerReport) -> ReportVersion:
     """
-    The sort key of a node's state report: a newer report of the same node has a greater
-    key.
+    A report's sort key, which is greater for a newer report of the same node.
 
     The SWIM incarnation number counts first. When a node restarts, its sequence numbers
     may start anew, but the ring makes it choose a higher incarnation than the one that
@@ -112,22 +105,22 @@ def version_of(report: PeerReport) -> ReportVersion:
 
 @define(eq=False, repr=False)
 class LatestReports:
-    """Keeps the newest state report of each node, whatever order reports arrive in."""
+    """Keeps the newest report of each node, whatever order reports arrive in."""
 
     _reports: dict[NodeID, PeerReport] = field(factory=dict, init=False)
 
     def all(self) -> tuple[PeerReport, ...]:
-        """The newest state report of each node, ordered by node id."""
+        """The newest report of each node, ordered by node id."""
         return tuple(self._reports[node_id] for node_id in sorted(self._reports))
 
     def is_new(self, report: PeerReport) -> bool:
-        """Whether a state report is newer than the one stored for the same node."""
+        """Whether a report is newer than the one stored for the same node."""
         stored = self._reports.get(report.node_id)
         return stored is None or version_of(report) > version_of(stored)
 
     def store(self, report: PeerReport) -> bool:
         """
-        Store a state report if it is newer than the one stored for the same node.
+        Store a report if it is newer than the one stored for the same node.
 
         :return: whether it is newer, and there was room for it.
         """
@@ -138,13 +131,12 @@ class LatestReports:
         return True
 
     def get(self, node_id: NodeID) -> PeerReport | None:
-        """The newest state report received from a node, or None."""
+        """The newest report received from a node, or None."""
         return self._reports.get(node_id)
 
     def forget(self, node_id: NodeID, name: NodeName) -> None:
         """
-        Drop the state report of a node that the gossip ring has forgotten under this
-        name.
+        Drop the report of a node that the gossip ring has forgotten under this name.
 
         A report that came under another name since then is kept.
         """
@@ -154,7 +146,7 @@ class LatestReports:
 
     def node_joined(self, node_id: NodeID, incarnation: int) -> None:
         """
-        Drop a node's stored state report if the node has joined the gossip ring with a
+        Drop a node's stored report if the node has joined the gossip ring with a
         different incarnation number.
 
         Incarnations may have started from 1 again, and a new report must not look old.

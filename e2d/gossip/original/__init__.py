@@ -1,1 +1,1 @@
-"""The gossip formats of the original Go e2d, for rings in which both programs run."""
+"""The gossip formats of Go e2d, for rings in which both programs run."""

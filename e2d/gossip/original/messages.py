@@ -1,5 +1,5 @@
 """
-The gossip messages of the original Go e2d: node metadata, and statuses.
+The gossip messages of Go e2d: node metadata, and statuses.
 
 Both are structures in Go's ``gob``. ``Member`` is a node's metadata. ``statusMsg`` is
 what a node broadcasts when its status changes and, in the original's 1.0 line, its user
@@ -23,7 +23,7 @@ GOB_LIMITS = Limits(size_bytes=32 * 1024, types=64, fields=64, depth=16)
 The limits for decoding a gossip message in Go's ``gob`` format.
 
 A message of Go e2d has some 300 bytes, 2 types, 9 fields and a depth of 2. This e2d
-adds a field, which also carries a report of the node's state.
+adds a field, which also carries a report.
 """
 
 _EXTRA_FIELD = ("E2D", FieldType.BYTES)
@@ -52,7 +52,7 @@ _STATUS_TYPE = Structure(
 
 
 class OriginalStatus(IntEnum):
-    """A node's status as the original Go e2d gossips it, with the same numbers."""
+    """A node's status as Go e2d gossips it, with the same numbers."""
 
     UNKNOWN = 0
     PENDING = 1
@@ -71,7 +71,7 @@ class OriginalStatus(IntEnum):
 
 def original_status(status: NodeStatus | None) -> OriginalStatus:
     """
-    Convert a node's status to the one that is gossiped to the original Go e2d.
+    Convert a node's status to the one that is gossiped to Go e2d.
 
     It is never "pending": the original counts pending nodes when it creates a cluster,
     and our nodes take no part in that.
@@ -84,7 +84,7 @@ def original_status(status: NodeStatus | None) -> OriginalStatus:
 @frozen(kw_only=True)
 class OriginalMember:
     """
-    A node's gossip metadata in the format of the original Go e2d.
+    A node's gossip metadata in the format of Go e2d.
 
     The fields are named as in the original, which fills only some of them.
 
@@ -107,7 +107,7 @@ class OriginalMember:
 @frozen(kw_only=True)
 class StatusMessage:
     """
-    The message in which a node announces its status, in the original Go e2d's format.
+    The message in which a node announces its status, in Go e2d's format.
 
     :param extra: our additional field; empty from the original.
     """
@@ -237,7 +237,7 @@ class _KnownStatus:
 @define(eq=False, repr=False)
 class OriginalStatusTracker:
     """
-    Tracks the status of each node of the original Go e2d, whose messages are unordered.
+    Tracks the status of each node of Go e2d, whose messages are unordered.
 
     An original tells its status in its metadata and in messages. Others see new
     metadata only when its incarnation rises for some other reason, and messages may be
@@ -254,11 +254,9 @@ class OriginalStatusTracker:
         self, name: NodeName, incarnation: int, status: OriginalStatus
     ) -> None:
         """
-        Record the status in the gossip metadata of a node that runs the original Go
-        e2d, if the metadata is newer than what is known.
+        Record the status in a Go e2d node's metadata, if the incarnation is newer.
 
-        :param incarnation: the counter in the gossip alive message that carried the
-            metadata. A higher one is newer.
+        :param incarnation: the incarnation of the alive message with this metadata.
         """
         known = self._known.get(name)
         if known is None or incarnation > known.incarnation:
@@ -281,6 +279,6 @@ class OriginalStatusTracker:
         self._known.pop(name, None)
 
     def status(self, name: NodeName) -> OriginalStatus:
-        """The last known status of a node that runs the original Go e2d."""
+        """The last known status of a node that runs Go e2d."""
         known = self._known.get(name)
         return OriginalStatus.UNKNOWN if known is None else known.status

@@ -61,8 +61,7 @@ See Note [When peers are forgotten].
 
 LONGEST_STEP_SECONDS = 300.0
 """
-The maximum number of seconds that one update of the gossip peer cache adds to the time
-for which a peer has not answered.
+The maximum seconds that one update adds to a cached peer's silence.
 
 This is ten rounds of join attempts. If two updates are further apart, this node was not
 trying to reach the peer all that time.
@@ -70,10 +69,10 @@ trying to reach the peer all that time.
 
 REPLACEABLE_SECONDS = 120.0
 """
-Seconds of silence after which a gossip peer may be evicted from a full address cache.
+Seconds of silence after which a peer may be evicted from a full cache.
 
-This is four times the interval of the periodic attempts to join other nodes. At each of
-those, all live peers count as having answered.
+This is four rounds of join attempts, in each of which all live peers count as having
+answered.
 """
 
 MAX_NAME_CHARACTERS = 255
@@ -301,8 +300,7 @@ This keeps an unstable ring from causing constant writes.
 
 REGULAR_WRITE_SECONDS = 600.0
 """
-Seconds between writes of the file of known gossip peers, while their addresses stay the
-same.
+Seconds between writes of the peer cache while its addresses stay the same.
 
 These writes save how long each peer has been silent, since a peer is forgotten after 24
 hours of silence. A crash loses up to this much of the counted time.

@@ -184,14 +184,13 @@ class RejoinScheduler:
         self, ring: Iterable[tuple[Address, GossipState]], now: float
     ) -> RejoinRound | None:
         """
-        Handle a change of the gossip membership between the periodic attempts to join
-        other nodes.
+        Handle a change of the ring between two rounds of join attempts.
 
         :param ring: the gossip members' addresses and states, with or without this
             node.
-        :return: if a peer appeared at a configured or discovered address, the addresses
-            to contact at once and the delay until the next attempts; see Note [Claimed
-            addresses]. Otherwise None.
+        :return: if a peer appeared at a seed or a discovered address, the addresses to
+            contact at once and the delay until the next attempts; see
+            Note [Claimed addresses]. Otherwise None.
         """
         before = self._live_nodes
         self._update_live_nodes(ring, now)
@@ -313,8 +312,7 @@ class RejoinScheduler:
 
     def _candidates(self, known: KnownAddresses) -> dict[Address, bool]:
         """
-        The gossip addresses that this node may try to join. Each maps to True if it is
-        a configured seed or was found by discovery, and to False otherwise.
+        Map each address that may be joined to whether it is a seed or was discovered.
 
         The addresses are in the order in which they are first tried.
         """

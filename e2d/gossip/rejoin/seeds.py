@@ -157,8 +157,8 @@ class SeedTracker:
 
     def problem(self, address: Address) -> str | None:
         """
-        The error of the latest attempt to contact a gossip peer at this address; None
-        if there is none yet.
+        The error of the latest attempt to contact an address; None if there is none
+        yet.
         """
         attempt = self._find_attempt(address)
         return None if attempt is None else attempt.problem

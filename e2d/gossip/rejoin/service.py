@@ -164,10 +164,7 @@ class RejoinService(PeriodicService):
         )
 
     async def _turn(self) -> float:
-        """
-        If gossip is running, try to join the peer addresses that are due for an
-        attempt. Return the seconds until the next call.
-        """
+        """Run a round of join attempts if gossip is up; return the seconds to wait."""
         if self._gossip.view().members is None:
             return GOSSIP_POLL_SECONDS
         await self._wait_for_peer_cache()

@@ -55,16 +55,14 @@ _WAIT_POLL_SECONDS = 0.25
 
 _WAIT_GRACE_SECONDS = 3.0
 """
-Seconds to wait for a revision to reach the snapshot store, in addition to the interval
-at which the change log is written.
+Seconds to wait for a revision to reach the store, beyond the change log's interval.
 
-If the store is unreachable, the changes are in the local upload queue by then.
+If the store is unreachable, the local spool has the changes by then.
 """
 
 _WAIT_REST_SECONDS = 30.0
 """
-Seconds for which e2d does not wait for a revision to be backed up, after one such wait
-has timed out.
+Seconds for which waits for the change log are skipped after one has timed out.
 
 A database that is filling up cannot afford many such delays.
 """
@@ -83,11 +81,10 @@ def name_of(first: Header, last: Header) -> LogName:
 @define(eq=False, repr=False)
 class LogReader:
     """
-    Reads a change log, the continuous backup of etcd's writes, from the snapshot store.
-    Checks the signatures and the order of its parts.
+    Reads a change log, and checks the signatures and the order of its segments.
 
-    :param allow_unsigned: whether to accept parts that none of our keys has signed.
-    :param warn: called with each security weakness of the parts that were decrypted.
+    :param allow_unsigned: whether to accept segments that none of our keys has signed.
+    :param warn: called with each security weakness of the segments that were decrypted.
     :param run_in_pool: processes the objects that `ahead` has downloaded. Without it,
         nothing is downloaded in advance.
     """
@@ -107,8 +104,7 @@ class LogReader:
     @contextmanager
     def ahead(self, objects: Iterable[LogObject], width: int = WIDE) -> Iterator[None]:
         """
-        Prefetch change log files from the snapshot store, for a ``with`` block that
-        will `read` them in order.
+        Prefetch objects for a ``with`` block that will `read` them in order.
 
         :param width: the maximum number of concurrent downloads.
         """
@@ -119,7 +115,7 @@ class LogReader:
         }
 
         async def download(name: LogName) -> bytes | None:
-            """None if it is longer than listed, as after a change of keys."""
+            """Download an object; None if longer than listed, as after a rekey."""
             read = partial(read_up_to, limit=sizes[name] + 1)
             content = await self._store.read(str(name), read)
             return content if len(content) <= sizes[name] else None
@@ -141,15 +137,14 @@ class LogReader:
         self, name: LogName, take: Callable[[Segment], object], wanted: Wanted = bool
     ) -> None:
         """
-        Read a file of the backup change log, and call ``take`` with each segment, or
-        batch of etcd changes, in it.
+        Read an object of the change log, and call ``take`` with each segment.
 
         :param take: runs in a thread.
         :param wanted: selects the segments to read. It does not matter if the others
             are signed with an unknown key.
-        :raises ArchiveError: the file is damaged; ``take`` has received the segments
+        :raises ArchiveError: the object is damaged; ``take`` has received the segments
             before the damage.
-        :raises StoreError: the file could not be read.
+        :raises StoreError: the object could not be read.
         """
 
         def consume(reader: BlockingReader) -> None:
@@ -189,8 +184,7 @@ class LogReader:
 
     def data_key(self, segment: Segment) -> bytes | None:
         """
-        Return the key that decrypts one batch of changes (segment) of the change log;
-        None if the segment is not encrypted.
+        Return the key that decrypts a segment; None if it is not encrypted.
 
         Many segments share one key.
 
@@ -389,11 +383,10 @@ def _title(name: LogName) -> str:
 @define(eq=False, repr=False, kw_only=True)
 class LogWait:
     """
-    Polls the backup store until an etcd revision has been backed up, by any node.
+    Polls the store until the change log has a revision, whichever node writes it.
 
-    :param folder: returns the cluster's folder in the store; None if no node backs up
-        changes continuously.
-    :param interval: seconds between two uploads of changes.
+    :param folder: returns the cluster's folder; None if no node writes the log.
+    :param interval: seconds between two segments.
     """
 
     _clock: IReactorTime

@@ -77,8 +77,8 @@ async def find_manifest(
     store: ISnapshotStore, revision: int, snapshot_bytes: int
 ) -> Manifest | None:
     """
-    Find the manifest (the stored metadata) of the snapshot with this revision and size,
-    in order to describe a snapshot file; None if none is found.
+    Find the manifest of the snapshot with this revision and size, in order to describe
+    a snapshot file; None if none is found.
 
     The manifest's signature is not checked. Backups named after earlier revisions are
     tried too, since the revision in a name may be lower than that of the snapshot.

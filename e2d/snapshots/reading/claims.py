@@ -40,10 +40,9 @@ def parse_claim(content: bytes) -> dict[str, object]:
 
 def decode_restore_claim(name: str, content: bytes, keys: SnapshotKeys) -> RestoreClaim:
     """
-    Decode a restore's claim: the file in the snapshot store that reserves the restored
-    cluster's number (generation), and may tell the old members to stop.
+    Decode a restore's claim.
 
-    A claim that none of our keys has signed still reserves the number, but stops no
+    A claim that none of our keys has signed still reserves its generation, but stops no
     member.
     """
     parts = RESTORE_CLAIM.fullmatch(name)

@@ -47,8 +47,7 @@ def folder_of(
     Return the cluster's folder in the snapshot store.
 
     :param keys: e2d's own keys, as read from etcd.
-    :return: None if etcd has not answered, or the cluster has no lineage yet: the ID
-        under which its backups are stored.
+    :return: None if etcd has not answered, or the cluster has no lineage yet.
     """
     if keys is None or keys.lineage is None or status is None:
         return None
@@ -98,7 +97,7 @@ class ClusterState:
 
     @property
     def inventory(self) -> Inventory | None:
-        """The backups that the store should hold; None if etcd has no such list."""
+        """The inventory; None if etcd has none."""
         return Inventory.decode(self.keys.inventory, self.folder)
 
     @property
@@ -139,10 +138,7 @@ class ClusterState:
         return last.etcd_minor in {0, self.etcd_minor}
 
     def fits(self, last: LastSnapshot) -> bool:
-        """
-        Whether the cluster still has the same members, users and etcd minor version as
-        when the given snapshot was taken.
-        """
+        """Whether members, users and etcd's minor version are still the snapshot's."""
         return self.has_members_of(last) and self.has_line_of(last)
 
     @property

@@ -80,13 +80,13 @@ def contents_of(
     auth: Callable[[SnapshotName], Awaitable[AuthState | None]] = _skip_auth,
 ) -> Contents:
     """
-    Return a view of a store's backups that reads each file on demand.
+    Return a view of a store's backups that reads each object on demand.
 
     By default no signatures are checked.
 
     :param catalogue: the result of a search of the store.
-    :param log: the files of all change logs, if they are listed already.
-    :param reader: reads the timestamps in change log files.
+    :param log: the objects of all change logs, if they are listed already.
+    :param reader: reads the marks in change log objects.
     :param manifest: reads a snapshot's manifest.
     :param auth: reads the state of a snapshot's users and roles.
     """
@@ -155,10 +155,10 @@ async def _marks(reader: LogReader, name: LogName) -> Marks:
 
 async def _last_readable_revision(reader: LogReader, part: LogObject) -> int:
     """
-    Return the last revision that can be read from a stored file of the change log.
+    Return the last revision that can be read from an object of the change log.
 
-    A large file is assumed to be intact and is not downloaded, since nodes that wait
-    for an operator repeat this check every few seconds.
+    A large object is assumed to be intact and is not downloaded, since halted nodes
+    repeat this check every few seconds.
     """
     if part.stored_bytes <= MAX_PART_BYTES:
         with suppress(ObjectMissing):  # merged since the listing

@@ -89,10 +89,8 @@ def lacks_backups(answer: StoreAnswer) -> bool:
 
 def _looks_overwritten(answer: StoreAnswer) -> bool:
     """
-    Whether the files in a snapshot store seem to have been overwritten.
-
-    They do if no backup is missing, but the newest cluster's heartbeat is unreadable.
-    That is the file which a cluster keeps rewriting while it has quorum.
+    Whether a store's objects seem overwritten: no backup is missing, but the newest
+    cluster's heartbeat is unreadable.
     """
     is_garbled = any(
         cluster.has_snapshot and not cluster.voters for cluster in answer.clusters[-1:]
@@ -184,8 +182,8 @@ async def deleted_after(
     store: ISnapshotStore, newest: SnapshotName, reached_at: datetime | None = None
 ) -> tuple[str | None, Elsewhere]:
     """
-    Search a versioned store for deleted backups of a successor of the cluster (as after
-    a restore), which would supersede ``newest``, the newest listed snapshot.
+    Search a versioned store for deleted backups of a later generation, which would
+    supersede ``newest``, the newest listed snapshot.
 
     :param reached_at: the time from which to search; by default, when ``newest`` was
         taken.
@@ -218,8 +216,8 @@ async def _in_later_folders(
     store: ISnapshotStore, own: ClusterFolder, since: datetime
 ) -> Elsewhere:
     """
-    Search a store's old object versions for deleted snapshots of the successors (as
-    after a restore) of the cluster whose backup folder is ``own``.
+    Search a store's old object versions for deleted snapshots of generations after
+    ``own``.
 
     A folder whose last snapshot is no newer than ``since`` is ignored: it belonged to a
     rival cluster, not to a successor.

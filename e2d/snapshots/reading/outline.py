@@ -53,12 +53,11 @@ _REVISION_LIMIT = 2**63
 @define(eq=False, repr=False)
 class Outline:
     """
-    A partial listing of a snapshot store: the marker files of bootstraps and restores,
-    the clusters' folders, and each folder's first files.
+    A partial listing of a store: claims, folders, and each folder's first objects.
 
-    :ivar sizes: the size in bytes of each listed file, by name.
-    :ivar is_whole: whether these are all files of the store.
-    :ivar cut: the folders whose last files are not listed yet.
+    :ivar sizes: the size in bytes of each listed object, by name.
+    :ivar is_whole: whether these are all objects of the store.
+    :ivar cut: the folders whose last objects are not listed yet.
     :ivar log_after: for some folders, a revision after which the whole change log is
         listed.
     """

@@ -1,7 +1,4 @@
-"""
-Polls the snapshot store in the background, and tracks when each cluster last rewrote
-its heartbeat, the file that shows that it still has quorum.
-"""
+"""Polls the snapshot store in the background, and tracks when heartbeats change."""
 
 from __future__ import annotations
 
@@ -55,12 +52,7 @@ A server whose listing of old versions is broken must not prevent every restore.
 """
 
 _STALLED_SECONDS = 5.0
-"""
-The maximum number of seconds that one slow check of the snapshot store adds to the time
-for which a cluster counts as silent.
-
-A cluster is silent while its status file (heartbeat) in the store does not change.
-"""
+"""The maximum seconds that one slow check of the store adds to a heartbeat's age."""
 
 _Times = Mapping[ClusterFolder, datetime]
 
@@ -73,8 +65,7 @@ def _without_keys() -> Callable[[], Awaitable[SnapshotKeys]]:
 @define(eq=False, repr=False)
 class _HeartbeatWatch:
     """
-    Tracks, on this node's clock, when each cluster's heartbeat changes. That is a file
-    in the snapshot store which a cluster keeps rewriting while it has quorum.
+    Tracks, on this node's clock, when each cluster's heartbeat changes.
 
     :ivar since: since when the store answers; None if it has just failed.
     :ivar changed_at: when each heartbeat was first seen with its present content.
@@ -96,10 +87,9 @@ class _HeartbeatWatch:
 
     def leave_out(self, seconds: float) -> None:
         """
-        Do not count the seconds in which the snapshot store hung as time in which a
-        cluster failed to rewrite its sign of life (heartbeat) there.
+        Exclude the seconds in which the store hung from the age of all heartbeats.
 
-        The store may have hung for those clusters, too.
+        The store may have hung for their writers, too.
         """
         if self.since is not None and seconds > 0:
             self.since += seconds
@@ -109,11 +99,7 @@ class _HeartbeatWatch:
             }
 
     def update(self, stored: Heartbeats, asked_at: float, now: float) -> None:
-        """
-        Record the heartbeats just read from the snapshot store, and note which have
-        changed. A heartbeat is a file that a cluster keeps rewriting while it has
-        quorum.
-        """
+        """Record the heartbeats that were just read, and note which have changed."""
         # Whether one was signed again by ``rekey`` does not count.
         heartbeats = {
             folder: file and (file.if_valid() or file)
@@ -159,12 +145,11 @@ class _HeartbeatWatch:
 
     def _note_life(self, before: _Times, times: _Times) -> None:
         """
-        Record which clusters are alive, judging by their heartbeats: timestamped
-        objects that running clusters keep rewriting in the snapshot store.
+        Record which clusters are alive, judging by their heartbeats' timestamps.
 
         A cluster counts as alive when its timestamp advances. But if the timestamp is
-        no later than the newest in ``before``, or was seen in the copy, the object may
-        only have been copied into the store. Then it must advance a second time.
+        no later than the newest in ``before``, or was seen in the copy, the heartbeat
+        may only have been copied into the store. Then it must advance a second time.
 
         :param before: each cluster's timestamp as it was known before this check.
         :param times: each cluster's timestamp now.
@@ -273,9 +258,8 @@ class StoreCheck:
 
     async def _unless_superseded(self, answer: StoreAnswer) -> StoreAnswer:
         """
-        Return ``answer``, a summary of the snapshot store, without its newest backup if
-        that is outdated: the cluster had a successor, as after a restore, whose backups
-        were deleted.
+        Return ``answer``, without its newest backup if a later generation had backups
+        that were deleted.
 
         This is checked only when the newest backup is in another folder than last time.
         """
@@ -333,8 +317,8 @@ class StoreCheck:
 
     def _publish_claim(self, claim: RestoreClaim) -> None:
         """
-        Tell the control loop at once about a restore's record that was read from the
-        snapshot store, since reading the rest of the store may hang.
+        Tell the control loop at once about a restore's claim, since reading the rest of
+        the store may hang.
 
         This only applies while the store's state is still unclear.
         """
@@ -401,12 +385,7 @@ def _doubted(
 
 
 def _with_claims(answer: StoreAnswer, claims: Iterable[RestoreClaim]) -> StoreAnswer:
-    """
-    Add claims to the result of a check of the snapshot store.
-
-    A claim is a file with which a restore reserves the right to create a cluster's
-    successor. It replaces any claim to the same successor in ``answer``.
-    """
+    """Add claims to an answer, replacing any to the same lineage and generation."""
     known = {
         (claim.generation, claim.lineage): claim for claim in (*answer.claims, *claims)
     }

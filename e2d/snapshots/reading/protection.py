@@ -59,8 +59,7 @@ def examine(
     """
     Check how a backup is signed and encrypted. Blocks.
 
-    :param document: a snapshot's manifest, or the header of a stored batch of etcd's
-        changes.
+    :param document: a manifest, or a segment's header.
     :param wrapped: the encrypted copies of the backup's data key; empty if the backup
         is not encrypted.
     :param signed: whether a trusted key's signature has been verified already.

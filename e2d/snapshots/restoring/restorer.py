@@ -56,8 +56,8 @@ from e2d.support.thread_calls import ThreadCalls
 @frozen(kw_only=True)
 class Restorer:
     """
-    Builds a new cluster's data directory from a backup or a surviving member's data,
-    using etcd's own programs. It handles one call at a time.
+    Builds a new cluster's data directory from a backup or a survivor's data, using
+    etcd's own programs. It handles one call at a time.
 
     :param threads: runs blocking calls, also those of the tools and the store.
     :param store: the snapshot store; None if none is configured.

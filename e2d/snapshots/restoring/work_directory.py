@@ -69,8 +69,7 @@ class WorkDirectory:
         Save the signatures that authorize a restore to stop the old cluster's members.
 
         They are kept beside the snapshot file that the restore command supplies. Later
-        they become part of the record in the snapshot store that tells the old members
-        that they were replaced.
+        they become part of the restore's claim.
         """
         with open(self._signatures, "x", encoding="ascii") as file:
             json.dump(signatures, file)
@@ -79,12 +78,7 @@ class WorkDirectory:
         self.give_to_owner(self._signatures)
 
     def given_signatures(self) -> list[object]:
-        """
-        Read the signatures that a restore command has put beside its snapshot file.
-        They prove to the old cluster's members that the restore may stop them.
-
-        :return: an empty list if they cannot be read.
-        """
+        """Read the signatures that were saved for the claim; empty if unreadable."""
         with suppress(OSError, ValueError), open(self._signatures, "rb") as file:
             signatures = json.loads(file.read(_MAX_SIGNATURES_BYTES))
             return signatures if isinstance(signatures, list) else []
@@ -181,8 +175,8 @@ class WorkDirectory:
         Check that the disk has room for the rest of a snapshot's download, and for the
         data that will be restored from it.
 
-        Call this repeatedly as the file grows. Changes that were backed up after the
-        snapshot are added to the file, and their size is not known in advance.
+        Call this repeatedly as the file grows. The change log is added to the file, and
+        its size is not known in advance.
 
         :param done: the size of the file so far, in bytes.
         :param snapshot_bytes: the size of the snapshot alone; None if it is not known.

@@ -120,10 +120,7 @@ class StoreAsOf:
         return ObjectPage(tuple(found), more=len(found) == limit)
 
     async def original(self) -> StoredObject | None:
-        """
-        Return the snapshot written by Go e2d, if the versioned bucket had one at the
-        past time that this view shows.
-        """
+        """Return Go e2d's snapshot, if the store had one in the viewed period."""
         version = await self.version_of(ORIGINAL)
         return StoredObject(ORIGINAL, version.size_bytes or 0) if version else None
 
@@ -136,9 +133,7 @@ class StoreAsOf:
 
     async def landmarks(self) -> AsyncIterator[ClusterFolder | StoredObject]:
         """
-        Yield the backup store's cluster folders, and the small files by which nodes
-        reserve the right to bootstrap or restore a cluster. The folders' contents are
-        not listed.
+        Yield the store's folders and claims, without listing the folders' contents.
 
         See Note [Delete markers] in `e2d.snapshots.reading.outline`.
         """

@@ -87,10 +87,7 @@ class _Run:
         return self.after <= name and (self.is_last or name < self.names[-1])
 
     def following(self, name: str) -> _Run:
-        """
-        Return the part of this cached slice of a sorted directory listing that comes
-        after ``name``. The slice must cover the position of ``name``.
-        """
+        """The part of this range after ``name``, whose position it must cover."""
         return _Run(name, self.names[bisect_right(self.names, name) :], self.is_last)
 
     def add(self, name: str) -> None:
@@ -131,10 +128,7 @@ class _Pass:
         return stamp == self.stamp and self.writes < most
 
     def following(self, name: str) -> _Run | None:
-        """
-        The cached part of a directory's sorted listing that follows ``name``; None if
-        that part is not cached.
-        """
+        """The cached names that follow ``name``; None if that part is not cached."""
         for run in self.runs:
             if run.covers(name):
                 return run.following(name)

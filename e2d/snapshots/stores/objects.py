@@ -49,8 +49,7 @@ async def exists(store: ISnapshotStore, name: str) -> bool:
 
 async def read_document(store: ISnapshotStore, name: str) -> bytes:
     """
-    Read a small JSON file, such as a backup's manifest, from the snapshot store. If the
-    file is too long, only its beginning is returned.
+    Read a small JSON object, such as a manifest; only its beginning if it is too long.
 
     :raises ObjectMissing: there is none.
     :raises StoreError: it could not be read.
@@ -111,8 +110,7 @@ async def read_in_pool(
     consume: Callable[[BlockingReader], _T],
 ) -> _T:
     """
-    Open a file of the snapshot store and pass its reader to ``consume``, both in a
-    thread. Return the result of ``consume``.
+    Open an object and call ``consume`` with it, both in a thread; return the result.
 
     If the caller is cancelled, the next read in the thread fails and so ends it.
     """

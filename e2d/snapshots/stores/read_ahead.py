@@ -51,10 +51,7 @@ class CallsAhead(Generic[_K, _T]):
         self._begun = deque[tuple[_K, int, Deferred[_T]]]()
 
     def is_next(self, key: _K) -> bool:
-        """
-        Whether ``key`` identifies the next item in the sequence that is being
-        prefetched from the store.
-        """
+        """Whether ``key`` is the argument of the next call in the plan."""
         upcoming = self._begun or self._plan
         if not upcoming:
             return False
@@ -69,11 +66,7 @@ class CallsAhead(Generic[_K, _T]):
         return answer.called and not isinstance(answer.result, Failure)
 
     async def result(self, key: _K) -> _T:
-        """
-        Return the result of the snapshot store call whose argument is ``key``. If that
-        call is next in the prefetch sequence, its prefetched result is used; otherwise
-        the call is made now.
-        """
+        """The result for ``key``: prefetched if next in the plan, else fetched now."""
         if not self.is_next(key):
             return await self._call(key)
         while self._plan and self._has_room():

@@ -1,7 +1,4 @@
-"""
-Caches the small objects that e2d writes to a snapshot store, so that they need not be
-downloaded while they are unchanged.
-"""
+"""Caches small written objects, to avoid downloading those that are unchanged."""
 
 from __future__ import annotations
 
@@ -20,10 +17,10 @@ _T = TypeVar("_T")
 
 MAX_OBJECTS = 150
 """
-The maximum number of uploaded files that are cached, to avoid downloading them again.
+The maximum number of written objects that are cached.
 
-By default, a busy cluster's change log uploads a small file each second, and reads it
-back within two minutes to merge it with others.
+By default, a busy cluster stores a segment each second, and reads it back within two
+minutes to merge it with others.
 """
 
 MAX_OBJECT_BYTES = 32 * 1024
@@ -60,17 +57,11 @@ class RememberingStore(LazyStore):
         )
 
     async def objects_after(self, name: str, limit: int) -> ObjectPage:
-        """
-        List up to ``limit`` files of the snapshot store that sort after ``name``, and
-        note which of the locally cached files are unchanged there.
-        """
+        """List one page of objects, and note which cached objects are unchanged."""
         return self._compare(await super().objects_after(name, limit))
 
     async def objects_below(self, prefix: str, name: str, limit: int) -> ObjectPage:
-        """
-        List one page of the store's objects below ``prefix`` that sort after ``name``,
-        and note which of those cached in memory are unchanged in the store.
-        """
+        """List one page below a prefix, and note which cached objects are unchanged."""
         return self._compare(await super().objects_below(prefix, name, limit))
 
     async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:

@@ -1,7 +1,4 @@
-"""
-Searches a backup store's old object versions, which may be millions, for each cluster's
-folder, and for the small objects that record a cluster's bootstrap or restore.
-"""
+"""Finds a store's folders and claims among millions of old object versions."""
 
 from __future__ import annotations
 
@@ -17,17 +14,11 @@ from e2d.interfaces.snapshot_store import (
 )
 
 SKIMMED = 100
-"""
-How many object versions to request at a time when listing a versioned bucket only to
-find its next folder.
-"""
+"""The page size, in object versions, of a listing that only seeks the next folder."""
 
 
 class NotVersioned(NoOldVersions):
-    """
-    The object storage server has no call that lists old versions of objects, so it
-    keeps none.
-    """
+    """The server lacks the call that lists old versions, so it keeps none."""
 
 
 async def skim(
@@ -37,8 +28,7 @@ async def skim(
     first: VersionPage | None = None,
 ) -> AsyncIterator[ClusterFolder | ObjectVersion]:
     """
-    Yield each cluster's backup folder in a versioned store, and the latest version of
-    each object that records a bootstrap or a restore.
+    Yield each folder in a versioned store, and the latest version of each claim.
 
     The contents of folders are skipped, so each folder costs one request.
 

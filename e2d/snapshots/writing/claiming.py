@@ -49,8 +49,7 @@ LONGEST_GAP = 4
 @frozen
 class StoreClaims:
     """
-    Lets only one of several competing bootstraps or restores proceed: the first to
-    create a certain file, the claim, in the snapshot store.
+    Writes claims to the snapshot store.
 
     :param keys: loads the keys that sign the claims.
     :param given_signatures: loads the signatures that authorize a restore, which the
@@ -86,8 +85,7 @@ class StoreClaims:
         self, claim: FoundingClaim | RestoreClaim, keys: SnapshotKeys
     ) -> list[object]:
         """
-        Return the signatures for a claim, the file that announces a new cluster in the
-        snapshot store. They authorize a restore to stop the old cluster's members.
+        Return a claim's signatures, which authorize a restore to stop the old members.
 
         A claim that stops no member gets none, since it could be edited into a claim
         that does.
@@ -116,9 +114,8 @@ async def mark_as_used(store: ISnapshotStore, keys: SnapshotKeys) -> None:
     """
     Mark a snapshot store as used, for a cluster that was created without that store.
 
-    This writes the file with which nodes reserve the store's first bootstrap. Then no
-    new cluster is created beside the backups, even if a listing of the store shows
-    nothing.
+    This writes the store's first bootstrap claim. Then no new cluster is created beside
+    the backups, even if a listing of the store shows nothing.
 
     :raises StoreError: the store failed.
     """

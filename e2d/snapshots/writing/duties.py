@@ -83,10 +83,7 @@ class SnapshotDuties:
         return folder_of(last.observation.keys, last.observation.status)
 
     def serves(self) -> bool:
-        """
-        Whether this node's etcd serves clients, even if e2d does not know the cluster's
-        identity (lineage) yet.
-        """
+        """Whether this node's etcd serves clients, even without a known lineage."""
         last = self._loop.last_situation()
         return bool(last and last.observation.keys and not is_quarantined(last))
 
@@ -99,8 +96,7 @@ class SnapshotDuties:
 
     def has_left(self, folder: ClusterFolder) -> bool:
         """
-        Whether this node no longer holds the etcd data of the cluster that is backed up
-        in ``folder``, as when the data was moved away or replaced.
+        Whether this node no longer has a cluster's data, as when it was set aside.
         """
         last = self._loop.last_situation()
         if last is None or last.observation.agents is not None:
@@ -148,8 +144,7 @@ class SnapshotDuties:
 
     def loss(self, unrecorded: bytes | None = None) -> Inventory | None:
         """
-        Return the inventory of backups that e2d keeps in etcd, if it records that some
-        have vanished from the store; otherwise None.
+        Return the inventory if it records a loss; otherwise None.
 
         While etcd has no quorum, the previous result is returned.
 
@@ -173,10 +168,7 @@ class SnapshotDuties:
         return last is not None and may_prune(last)
 
     def heartbeat_content(self) -> object:
-        """
-        A value that changes when the heartbeat must be rewritten ahead of schedule. The
-        heartbeat is a file in the backup store that shows that the cluster is alive.
-        """
+        """A value that changes when the heartbeat must be written ahead of schedule."""
         last = self._loop.last_situation()
         if last is None:
             return None
@@ -189,10 +181,7 @@ class SnapshotDuties:
         return heartbeat_content(last.observation), stored, status and status.raft_term
 
     def instances(self) -> InstanceView | None:
-        """
-        The cloud instance IDs of the etcd members, to be recorded in the snapshot
-        store; None if they are not known.
-        """
+        """The members' cloud instance IDs, for the heartbeat; None if unknown."""
         return member_instances(self._loop.last_situation())
 
     def runs_drills(self) -> bool:
@@ -200,9 +189,6 @@ class SnapshotDuties:
         return self.takes_snapshots()
 
     def drill_view(self) -> DrillView | None:
-        """
-        The cluster's state, as needed for test restores of its backups; None if it is
-        not known.
-        """
+        """The cluster's state as drills need it; None if it is not known."""
         last = self._loop.last_situation()
         return None if last is None else drill_view(last.observation)

@@ -4,9 +4,8 @@ Keeps a cluster from adding to backups whose history of writes differs from its 
 See Note [Successors and forks] in `e2d.archive.histories`. A cluster that was restored
 by hand, rolled back or cloned would use the same folder of the snapshot store as the
 cluster that it came from. So a node compares the backups with its etcd before its first
-write to a folder, and again before each renewal of the heartbeat file there (but see
-`_IDLE_HEARTBEATS`). If they differ, it raises the cluster's generation number, which
-gives the cluster a new folder.
+write to a folder, and again before each heartbeat (but see `_IDLE_HEARTBEATS`). If they
+differ, it raises the cluster's generation, which gives the cluster a new folder.
 """
 
 from __future__ import annotations
@@ -52,29 +51,26 @@ from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.outline import catalogue_in
 
 _REVISIONS_BEFORE_END = 5
-"""
-How many revisions before the end of the backups to start comparing them with etcd, to
-check that both have the same history.
-"""
+"""How many revisions before the end of the backups are compared with etcd."""
 
 _REVISIONS_AFTER_END = 20
 """
-How many further revisions of the backed-up change log are compared with etcd, beyond
-where the log ended at the first check.
+How many further revisions of the change log are compared with etcd, beyond where the
+log ended at the first check.
 
 If this cluster is a clone, the original may keep extending the log until it next checks
-the store, before writing its periodic heartbeat object.
+the store, before its next heartbeat.
 """
 
 _IDLE_HEARTBEATS = 6
 """
-The number of idle heartbeats after which the backed-up changes are compared with etcd
-only once in this many heartbeats.
+The number of idle heartbeats after which the change log is compared with etcd only once
+in this many heartbeats.
 
-A heartbeat is a periodic write to the snapshot store. It is idle if etcd has had no
-write and no other node has written a heartbeat. The comparison detects a cloned
-cluster, and goes on for `_REVISIONS_AFTER_END` revisions, which an idle cluster never
-gets past. Comparing less often is safe, since a clone begins by writing a heartbeat.
+A heartbeat is idle if etcd has had no write and no other node has written a heartbeat.
+The comparison detects a cloned cluster, and goes on for `_REVISIONS_AFTER_END`
+revisions, which an idle cluster never gets past. Comparing less often is safe, since a
+clone begins by writing a heartbeat.
 """
 
 
@@ -82,16 +78,15 @@ gets past. Comparing less often is safe, since a clone begins by writing a heart
 class GenerationCheck:
     """
     Checks that the backups in a store folder match this cluster's history, and
-    otherwise starts a new folder for its backups.
+    otherwise starts a new generation.
 
     The methods raise `EtcdError` and `StoreError`.
 
     :param changes: reads key changes from the same member as ``client``, to compare
-        them with those that were backed up; None to skip that comparison.
+        them with the change log; None to skip that comparison.
     :param address: that member's peer address; see `LiveState`.
     :ivar checked: the folder that is known to be this cluster's.
-    :ivar heartbeat: the status object that the cluster keeps rewriting in that folder,
-        as last read.
+    :ivar heartbeat: that folder's heartbeat, as last read.
     :ivar setbacks: how often the heartbeat was gone, or older than before.
     """
 
@@ -115,10 +110,7 @@ class GenerationCheck:
         self.checked = None
 
     async def check(self, folder: ClusterFolder) -> None:
-        """
-        Accept a store folder whose backups match etcd's history; otherwise move the
-        cluster's backups to a new folder (generation).
-        """
+        """Accept a folder that matches etcd's history; else begin a new generation."""
         async with self._lock:
             if folder != self.checked:
                 await self._check(folder)
@@ -143,12 +135,11 @@ class GenerationCheck:
         Check quickly that the backups in a folder of the store still match etcd's
         history.
 
-        If they do not, switch the cluster to a new folder and return False. For any
-        folder but the one that passed the full check (`checked`), return False and
-        change nothing.
+        If they do not, begin a new generation and return False. For any folder but the
+        one that passed the full check (`checked`), return False and change nothing.
 
-        :param own_beat: the nonce in the folder's latest status file (heartbeat), if
-            this node wrote that file.
+        :param own_beat: the nonce in the folder's latest heartbeat, if this node wrote
+            it.
         """
         async with self._lock:
             if folder != self.checked:
@@ -177,8 +168,8 @@ class GenerationCheck:
 
     async def _mark_shared(self, folder: ClusterFolder) -> None:
         """
-        Record in a folder of backups that a cluster and its clone may both have written
-        there.
+        Record in a heartbeat that a cluster and its clone may both have used its
+        folder.
 
         The other cluster then has to move to a new folder, too.
         """
@@ -198,8 +189,7 @@ class GenerationCheck:
 
     async def is_replaced(self, folder: ClusterFolder) -> bool:
         """
-        Whether the snapshot store shows that the cluster whose backups are in
-        ``folder`` has a successor, or that a restore is about to create one.
+        Whether the store shows a later generation, or that a restore is making one.
         """
         return await answer(partial((await self._histories()).is_replaced, folder))
 
@@ -214,12 +204,11 @@ class GenerationCheck:
         self, folder: ClusterFolder, heartbeat: ClusterHeartbeat | None = None
     ) -> None:
         """
-        Send the cluster's future backups to a new store folder with a higher generation
-        number, unless another node has done so.
+        Give the cluster a higher generation, unless another node has done so.
 
-        :param heartbeat: the status file in the old folder. If a second cluster has
-            noted there that it shares the folder, the next number is skipped: that
-            cluster takes it, although the store may not show this yet.
+        :param heartbeat: the old folder's heartbeat. If a second cluster has noted
+            there that it shares the folder, the next number is skipped: that cluster
+            takes it, although the store may not show this yet.
         """
         self.checked = None
         generation = (await self._histories()).next_generation(folder)
@@ -241,14 +230,10 @@ class GenerationCheck:
 
     async def follows(self, folder: ClusterFolder) -> Mapping[str, object] | None:
         """
-        Describe the earlier clusters from which this one descends, as by a restore.
-        Return None if there are none, or they are not known.
+        Return the heartbeat's ``follows`` field, which describes earlier generations;
+        None if there are none, or they are not known.
 
-        The result is the ``follows`` field of the heartbeat, a file that the cluster
-        keeps rewriting in the backup store.
-
-        :param folder: the cluster's folder in that store. It must just have passed
-            `confirm`.
+        The folder must just have passed `confirm`.
         """
         if self.heartbeat is not None:
             return self.heartbeat.follows
@@ -272,8 +257,7 @@ class GenerationCheck:
         self, folder: ClusterFolder
     ) -> ClusterHeartbeat | None:
         """
-        Read the status file (heartbeat) that a cluster keeps rewriting in its folder of
-        the snapshot store. Return None if there is none, or the store fails.
+        Read a folder's heartbeat; None if there is none, or the store fails.
 
         Backups must continue in a store that can be listed and written, but not read.
         """
@@ -344,8 +328,7 @@ class GenerationCheck:
 
     def _log_unchecked(self, reason: str, *, is_fault: bool = False) -> None:
         """
-        Log why e2d cannot check that the backed-up changes match this cluster's
-        history, once per backup folder and log level.
+        Log why the change log cannot be compared with etcd, once per folder and level.
 
         :param is_fault: whether to log a warning. That is not the default, since most
             causes also occur in a healthy cluster.
@@ -361,8 +344,7 @@ class GenerationCheck:
 
     async def _changes_in(self, names: Iterable[LogName]) -> set[tuple[int, int]]:
         """
-        Read the named files of the backed-up change log, and return each revision that
-        remains to be compared with etcd, with a checksum of its changes.
+        Read each revision that remains to be compared, with its changes' checksum.
         """
         reader = LogReader(self._store, await self._keys())
         after = self._compared

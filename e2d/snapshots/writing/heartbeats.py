@@ -1,4 +1,4 @@
-"""Writes a heartbeat object to the store, which shows that the cluster has quorum."""
+"""Writes the cluster's heartbeat to the snapshot store."""
 
 from __future__ import annotations
 
@@ -32,41 +32,29 @@ from e2d.support.services import InterruptibleService
 
 POLL_SECONDS = 1.0
 """
-Seconds between checks of whether it is time to rewrite the heartbeat, the file in the
-snapshot store that shows that the cluster still serves.
+Seconds between checks of whether a heartbeat is due.
 
 A check contacts neither etcd nor the store.
 """
 
 RETRY_SECONDS = 5.0
-"""
-Seconds before retrying a failed write of the heartbeat, the file in the snapshot store
-which shows that the cluster has quorum. If the regular interval between writes is
-shorter, that applies instead.
-"""
+"""Seconds before a failed heartbeat is retried, unless the interval is shorter."""
 
 STALL_SECONDS = 10.0
-"""
-Seconds after which writing the heartbeat counts as failed, so that another node takes
-over. The heartbeat is the object in the snapshot store that shows that the cluster is
-alive.
-"""
+"""Seconds after which a write counts as failed, so that another node takes over."""
 
 _BEAT_BYTES = 4
 
 
 def heartbeat_interval(snapshot_interval: float) -> float:
-    """
-    Seconds between two writes of the heartbeat: the file in the snapshot store that
-    shows that the cluster still has quorum.
-    """
+    """Seconds between two heartbeats."""
     return min(snapshot_interval, HEARTBEAT_SECONDS)
 
 
 @define(eq=False, repr=False, kw_only=True)
 class HeartbeatWriter:
     """
-    Writes the heartbeat: an object in the store that shows that the cluster is alive.
+    Writes the cluster's heartbeat.
 
     :param taker: reads the state of the cluster, linearizably.
     :param keys: loads the key that signs; called in a thread.
@@ -91,16 +79,12 @@ class HeartbeatWriter:
 
     @property
     def url(self) -> str:
-        """
-        The URL of the snapshot store in which the cluster regularly records that it is
-        alive.
-        """
+        """The store's URL."""
         return self._store.url
 
     async def write(self, stalls: StallWatch) -> None:
         """
-        Check that etcd has quorum, and write the heartbeat: the file in the snapshot
-        store which shows that the cluster is alive.
+        Check that etcd has quorum, and write the heartbeat.
 
         :param stalls: reports calls to the store that hang.
         :raises NotReady: etcd does not answer, or the previous heartbeat has not been
@@ -157,9 +141,8 @@ class HeartbeatWriter:
         """
         Check that no clone of the cluster writes to its folder in the snapshot store.
 
-        :return: a description of the clusters that this one was restored or cloned
-            from, if any. It is the ``follows`` field of the cluster's status object
-            (heartbeat) in the store.
+        :return: the heartbeat's ``follows`` field, which describes any earlier
+            generations.
         """
         with as_failure(EtcdError, StoreError, may_wait=True):
             confirming = self._taker.generations.confirm(folder, self._last_beat)
@@ -171,9 +154,7 @@ class HeartbeatWriter:
 @define(eq=False, repr=False, kw_only=True)
 class HeartbeatService(InterruptibleService):
     """
-    Keeps rewriting the heartbeat, a small file in the snapshot store which shows that
-    the cluster has quorum. It is written at each interval, and when its content has
-    changed.
+    Writes the heartbeat at each interval, and when its content has changed.
 
     :param is_responsible: whether this node writes the heartbeats now.
     :param content: returns a value that changes when the voters, the target size or
@@ -199,29 +180,16 @@ class HeartbeatService(InterruptibleService):
 
     @property
     def problem(self) -> str | None:
-        """
-        Why the last write of the heartbeat failed or hangs; None if it succeeded.
-
-        The heartbeat is a file in the snapshot store that a cluster keeps rewriting to
-        show that it has quorum.
-        """
+        """Why the last write of the heartbeat failed or hangs; None if it succeeded."""
         return self._stalls.problem or self._problem
 
     def stopService(self) -> Deferred[None]:
-        """
-        Stop rewriting the file in the backup store that shows that the cluster is
-        alive. A write in progress is cancelled, not awaited, since the store may hang.
-        """
+        """Stop. A write in progress is cancelled, not awaited: the store may hang."""
         super().stopService()  # type: ignore[unused-awaitable]
         return succeed(None)
 
     async def beat(self) -> None:
-        """
-        Rewrite the heartbeat now: the file in the snapshot store that shows that the
-        cluster has quorum.
-
-        This first waits for any write that is under way. A failure is logged.
-        """
+        """Write a heartbeat now, after any write in progress. A failure is logged."""
         async with self._lock:
             if self.running:
                 began = self._clock.seconds()
@@ -229,10 +197,7 @@ class HeartbeatService(InterruptibleService):
                 self._due = began + min(await self._write(), self._writer.interval)
 
     async def _write(self) -> float:
-        """
-        Try to write the heartbeat, the object in the backup store that shows that the
-        cluster has quorum. Return the seconds until the next attempt.
-        """
+        """Try to write one heartbeat; return the seconds until the next attempt."""
         try:
             await self._writer.write(self._stalls)
         except NotReady:

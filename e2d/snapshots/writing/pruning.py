@@ -30,22 +30,14 @@ from e2d.snapshots.stores.listing import backups_after
 from e2d.snapshots.stores.objects import exists, read_document
 
 _MAX_FAILURES = 3
-"""
-The number of failures after which the removal of expired backups stops until its next
-run.
-"""
+"""The number of failures after which pruning stops until its next attempt."""
 
 _MAX_COMMAND_FAILURES = 9
-"""
-The maximum number of store failures that a command tolerates while it prunes snapshots.
-"""
+"""The maximum number of store failures that a command tolerates while it prunes."""
 
 _PRUNED_PATH = "{}/pruned.json"
 _MAX_NOTED_VERSIONS = 5000
-"""
-The maximum number of pruned snapshots that ``pruned.json`` lists, to keep that file
-small enough.
-"""
+"""The maximum number of snapshots in ``pruned.json``, to keep it small enough."""
 
 
 @define(eq=False, repr=False)
@@ -98,9 +90,8 @@ class Pruner:
     """
     Removes backups that the retention policy does not keep.
 
-    Up to three expired backups are kept: the one named in the cluster's heartbeat (its
-    sign of life in the store), the newest that passed a test restore, and the newest
-    that was taken for a test restore, since that test may still run.
+    Up to three expired backups are kept: the one that the heartbeat names, the newest
+    that passed a drill, and the newest that was taken for a drill, which may still run.
 
     :param bases: returns the snapshots onto which a cluster's change log is replayed.
         They are kept too.
@@ -175,10 +166,7 @@ class Pruner:
         return pruning
 
     async def remove_with_note(self, names: Sequence[SnapshotName]) -> Pruning:
-        """
-        Remove backups, and list them in the store's ``pruned.json``, so that e2d does
-        not warn that they have vanished.
-        """
+        """Remove backups, and list them in ``pruned.json`` so no loss is reported."""
         problem = await self._note(names)
         pruning = await self.remove(names)
         if problem and (problem := await self._note(pruning.removed)):  # it was full
@@ -277,9 +265,8 @@ async def remove_unfinished(store: ISnapshotStore, name: SnapshotName) -> None:
 @define(eq=False, repr=False)
 class _Spared:
     """
-    Finds the expired backups that must be kept: the newest that passed a test restore,
-    the newest taken for one since, and the one that the cluster's heartbeat file in the
-    store names.
+    Finds the expired backups that must be kept: the newest that passed a drill, the
+    newest taken for one since, and the one that the heartbeat names.
 
     Backups must be passed to `includes` from newest to oldest.
 
@@ -296,8 +283,7 @@ class _Spared:
 
     async def read_heartbeat(self, pruning: Pruning) -> None:
         """
-        Read which backup is named in the cluster's heartbeat, a status file in the
-        store, so that this backup is not pruned.
+        Read which backup the heartbeat names, so that it is not pruned.
 
         A restore does not trust a listing of the store that lacks that backup.
 

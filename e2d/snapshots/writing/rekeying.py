@@ -83,8 +83,8 @@ class Rekeyer:
         Switch all backups in the store to the configured encryption and signing keys.
         Unencrypted backups stay unencrypted.
 
-        :return: the short names of the snapshots that were changed, and an error
-            message for each backup file that could not be; both newest first.
+        :return: the versions of the snapshots that were changed, and an error message
+            for each backup file that could not be; both newest first.
         :raises StoreError: the store refused, or did not answer.
         """
         changed: list[SnapshotName] = []
@@ -155,15 +155,14 @@ class Rekeyer:
         self, now: datetime, wait: Callable[[float], Awaitable[None]]
     ) -> list[str]:
         """
-        Sign the store's records of restores and its heartbeat files with the current
-        key, if other keys have signed them. Nothing else in them changes.
+        Sign the store's restore claims and heartbeats with the current key, if other
+        keys have signed them. Nothing else in them changes.
 
-        A running cluster keeps rewriting its heartbeat file, and a store cannot replace
-        a file conditionally. So this waits until the next rewrite is overdue, and skips
-        the file if it has changed meanwhile.
+        A store cannot replace an object conditionally. So this waits until the next
+        heartbeat is overdue, and skips one that has changed meanwhile.
 
         :param wait: sleeps for the given number of seconds.
-        :return: one message for each file that could not be signed.
+        :return: one message for each object that could not be signed.
         :raises StoreError: the store refused, or did not answer.
         """
         names = (await outline_of(self._store)).sizes

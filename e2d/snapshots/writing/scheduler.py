@@ -58,10 +58,7 @@ See `e2d.snapshots.writing.unlogged`.
 """
 
 REVIEW_SECONDS = 600.0
-"""
-Seconds between checks for backups that have vanished from the store. If ten snapshot
-intervals are shorter, that time is used instead.
-"""
+"""Seconds between checks for vanished backups, but at most ten snapshot intervals."""
 
 START_GRACE_SECONDS = 60.0
 """
@@ -214,8 +211,7 @@ class SnapshotService(PeriodicService):
 
     def record_last(self) -> None:
         """
-        Try again, in the background, to note in etcd which snapshot this node took
-        last, if that write had failed.
+        Retry, in the background, a failed write of the last snapshot's record to etcd.
 
         See `ISnapshotControl.record_last`.
         """
@@ -271,8 +267,7 @@ class SnapshotService(PeriodicService):
 
     async def hashed_state(self, log: Callable[[int], Awaitable[bool]]) -> ClusterState:
         """
-        Read the cluster's state, with a hash of its keys. A test restore of the
-        backed-up changes (the change log) is compared with that hash.
+        Read the cluster's state, with a hash of its keys for a drill of the change log.
 
         :param log: waits until the change log has the given revision. If it returns
             False, the state has no hash.

@@ -13,7 +13,7 @@ Note [Recorded when found]
 All nodes report the time of the last snapshot from its record in etcd. So the record is
 only written once the snapshot has been found in the store, by the search that a restore
 would use. Until then only this node knows of the snapshot. So that no restore takes an
-older one, the node names it in the heartbeat, the cluster's status object in the store.
+older one, the node names it in the heartbeat.
 """
 
 from __future__ import annotations
@@ -108,8 +108,7 @@ class NotReady(SnapshotFailed):
     """
     A snapshot is not possible yet, but probably will be soon.
 
-    etcd may be electing a leader, or the cluster is too new to have the ID under which
-    its backups are stored.
+    etcd may be electing a leader, or the cluster is too new to have a lineage.
     """
 
 
@@ -173,8 +172,7 @@ class _Unrecorded:
     [Recorded when found].
 
     :param recorded_at: the etcd revision of the previous snapshot's record.
-    :param inventory: the list of stored backups, to be written to the etcd key
-        `INVENTORY` with the new record.
+    :param inventory: the value of `INVENTORY` to write with the new record.
     :ivar unfound: why a restore would not find the snapshot; None if it would.
     """
 
@@ -202,9 +200,9 @@ class SnapshotTaker:
         disk; called in a thread.
     :param stored_line: reads the etcd minor version that the database records
         (`ClusterState.stored_line`); called in a thread.
-    :param when_full: returns the store folder to use if etcd is full and has lost the
-        key that identifies the cluster.
-    :param is_exclusive: whether to refuse a store that has only unrelated clusters.
+    :param when_full: returns the store folder to use if etcd is full and has lost its
+        lineage key.
+    :param is_exclusive: whether to refuse a store that has only other lineages.
     :param inventory: None to keep no inventory of the store.
     :ivar only_seals: whether this node can't decrypt the last snapshot that it
         encrypted.
@@ -258,10 +256,7 @@ class SnapshotTaker:
 
     @property
     def unrecorded_inventory(self) -> bytes | None:
-        """
-        The encoded list of the store's backups that could not be saved in etcd because
-        its database was full; None if there is no such list.
-        """
+        """The encoded inventory that a full etcd refused to store, if any."""
         pending = self._unrecorded
         return pending.inventory if pending and pending.is_refused else None
 
@@ -270,8 +265,7 @@ class SnapshotTaker:
         Read what a snapshot needs to know first, such as the member's status and the
         cluster's folder in the store.
 
-        :raises NotReady: etcd does not answer, or the cluster has no lineage yet: the
-            ID under which its backups are stored.
+        :raises NotReady: etcd does not answer, or the cluster has no lineage yet.
         :raises SnapshotFailed: etcd refuses, or the store fails.
         """
         if self._unrecorded is not None:
@@ -281,8 +275,7 @@ class SnapshotTaker:
 
     async def observe(self) -> ClusterState:
         """
-        Read the cluster's state from etcd, and check that the backups in its folder of
-        the snapshot store come from this cluster's own history of writes.
+        Read the cluster's state, and check that its folder matches its history.
 
         Unlike `read_state`, this is safe to call while a snapshot is being taken.
         """
@@ -352,7 +345,7 @@ class SnapshotTaker:
         never.
 
         This includes what other nodes, and an earlier e2d process, have recorded in the
-        heartbeat file of the cluster's backup folder.
+        heartbeat.
         """
         heartbeat = self.generations.heartbeat
         stored = (
@@ -459,12 +452,11 @@ class SnapshotTaker:
 
     async def ensure_heartbeat(self, state: ClusterState) -> None:
         """
-        Write the cluster's heartbeat file to the snapshot store, unless there is one. A
-        serving cluster normally keeps rewriting this file to show that it is alive.
+        Write the cluster's heartbeat, unless there is one.
 
-        Without the file, the store looks like an unfinished copy of another store. The
-        file written here may never be renewed, so it names neither the voters nor the
-        cluster's size.
+        Without one, the store looks like an unfinished copy of another store. This
+        heartbeat may never be renewed, so it names neither the voters nor the cluster's
+        size.
 
         :raises SnapshotFailed: the store did not answer.
         """

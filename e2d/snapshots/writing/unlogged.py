@@ -1,6 +1,6 @@
 """
-Detects changes that need a snapshot at once, because the continuous backup of keys (the
-change log) cannot hold them. Changes of etcd's users are an example.
+Detects changes that need a snapshot at once, because the change log cannot hold them,
+such as those of etcd's users.
 
 Note [Users that etcd does not tell]
 ------------------------------------
@@ -367,11 +367,7 @@ class UnloggedChanges:
         self._compared = pair
 
     async def _check_log(self, last: LastSnapshot) -> None:
-        """
-        Check that the configured encryption and signing keys can read the changes that
-        were backed up since the snapshot ``last``. Do nothing unless such a check is
-        due.
-        """
+        """Check, when due, that the configured keys can read the log after ``last``."""
         now = self._clock.seconds()
         name = SnapshotName.parse(last.name)
         is_due = any(due <= now for due in self._log_checks)
@@ -417,10 +413,7 @@ class UnloggedChanges:
 
 
 def _has_exactly_keys(stored: StoredFile[Manifest], keys: SnapshotKeys) -> bool:
-    """
-    Whether a snapshot's manifest shows that it was signed and encrypted with exactly
-    these keys. Blocks.
-    """
+    """Whether a manifest was signed and encrypted with exactly these keys. Blocks."""
     try:
         wrapped = stored.decode(keys.signing_keys[:1]).keys
         for recipient in keys.recipients:

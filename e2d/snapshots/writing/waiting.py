@@ -1,7 +1,4 @@
-"""
-Checks the conditions about backups in the snapshot store for which ``e2d wait`` can
-wait.
-"""
+"""Checks the conditions of ``e2d wait`` that are about the snapshot store."""
 
 from __future__ import annotations
 

@@ -1,6 +1,5 @@
 """
-Summarizes the node's and cluster's state in each pass of the control loop; changes
-become events. Pure.
+Summarizes the node's and cluster's state in each turn; changes become events. Pure.
 """
 
 from __future__ import annotations
@@ -47,11 +46,11 @@ class ClusterSummary:
     :param local: this node's member.
     :param voters: their names; empty for one that was never started.
     :param serving: the voters whose e2d can use its etcd, and so notices events.
-    :param silent: the voters that did not answer in this iteration of the control loop.
+    :param silent: the voters that did not answer in this turn.
     :param down: the voters that have been silent for a while; filled in by the event
         log.
     :param restored_here: whether this node restored the cluster from a backup or from a
-        surviving member's data.
+        survivor's data.
     :param old_tokens_may_hang: as in `e2d.status.report.RecoveryReport`.
     :param kubernetes_restored: likewise.
     :param full: whether the alarm NOSPACE is raised; None if that is not known.
@@ -78,8 +77,7 @@ class ClusterSummary:
 @frozen(kw_only=True)
 class Summary:
     """
-    What one iteration of the control loop saw and decided. Changes between iterations
-    become events.
+    What one turn saw and decided. Changes between turns become events.
 
     :param now: seconds of the reactor's clock.
     :param alive: the etcd members of the other live nodes whose e2d is new enough to
@@ -125,8 +123,8 @@ def summarize(
     situation: Situation, plan: PlanReport, backups: BackupVerdict
 ) -> Summary:
     """
-    Summarize the node's and cluster's state in one pass of the control loop. Events are
-    derived from changes between summaries.
+    Summarize the node's and cluster's state in one turn. Events are derived from
+    changes between summaries.
     """
     observation = situation.observation
     job = observation.jobs.get(JobKind.DEFRAG)

@@ -23,8 +23,7 @@ from e2d.status.events.facts import Summary
 
 STANDBY_SECONDS = 45.0
 """
-The seconds for which a node keeps a cluster-wide event, in case the node that should
-deliver it to the notification hooks has died.
+Seconds for which a node keeps a cluster-wide event, in case its sender has died.
 
 It gives gossip time to detect the death.
 """
@@ -32,7 +31,7 @@ It gives gossip time to detect the death.
 NEW_SECONDS = 10.0
 """
 Seconds for which other nodes pass over a new voter when they choose who sends cluster
-events to the configured commands and URLs.
+events to the hooks.
 
 The new voter's control loop has run by the end of that time.
 """
@@ -67,7 +66,7 @@ class Standby:
     def update(self, summary: Summary) -> None:
         """
         Update which live voters take precedence over this node in sending events to
-        hooks. Call it in each pass of the control loop.
+        hooks. Call it in each turn.
         """
         ahead = {
             voter: until

@@ -49,8 +49,7 @@ have noticed the loss.
 
 HALT_OVER_SECONDS = 60.0
 """
-Seconds to wait before announcing that e2d is no longer halted, that is, no longer
-waiting for an operator. There is no delay if all is well again.
+Seconds to wait before a halt is reported as ended, unless all is well again.
 
 A halt can seem to be over while e2d makes another attempt, which takes a while to fail.
 """

@@ -92,7 +92,7 @@ def backup_parts(
     Create the daemon's backup services. ``snapshot.file`` must be set.
 
     :param current: returns the configuration. A restart of etcd may change its binary
-        and login, which test restores then use.
+        and login, which drills then use.
     :param agent: decides which backup tasks to perform if e2d is only a backup agent;
         None for a node that runs its etcd.
     :param has_crashed: returns whether etcd has crashed; see `LastWrites`.
@@ -361,8 +361,7 @@ def make_taker(
     Create the object that takes snapshots of one etcd member, and stores them.
 
     :param is_command: whether it is for a command, rather than for the daemon. A
-        command may use any store, so it does not create etcd's list of the backups that
-        should exist.
+        command may use any store, so it creates no inventory.
     """
     settings = SnapshotSettings(
         cluster_name=configuration.cluster_name,
@@ -404,12 +403,12 @@ def make_taker(
 
 
 def drill_directory(configuration: Configuration) -> str:
-    """The directory in which a node runs its test restores (drills)."""
+    """The directory in which a node runs its drills."""
     return os.path.join(os.path.abspath(configuration.data_dir), "e2d", "drill")
 
 
 def drill_schedule(configuration: Configuration) -> DrillSchedule | None:
-    """The configured schedule of test restores (drills); None if they are disabled."""
+    """The configured schedule of drills; None if they are disabled."""
     drill = configuration.snapshot.drill
     if not drill.enabled:
         return None
@@ -426,7 +425,7 @@ def make_drill(
     as_root: bool = False,
 ) -> Drill:
     """
-    Create a test restore (drill) whose programs run at the lowest priority.
+    Create a drill whose programs run at the lowest priority.
 
     :param as_root: see ``make_tools``.
     """

@@ -1,5 +1,5 @@
 """
-Asks the node that writes the continuous backup how far that backup lags behind etcd.
+Asks the node that writes the change log how far that lags behind etcd.
 
 Gossip reports are sent only when they change, so a silent writer may have died. But the
 writer also includes its lag when it answers a gossip ping over TCP. That lag plus the
@@ -32,11 +32,10 @@ if TYPE_CHECKING:
 
 ASK_SECONDS = 1.5
 """
-Seconds between pings that ask the node that writes the continuous backup how far it
-lags behind etcd.
+Seconds between pings that ask the change log's writer for its lag.
 
-This keeps the reported lag at most two of that node's write intervals out of date. Each
-ping costs a connection.
+This keeps the reported lag at most two of the writer's intervals out of date. Each ping
+costs a connection.
 """
 
 RARE_ASK_SECONDS = 10.0
@@ -51,8 +50,7 @@ READER_SECONDS = 0.5
 
 _ANSWER = Struct("!QQ")
 """
-The format in which the node that backs up etcd's changes answers a gossip ping: the
-cluster ID, and the backup's lag in milliseconds.
+The format of the writer's answer to a ping: cluster ID, and lag in milliseconds.
 
 Any further bytes in an answer are ignored.
 """
@@ -84,10 +82,7 @@ class WriterLag(InterruptibleService):
         self._ring.answer_pings_with(self._answer)
 
     def seconds(self) -> float | None:
-        """
-        An upper bound on the seconds by which the continuous backup, written by another
-        node, lags behind etcd; None if unknown.
-        """
+        """An upper bound on the lag of another node's change log; None if unknown."""
         if self._heard_of is None or self._heard_of != self._cluster_id():
             return None
         return self._now() - self._saved_until

@@ -49,10 +49,10 @@ if TYPE_CHECKING:
 
 _LATE_SECONDS = 30.0
 """
-The seconds by which the continuous backup of etcd's writes may lag, beyond three of its
-recording intervals, before it counts as late.
+The seconds by which the change log may lag, beyond three of its recording intervals,
+before it counts as late.
 
-A node that does not write that backup cannot estimate the lag more precisely.
+A node that does not write the log cannot estimate the lag more precisely.
 """
 
 _CANNOT_RESTORE = (
@@ -115,9 +115,7 @@ def store_warnings(
 @frozen(eq=False, repr=False)
 class BackupParts(Feature):
     """
-    The daemon's backup services. They store snapshots, a log of the changes between
-    them, and signs of life (heartbeats). They also remove old backups, and test
-    restores.
+    The daemon's backups: snapshots, change log, heartbeats, retention and drills.
 
     :param reconnect: makes the store read its credentials again.
     :param tick: seconds between two writes to the change log.
@@ -150,17 +148,11 @@ class BackupParts(Feature):
             self._copy.reload()
 
     def store_fails(self) -> bool:
-        """
-        Whether this node failed to write the last heartbeat, the object in the snapshot
-        store that shows that the cluster is alive.
-        """
+        """Whether the last heartbeat could not be written to the snapshot store."""
         return self._heartbeats.problem is not None
 
     def fails(self) -> bool:
-        """
-        Whether this node fails to write to the backup store: snapshots, the log of
-        etcd's changes, or the periodic sign that the cluster is alive.
-        """
+        """Whether heartbeats, snapshots or the change log fail on this node."""
         last = self._loop.last_situation()
         is_empty = last and last.recovery.store.state is StoreState.EMPTY
         if last and is_empty and lasting_doubt(last.observation):
@@ -172,11 +164,10 @@ class BackupParts(Feature):
 
     def change_log(self) -> ChangeLogState | None:
         """
-        The state of this node's continuous backup (the change log), as reported to the
-        other nodes. It also carries some problems with snapshots, such as unsaved
-        changes to etcd's users.
+        The state of this node's change log, as reported to the other nodes. It also
+        carries some problems with snapshots, such as unsaved changes to etcd's users.
 
-        :return: None if continuous backup is off, and there are no such problems.
+        :return: None if the log is off, and there are no such problems.
         """
         own = self.snapshots.report()
         off = ChangeLogState(is_on=False)
@@ -200,7 +191,7 @@ class BackupParts(Feature):
         return None if lag is None else max(lag, users or 0.0)
 
     def report(self, report: Report) -> Report:
-        """Add the state of backups and test restores to the status report."""
+        """Add the state of backups and drills to the status report."""
         changes = None if self._changes is None else self._changes.report()
         own = evolve(
             self.snapshots.report(),
@@ -345,8 +336,8 @@ class Rechecks:
         """
         Retry failed backup checks if the snapshot store shows a sign of working again.
 
-        A sign is a new snapshot by any node, or a successful write of the cluster's
-        status file (heartbeat) after a failed one.
+        A sign is a new snapshot by any node, or a successful heartbeat after a failed
+        one.
         """
         observation = situation.observation
         works = self._heartbeats.problem is None

@@ -1,7 +1,4 @@
-"""
-Builds the components that remove old backups from the snapshot store, and from the
-second store to which backups are copied.
-"""
+"""Builds the objects that remove old backups from the store and from its copy."""
 
 from __future__ import annotations
 
@@ -39,8 +36,7 @@ def make_copy_retention(
     configuration: Configuration, store: ISnapshotStore, run_in_pool: RunInPool
 ) -> Callable[[SnapshotName], Awaitable[None]]:
     """
-    Return a function that removes old backups from the store to which backups are
-    copied.
+    Return a function that removes old backups from the second store.
 
     That function takes the name of the newest snapshot, and raises `StoreError` if it
     fails.

@@ -27,8 +27,8 @@ def make_tools(
     run_in_pool: RunInPool | None = None,
 ) -> IEtcdTools:
     """
-    Create the object that runs etcd's programs on scratch directories, for real and
-    trial restores.
+    Create the object that runs etcd's programs on scratch directories, for restores and
+    drills.
 
     :param low_priority: whether the programs get a low CPU and I/O priority.
     :param as_root: whether to connect with a new certificate instead of the node's own

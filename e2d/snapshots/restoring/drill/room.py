@@ -1,7 +1,4 @@
-"""
-Estimates the disk space and memory that a test restore of a backup needs, and measures
-how much is available.
-"""
+"""Estimates the disk space and memory that a drill needs, and measures what is free."""
 
 from __future__ import annotations
 
@@ -72,10 +69,7 @@ class Room:
     memory_bytes: int | None
 
     def require(self, needed: Room) -> None:
-        """
-        Raise `DrillSkipped` if less disk or memory is free than a test restore of a
-        backup needs.
-        """
+        """Raise `DrillSkipped` if less disk or memory is free than a drill needs."""
         for resource, free, need in [
             ("disk", self.disk_bytes, needed.disk_bytes),
             ("memory", self.memory_bytes, needed.memory_bytes),
@@ -95,15 +89,12 @@ class Room:
 _RESERVED_MEMORY_BYTES = 64 * _MIB
 
 RESERVE = Room(disk_bytes=ETCD_RESERVE_BYTES, memory_bytes=_RESERVED_MEMORY_BYTES)
-"""
-The disk space and memory that a test restore of a backup always leaves to the node's
-own etcd.
-"""
+"""The disk space and memory that a drill always leaves to the node's own etcd."""
 
 
 def room_to_restore(database_bytes: int) -> Room:
     """
-    The disk space and memory needed for a test restore of a database of this size.
+    The disk space and memory needed for a drill of a database of this size.
 
     The disk must hold two copies of it, a defragmentation of the node's etcd, and three
     WAL files: one of the restored data, and two of its trial start.

@@ -1,11 +1,10 @@
 """
-Starts drills (test restores of backups) when they are due, and records their results in
-etcd.
+Starts drills when they are due, and records their results in etcd.
 
 A drill has the etcd member hash its keys. It then restores the newest snapshot, and
-replays the backed-up change log up to the revision of that hash. Without a change log,
-or if the hashes cannot be compared, the drill takes a snapshot of its own. So the
-member need not hash its keys for every regular snapshot.
+replays the change log up to the revision of that hash. Without a change log, or if the
+hashes cannot be compared, the drill takes a snapshot of its own. So the member need not
+hash its keys for every regular snapshot.
 
 The copy's drill is a job of its own, with its own retries, after each recorded pass of
 the store. One record holds both results, so neither hides the other.
@@ -65,12 +64,12 @@ A check contacts neither etcd nor the store.
 """
 
 RECORD_RETRY_SECONDS = 30.0
-"""Seconds to wait before trying again to write the result of a test restore to etcd."""
+"""Seconds to wait before trying again to write a drill's result to etcd."""
 
 _MAX_SNAPSHOTS = 3
 """
-The maximum number of snapshots that one test of the backups takes and restores, in
-trying to get one whose keys can be compared with the live member's hash.
+The maximum number of snapshots that one drill takes and restores, to get one whose keys
+can be compared with the live member's hash.
 """
 
 _FETCH_ATTEMPTS = 3
@@ -85,8 +84,7 @@ _OVERLAP_ATTEMPTS = 8
 
 _MAX_REASON_CHARACTERS = 600
 """
-The maximum length of the recorded reason why a test restore of a backup failed or was
-skipped.
+The maximum length of the recorded reason why a drill failed or was skipped.
 
 Three reasons must fit into one value in etcd; see `e2d.cluster.etcd_keys`.
 """
@@ -95,8 +93,7 @@ Three reasons must fit into one value in etcd; see `e2d.cluster.etcd_keys`.
 @define(eq=False, repr=False, kw_only=True)
 class DrillService(PeriodicService):
     """
-    Runs test restores of the backups, called drills, on the node that takes the
-    snapshots.
+    Runs drills on the node that takes the snapshots.
 
     No drill runs while that node's member is the leader of other members.
 
@@ -139,10 +136,7 @@ class DrillService(PeriodicService):
     _failures: int = field(default=0, init=False)
 
     def stopService(self) -> Deferred[None]:
-        """
-        Cancel any running test restore; the result fires when its files are deleted, or
-        after some seconds.
-        """
+        """Cancel any drill; fires when its files are deleted, or after some seconds."""
         super().stopService()  # type: ignore[unused-awaitable]
         self._jobs.cancel(JobKind.DRILL)
         return Deferred.fromCoroutine(self._drill_ended())
@@ -153,7 +147,7 @@ class DrillService(PeriodicService):
         )
 
     def report(self) -> DrillReport | None:
-        """The status of test restores (drills); None if they are switched off."""
+        """The status of drills; None if they are switched off."""
         if self._schedule is None:
             return None
         return DrillReport(
@@ -361,13 +355,11 @@ class DrillService(PeriodicService):
         self, drill: Drill, before: DrillRecord, reason: str
     ) -> DrillRecord:
         """
-        Check the newest backup's integrity without etcd, because a test restore is
-        impossible. Return the updated record of backup tests.
+        Verify the newest backup without etcd, and return the updated record.
 
-        Success does not clear the failure of an earlier test restore.
+        Success does not clear the failure of an earlier drill.
 
-        :param before: the record so far.
-        :param reason: why a test restore is impossible.
+        :param reason: why a drill is impossible.
         """
         self._attempts += 1
         title = "verifying the backup without etcd"
@@ -380,8 +372,7 @@ class DrillService(PeriodicService):
         self, drill: Drill, report: ReportProgress
     ) -> DrillResult | None:
         """
-        Test-restore the last snapshot and the changes that were backed up after it, and
-        compare the resulting keys with the running cluster's.
+        Drill the last snapshot and its change log, and compare with the cluster's keys.
 
         :return: None if they cannot be compared now.
         """
@@ -482,9 +473,7 @@ def _time_percent(view: DrillView, result: DrillResult) -> int:
 
 
 def _reason(view: DrillView, error: Exception | str) -> str:
-    """
-    Format the error of a failed test restore as one printable line that names the node.
-    """
+    """Format a drill's error as one printable line that names the node."""
     line = Advice(f"on {view.member}: ", error)
     escaped = converted(line, lambda text: text.encode("unicode_escape").decode())
     return cut(escaped, _MAX_REASON_CHARACTERS)

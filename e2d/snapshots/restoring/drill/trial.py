@@ -64,20 +64,18 @@ _MAX_CAUSE_CHARACTERS = 200
 """Leaves room for the advice in the recorded reason of a skip."""
 
 _WATCH_SECONDS = 1.0
-"""Seconds between checks of free disk and memory during a test restore of a backup."""
+"""Seconds between checks of free disk and memory during a drill."""
 
 
 @frozen
 class DrillResult:
     """
-    The result of a successful test restore: a temporary etcd has served the backup with
-    this node's settings.
+    A passed drill: a scratch etcd has served the backup with this node's settings.
 
     :param not_compared: why the restored keys were not compared with the original ones;
         None if they were, and are equal.
     :param seconds: the time taken to fetch, restore and start etcd, without the checks.
-    :param objects: how many files of changes made after the snapshot were fetched in
-        that time.
+    :param objects: how many change log objects were fetched in that time.
     """
 
     backup: Backup
@@ -113,10 +111,7 @@ class Drill:
     _log: Logger = field(factory=Logger)
 
     async def check_possible(self, database_bytes: int, version: str) -> None:
-        """
-        Raise `DrillSkipped` if this node lacks the encryption keys, space or tools for
-        a test restore of a backup.
-        """
+        """Raise `DrillSkipped` if this node lacks encryption keys, room or tools."""
         try:
             if (await self._run_in_pool(self._keys)).only_seals:
                 raise DrillSkipped(
@@ -243,11 +238,11 @@ class Drill:
         self, name: SnapshotName, state: ClusterState | None, report: ReportProgress
     ) -> DrillResult:
         """
-        Find a backup in the store as a restore would, and `run` a test restore of it.
+        Find a backup in the store as a restore would, and `run` a drill on it.
 
         :param state: the live cluster's state, with a hash of its keys. If given, the
-            backed-up changes are replayed up to the revision of that hash, and the
-            result is compared with the hash.
+            change log is replayed up to the revision of that hash, and the result is
+            compared with the hash.
         """
 
         async def find_and_try() -> DrillResult:
@@ -315,10 +310,7 @@ class Drill:
             raise JobFailed(Advice(prefix, error)) from error
 
     async def _watched(self, working: Deferred[_T]) -> _T:
-        """
-        Await the work of a test restore; cancel it on timeout, or if disk or memory
-        runs low.
-        """
+        """Await a drill's work; cancel it on timeout, or if disk or memory runs low."""
         reasons: list[Exception] = []
 
         def give_up(reason: Exception) -> None:

@@ -1,8 +1,8 @@
 """
-The temporary directory in which a backup is restored as a test.
+The scratch directory of a drill.
 
-It is locked while in use, since the daemon and an operator may start a test at the same
-time. Any files in an unlocked directory were left by a process that was killed.
+It is locked while in use, since the daemon and an operator may start a drill at the
+same time. Any files in an unlocked directory were left by a process that was killed.
 """
 
 from __future__ import annotations
@@ -49,14 +49,12 @@ class Workspace:
         return work
 
     def close(self) -> None:
-        """
-        Delete the scratch directory of a test restore, if this object has locked it.
-        """
+        """Delete the scratch directory, if this object has locked it."""
         self._held.close()
 
 
 def remove_leftovers(path: str) -> None:
-    """Delete the scratch files that a killed test restore has left. Blocks."""
+    """Delete the scratch files that a killed drill has left. Blocks."""
     if os.path.lexists(path):
         workspace = Workspace(path)
         with suppress(DrillSkipped, OSError):  # the next drill reports it

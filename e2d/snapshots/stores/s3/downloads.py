@@ -26,10 +26,7 @@ _MAX_RESUMES = 5
 """How often a broken download of an object or a range is resumed."""
 
 _FIRST_BYTES = 64 * 1024
-"""
-How many bytes of an S3 object are read before further parts of it are requested in
-parallel.
-"""
+"""How many bytes of an object are read before further ranges are read in parallel."""
 
 _PIECE_BYTES = 1024 * 1024
 

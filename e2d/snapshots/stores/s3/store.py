@@ -395,9 +395,7 @@ class S3Store:
 
     def landmarks(self) -> AsyncIterator[ClusterFolder | StoredObject]:
         """
-        Yield each cluster's folder, and the objects that announce bootstraps and
-        restores, from an S3 bucket whose many delete markers make an ordinary listing
-        slow.
+        Yield the folders and claims of a bucket whose delete markers slow a listing.
 
         See `BucketVersions.landmarks`.
         """

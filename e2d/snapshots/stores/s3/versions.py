@@ -71,8 +71,7 @@ class BucketVersions:
 
     async def landmarks(self) -> AsyncIterator[ClusterFolder | StoredObject]:
         """
-        Yield each cluster's folder of backups in an S3 bucket, and the objects that
-        record bootstraps and restores. They are found by listing object versions.
+        Yield a bucket's folders and claims, found by listing object versions.
 
         Yields nothing if an ordinary listing will do. See Note [Delete markers] in
         `e2d.snapshots.reading.outline`.

@@ -1,6 +1,5 @@
 """
-Records jumps of the wall clock in the continuous backup of etcd's changes, even if the
-cluster is idle.
+Records jumps of the wall clock in the change log, even if the cluster is idle.
 
 Note [Steps need a revision]
 ----------------------------
@@ -42,12 +41,11 @@ class ClockWatch:
 
     async def mark_after(self, previous: Mark) -> Mark:
         """
-        Read etcd's current revision, paired with the time.
+        Read etcd's current revision and the time, as a mark.
 
         If the wall clock has jumped while etcd was idle, write a key to create a new
-        revision, so that the backups record the jump.
+        revision, so that the change log records the jump.
 
-        :param previous: the preceding reading of revision and time.
         :raises EtcdError: etcd did not answer.
         """
         mark = await self._recorder.mark()

@@ -1,7 +1,4 @@
-"""
-Reads puts and deletes from the database file of an etcd member that has stopped or has
-no quorum, to back them up.
-"""
+"""Reads changes from the database of a member that has stopped, or has no quorum."""
 
 from __future__ import annotations
 
@@ -47,8 +44,7 @@ class DatabaseChanges:
 
     async def changes(self, first: int, last: int, take: TakeChanges) -> int:
         """
-        Read the puts and deletes of revisions ``first`` to ``last`` from etcd's
-        database file, and pass them to ``take`` in batches. Return ``last``.
+        Pass revisions ``first`` to ``last`` to ``take`` in batches; return ``last``.
         """
         key: bytes | None = first.to_bytes(8)
         while key is not None:
@@ -63,10 +59,7 @@ class DatabaseChanges:
         return last
 
     async def has_history(self, revision: int) -> bool:
-        """
-        Whether a revision can still be read from etcd's database file, that is, has not
-        been compacted.
-        """
+        """Whether etcd's database file has not been compacted beyond a revision."""
         return revision >= await self._read(compacted_revision)
 
     async def granted_ttl(self, lease: LeaseID) -> int:

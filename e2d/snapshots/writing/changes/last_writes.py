@@ -1,8 +1,7 @@
 """
 Backs up etcd's last writes at an orderly stop, or says which revisions are missing.
 
-They are added to the change log: the record of writes between snapshots, which is
-uploaded to the backup store in batches called segments.
+They are added to the change log.
 
 Note [The last writes]
 ----------------------
@@ -68,8 +67,7 @@ The systemd units allow 90 seconds.
 
 BRIEF_SECONDS = 4.0
 """
-Seconds that a stopping node waits for the snapshot store, if other nodes will go on
-backing up etcd's changes.
+Seconds that a stopping node waits for the store, if others continue the change log.
 
 This is long enough for gossip to show whether those nodes are stopping, too.
 """
@@ -86,8 +84,7 @@ _ETCD_STOP_SECONDS = 30.0
 
 UPLOAD_SECONDS = 30.0
 """
-Seconds allowed for the first attempt to upload etcd's last changes to the snapshot
-store during a shutdown.
+Seconds allowed for the first attempt of an upload during a shutdown.
 
 With a shorter limit, repeated attempts would use up the time that the shutdown has.
 """
@@ -96,16 +93,15 @@ _RETRY_SECONDS = 2.0
 
 _READ_BACK_SECONDS = 2.0
 """
-Seconds allowed at a shutdown for reading back the newest uploads of the continuous
-backup, to verify them.
+Seconds allowed at a shutdown for verifying the change log's newest uploads.
 
 Older uploads were already verified when they were merged into larger objects.
 """
 
 _PEERS_CHECK_SECONDS = 3.0
 """
-Seconds for which a node delays etcd's stop if it has only just begun to back up etcd's
-changes.
+Seconds for which a node delays etcd's stop if it has only just begun to write the
+change log.
 
 Other nodes may not know of that yet. If they are stopping too, they need a quorum to
 compare the backups with the cluster.
@@ -169,17 +165,16 @@ class _Progress:
 @define(eq=False, repr=False, kw_only=True)
 class LastWrites(InterruptibleService):
     """
-    Adds a member's last writes to the change log, the continuous backup of etcd's
-    changes, when the member stops or loses quorum.
+    Adds a member's last writes to the change log when it stops or loses quorum.
 
     This service is stopped before etcd, and `finish` is called after etcd has exited.
     See Note [The last writes].
 
     :param database: reads changes from the member's database file; None for a backup
         agent, which reads them from ``etcd``.
-    :param recorder: records those changes into ``spool``, an upload buffer that the
-        regular backup does not share.
-    :param upkeep: knows which stored files of the change log are damaged.
+    :param recorder: records those changes into ``spool``, which is separate from the
+        change log's own.
+    :param upkeep: knows which objects of the change log are damaged.
     :param has_crashed: whether etcd has ended without writing out its database.
     :param store_fails: whether the last use of the store has failed, or hangs.
     :param changes: None if the change log is switched off.
@@ -329,7 +324,7 @@ class LastWrites(InterruptibleService):
 
     def _only_this_node_has_checked(self) -> bool:
         """
-        Whether this node became ready to back up etcd's changes so recently that the
+        Whether this node became ready to write the change log so recently that the
         other nodes may not know it yet.
         """
         is_recent = self._clock.seconds() - self._unchecked_at < NEWS_SECONDS
@@ -382,8 +377,8 @@ class LastWrites(InterruptibleService):
 
     async def _is_compacted(self, folder: ClusterFolder, snapshot: int) -> bool:
         """
-        Whether etcd has compacted revisions that are not yet backed up in the change
-        log. The node that writes the log may not have noticed this gap yet.
+        Whether etcd has compacted revisions that the change log lacks. The log's writer
+        may not have noticed this gap yet.
 
         :param snapshot: the revision of the snapshot that the log continues.
         """
@@ -463,12 +458,11 @@ class LastWrites(InterruptibleService):
         self, folder: ClusterFolder, snapshot: int
     ) -> tuple[int, LogName | None]:
         """
-        Find up to which revision the backed-up changes (the change log) continue a
-        snapshot without a gap or known damage.
+        Find how far the change log continues a snapshot without a gap or known damage.
 
         :param snapshot: the snapshot's revision.
-        :return: the revision that is reached, and the name of the change log's last
-            file up to there, if any.
+        :return: the revision that is reached, and the log's last object up to there, if
+            any.
         """
         listed = await BackupStore(self._store).log(
             folder, max(0, snapshot - MAX_BACKLOG)
@@ -483,14 +477,13 @@ class LastWrites(InterruptibleService):
 
     async def _end(self, snapshot: Manifest, last: LogName | None) -> Position:
         """
-        Return the position in etcd's history from which to back up the last writes of a
-        member that stops or loses quorum.
+        Return the position from which the last writes are added to the change log.
 
-        To avoid a gap, this is where the backed-up changes end, even if that is before
-        the snapshot. If there are none, or the member no longer has that revision, it
-        is the snapshot's revision.
+        To avoid a gap, this is where the log ends, even if that is before the snapshot.
+        If there is no log, or the member no longer has that revision, it is the
+        snapshot's revision.
 
-        :param last: the newest file of backed-up changes, if any.
+        :param last: the log's newest object, if any.
         """
         end = None if last is None else await self._upkeep.end_of_object(last)
         if end is not None and await self._source.has_history(end.revision):

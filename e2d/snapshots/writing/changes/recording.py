@@ -1,6 +1,5 @@
 """
-Reads etcd's changes at intervals (ticks), and packs them into batches (segments) for
-the backup's change log, in bounded memory.
+Reads etcd's changes at each *tick*, and packs them into segments, in bounded memory.
 
 Note [A watch for each tick]
 ----------------------------
@@ -61,10 +60,7 @@ from e2d.support.files import RunInPool
 from e2d.support.services import for_each
 
 SEGMENT_BYTES = 4 * 1024 * 1024
-"""
-The size in bytes at which a batch of changes to back up (a segment) is closed. The
-current revision is completed first, so that it is not split.
-"""
+"""The size at which a segment is closed, once its current revision is complete."""
 
 DATA_KEY_SECONDS = 600.0
 """
@@ -99,24 +95,17 @@ etcd holds the backlog as events and as a message, and Go frees memory late.
 
 
 class Gap(Exception):
-    """
-    The continuous backup has missed changes of etcd that can no longer be recorded. The
-    message says why.
-    """
+    """The change log has missed changes for good. The message says why."""
 
 
 class Diverged(Exception):
-    """
-    etcd's history contradicts the changes that e2d has already backed up, because the
-    cluster was restored by hand.
-    """
+    """etcd's history contradicts the change log: the cluster was restored by hand."""
 
 
 @define(eq=False, repr=False)
 class _Run:
     """
-    The state of one call of `Recorder.record`, which backs up etcd's changes in batches
-    of whole revisions, called segments.
+    The state of one call of `Recorder.record`.
 
     :param start: the position in etcd's history at which the current segment begins.
     :param reached: the revision of the last recorded change.
@@ -148,11 +137,7 @@ class _Run:
         self.last_put = list(islice(puts, 1)) or self.last_put
 
     def position(self) -> Position:
-        """
-        The position in etcd's history up to which changes have been recorded for
-        continuous backup. This assumes that all changes of the last revision have
-        arrived.
-        """
+        """The end of the log so far, assuming that the last revision is complete."""
         mark = self.mark if self.reached == self.mark.revision else self.start.mark
         put_hash = public_hash(self.last_put, self.reached)
         return Position(revision=self.reached, hash=put_hash, mark=mark)
@@ -161,10 +146,9 @@ class _Run:
 @define(eq=False, repr=False, kw_only=True)
 class Recorder:
     """
-    Reads puts and deletes from this node's etcd, and writes them to local files
-    (segments of the change log), where they await upload.
+    Reads changes from this node's etcd, and writes them to the spool as segments.
 
-    :param keys: loads the keys that encrypt and sign the files; called in a thread.
+    :param keys: loads the keys that encrypt and sign the segments; called in a thread.
     :param nonce: returns the given number of random bytes.
     """
 
@@ -200,8 +184,7 @@ class Recorder:
         is_file: bool = False,
     ) -> bool:
         """
-        Write etcd's changes from ``start`` up to the revision of ``mark`` to local
-        files, where they await upload as segments of the backup's change log.
+        Spool etcd's changes from ``start`` up to the revision of ``mark``, as segments.
 
         :param keep: called with each segment. The recording waits for it.
         :param is_file: whether the changes come from a file instead of a running etcd,
@@ -211,7 +194,7 @@ class Recorder:
         :raises Diverged: the cluster has another history than the change log.
         :raises EtcdError: etcd failed. The next attempt may succeed.
         :raises StoreError: a key file cannot be read.
-        :raises OSError: the local files cannot be written.
+        :raises OSError: the spool cannot be written.
         """
         if mark.revision < start.revision:
             raise Diverged
@@ -233,13 +216,9 @@ class Recorder:
 
     async def _take(self, run: _Run, batch: Changes) -> None:
         """
-        Check that a batch of etcd's changes continues the change log, and add the batch
-        to the log file being written.
+        Check that a batch continues the change log, and add it to the current segment.
 
         See Note [A watch for each tick].
-
-        :param run: the recording in progress, with that file and the last revision
-            read.
         """
         changes = batch.changes
         start = run.start
@@ -314,10 +293,9 @@ class Recorder:
 
     def forget_keys(self) -> None:
         """
-        Forget which keys encrypted and signed the changes that this node last added to
-        the backed-up change log.
+        Forget which keys encrypted and signed this node's last segment.
 
-        Another node may have written to that log since, with other keys.
+        Another node may have written to the log since, with other keys.
         """
         self._recorded_with = None
 

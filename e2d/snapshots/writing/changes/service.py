@@ -74,18 +74,16 @@ from e2d.support.services import Repeater
 
 MAX_SPOOL_BYTES = 256 * 1024 * 1024
 """
-The maximum number of bytes of etcd's changes that wait on the local disk for upload
-while the snapshot store fails.
+The maximum size of the segments that wait on the local disk while the store fails.
 
 A burst of writes that the store is merely too slow for may take more.
 """
 
 MAX_SPOOLED = 7200
 """
-The maximum number of batches of etcd's changes that may await upload to the snapshot
-store. At this number, the recording of changes pauses.
+The number of segments awaiting upload at which recording pauses.
 
-At the default of one batch a second, this is two hours.
+This is two hours at the default interval.
 """
 
 EARLY_REVISIONS = 5000
@@ -100,8 +98,7 @@ _POLL_SECONDS = 0.05
 
 DISK_RETRY_SECONDS = 15.0
 """
-Seconds to wait after a disk error before the continuous backup of changes is tried
-again.
+Seconds to wait after a disk error before changes are recorded again.
 
 Attempts are costly: each makes etcd read all changes that are not yet backed up.
 """
@@ -124,10 +121,7 @@ _NO_ANSWER = "the snapshot store does not answer"
 
 @frozen
 class _StoredMark:
-    """
-    The revision and time up to which a cluster's changes are backed up in the snapshot
-    store.
-    """
+    """The revision and time up to which a cluster's changes are in the store."""
 
     folder: ClusterFolder
     mark: Mark
@@ -136,12 +130,10 @@ class _StoredMark:
 @define(eq=False, repr=False, kw_only=True)
 class ChangeLogService(Service):
     """
-    Backs up etcd's changes between snapshots: records them in batches, uploads the
-    batches, and merges them in the store.
+    Records etcd's changes as segments, uploads them, and merges them in the store.
 
-    :param folder: returns the cluster's folder in the store if this node is the one
-        that takes snapshots, else None.
-    :param interval: seconds between two batches.
+    :param folder: returns the cluster's folder if this node takes snapshots, else None.
+    :param interval: seconds between two segments.
     """
 
     _clock: IReactorTime
@@ -190,10 +182,7 @@ class ChangeLogService(Service):
         self._repeaters = {name: self._repeat(name, turns[name]) for name in turns}
 
     def startService(self) -> None:
-        """
-        Start the service, which backs up etcd's changes whenever this node is the one
-        that takes the cluster's snapshots.
-        """
+        """Start writing the change log, whenever this node takes the snapshots."""
         super().startService()
         for repeater in self._repeaters.values():
             repeater.start()
@@ -214,10 +203,7 @@ class ChangeLogService(Service):
         self._repeaters["record"].follow(loop)
 
     async def upload_rest(self) -> bool:
-        """
-        After this service has stopped, upload the parts of the change log that are
-        still queued locally; return whether the queue got shorter.
-        """
+        """Upload the segments left after a stop; return whether fewer wait now."""
         before = len(self._waiting or ())
         with suppress(*FAILURES):
             while self._waiting and not self.running and not await self._upload():
@@ -235,10 +221,7 @@ class ChangeLogService(Service):
 
     @property
     def is_writing(self) -> bool:
-        """
-        Whether this node is currently the one that backs up etcd's changes between
-        snapshots.
-        """
+        """Whether this node writes the change log."""
         return self._writing is not None
 
     @property
@@ -301,7 +284,7 @@ class ChangeLogService(Service):
 
     def _lag(self, stored: Mark) -> float:
         """
-        Seconds by which the backed-up changes in the snapshot store are behind etcd.
+        Seconds by which the stored change log is behind etcd.
 
         If the last poll of etcd found no changes, the time until the next poll is due
         does not count.
@@ -392,11 +375,7 @@ class ChangeLogService(Service):
         return None
 
     async def _record(self, folder: ClusterFolder) -> bool:
-        """
-        Save etcd's new puts and deletes locally, for upload to the snapshot store.
-
-        :return: False if this should be called again at once.
-        """
+        """Spool etcd's new changes; return False if this should be repeated at once."""
         if self._why_paused():
             return True
         doubt = _ROLLBACK_HINT if self._position is None else ""
@@ -426,11 +405,11 @@ class ChangeLogService(Service):
         self, folder: ClusterFolder, start: Position, mark: Mark
     ) -> bool:
         """
-        Write etcd's changes from ``start`` up to the revision of ``mark`` into change
-        log files; return False if some remain.
+        Spool etcd's changes from ``start`` up to the revision of ``mark``; return False
+        if some remain.
 
         A huge revision that does not fit on the local disk is tried again once the
-        files waiting there have been uploaded.
+        spool is empty.
         """
         is_last_try = self._lacks_room
         self._lacks_room = False
@@ -486,11 +465,10 @@ class ChangeLogService(Service):
 
     async def _may_upload(self, segment: Spooled) -> bool:
         """
-        Whether a queued file of etcd changes may be uploaded now.
+        Whether a spooled segment may be uploaded now.
 
-        Its folder in the backup store must still be this cluster's, and must have the
-        snapshot that the changes build on. This check may take a snapshot, or discard
-        queued files that are obsolete.
+        Its folder must still be this cluster's, and must have the snapshot that the
+        changes build on. This check may take a snapshot, or discard obsolete segments.
         """
         folder = segment.header.folder
         start = segment.header.start
@@ -518,8 +496,8 @@ class ChangeLogService(Service):
 
     async def _resume(self, folder: ClusterFolder) -> Position:
         """
-        Find where to resume the continuous backup of etcd's writes: after the newest
-        change that is stored or awaits upload, or else at the last snapshot.
+        Find where to resume the change log: at its end in the store or in the spool, or
+        else at the last snapshot.
         """
         spooled = [
             segment.header.end
@@ -544,8 +522,8 @@ class ChangeLogService(Service):
         self, folder: ClusterFolder, start: Position, mark: Mark, reason: str
     ) -> Position:
         """
-        Return the position at which the backed-up change log continues, when etcd's
-        changes after ``start`` can no longer be read.
+        Return the position at which the change log continues, when etcd's changes after
+        ``start`` can no longer be read.
 
         See Note [After a gap].
 
@@ -602,7 +580,7 @@ class ChangeLogService(Service):
         """
         Read the cluster's state, provided that its backups still go to this folder.
 
-        Otherwise discard the recorded changes that await upload, and return None.
+        Otherwise discard the segments that await upload, and return None.
         """
         state = await self._taker.observe()
         if state.folder != folder:
@@ -611,13 +589,12 @@ class ChangeLogService(Service):
 
     async def _discard(self, more: Sequence[Spooled] = ()) -> None:
         """
-        Delete the local files of recorded etcd changes that await upload, and forget
-        how far changes have been recorded.
+        Delete the segments that await upload, and forget where the log ends.
 
         The upload queue is replaced rather than emptied, since a running upload may
         still use it.
 
-        :param more: further files to delete, which are not in the queue.
+        :param more: further segments to delete, which are not in the queue.
         """
         assert self._waiting is not None
         segments = [*self._waiting, *more]

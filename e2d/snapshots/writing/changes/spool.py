@@ -1,6 +1,5 @@
 """
-Keeps new pieces (segments) of the change log in the data directory until they are
-uploaded to the backup store.
+The *spool*: keeps segments in the data directory until they are uploaded.
 
 The files are not synced: a segment is no backup before it is in the store, and after a
 power cut etcd still has the changes.
@@ -37,17 +36,13 @@ from e2d.support.files import NoRoom, RunInPool, require_room, spare_bytes
 
 MARGIN_BYTES = 64 * 1024 * 1024
 """
-Bytes of disk, beyond etcd's reserve, that must stay free when change log files are
-queued there for upload.
+Bytes of disk, beyond etcd's reserve, that the spool leaves free.
 
-Etcd can then add one more WAL file before the queued files have to be deleted.
+Etcd can then add one more WAL file before the spool has to be deleted.
 """
 
 UPLOAD_BYTES = 8 * 1024 * 1024
-"""
-The maximum number of bytes in one upload of continuous backup (the change log). A
-larger batch of changes is sent in pieces.
-"""
+"""The maximum size of one upload. A larger segment is sent in pieces."""
 
 UPLOAD_SECONDS = 5.0
 UPLOAD_BYTES_PER_SECOND = 100_000
@@ -77,8 +72,7 @@ class Spooled:
 @frozen
 class Spool:
     """
-    A local directory in which batches of etcd's changes, called segments, wait to be
-    uploaded to the backup store.
+    A local directory for the segments that await upload.
 
     :param directory: is made when it is needed; its parent exists.
     :param prefix: starts the file names of a second instance that shares the directory.
@@ -114,10 +108,7 @@ class Spool:
         return segments
 
     def draft(self) -> IO[bytes]:
-        """
-        Open a temporary file in which to collect a batch of etcd changes for the
-        continuous backup. A write to it may raise `NoRoom`.
-        """
+        """Open a temporary file for a segment's payload. A write may raise `NoRoom`."""
         return _Draft(self._volume())
 
     def add(
@@ -152,10 +143,7 @@ class Spool:
             raise
 
     def must_give_way(self) -> bool:
-        """
-        Whether the changes that wait on the local disk for upload to the backups must
-        be deleted, because the disk has less free space than is reserved for etcd.
-        """
+        """Whether the spool must be deleted, since less than etcd's reserve is free."""
         return spare_bytes(self._volume()) < 0
 
     def read(self, segments: Sequence[Spooled]) -> Iterator[bytes]:
@@ -184,11 +172,7 @@ class Spool:
 
     def _volume(self) -> str:
         """
-        An existing directory on the file system where etcd's recorded changes await
-        upload.
-
-        That is the directory for these changes if it exists, since it may be a mount
-        point, and otherwise its parent.
+        The spool's directory, which may be a mount point; its parent if it is missing.
         """
         exists = os.path.isdir(self.directory)
         return self.directory if exists else os.path.dirname(self.directory)
@@ -210,10 +194,9 @@ class _Draft(SpooledTemporaryFile[bytes]):
 
     def write(self, data: bytes) -> int:  # type: ignore[override]
         """
-        Append data to this buffer for the next piece of the change log.
+        Append data to the payload of an unfinished segment.
 
-        :raises NoRoom: the disk would have no room to copy the buffer into the upload
-            queue.
+        :raises NoRoom: the payload's copy in the spool would not fit on the disk.
         """
         if (size := self.tell() + len(data)) > HELD_BYTES:
             require_room(self._directory, size + MARGIN_BYTES)
@@ -231,8 +214,7 @@ def _private(path: str, flags: int) -> int:
 
 def next_object(waiting: Sequence[Spooled]) -> list[Spooled]:
     """
-    Select the batches of etcd changes to upload next, as one file of the backup change
-    log.
+    Select the segments to upload next, as one object.
 
     They are taken from the start of ``waiting``, up to a gap, a change of folder or of
     encryption or signing keys, or the size limit. The first is always included.
@@ -259,10 +241,7 @@ def _follows(before: Spooled, segment: Spooled) -> bool:
 
 @define(eq=False, repr=False)
 class Uploader:
-    """
-    Uploads the parts of the change log that are queued in the data directory to the
-    snapshot store.
-    """
+    """Uploads segments from the spool to the snapshot store."""
 
     _clock: IReactorTime
     _store: ISnapshotStore
@@ -273,11 +252,10 @@ class Uploader:
 
     async def write(self, segments: Sequence[Spooled]) -> None:
         """
-        Upload consecutive batches of etcd's changes from the local disk to the snapshot
-        store, as one file.
+        Upload consecutive segments as one object.
 
         :raises StoreError: the store failed, or did not answer in time.
-        :raises OSError: a batch could not be read from the disk.
+        :raises OSError: a segment could not be read from the disk.
         """
         size = sum(segment.size_bytes for segment in segments)
         seconds = (

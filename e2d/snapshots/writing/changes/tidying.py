@@ -1,7 +1,4 @@
-"""
-Schedules the merging and expiry of the continuous backup's stored changes, and takes a
-snapshot if that backup is broken.
-"""
+"""Schedules the change log's upkeep, and takes a snapshot if the log is broken."""
 
 from __future__ import annotations
 
@@ -28,19 +25,18 @@ _TIDYINGS_PER_UPLOAD = 2
 How many times the stored change log is merged and checked after an upload, before this
 work pauses until the next upload.
 
-Files can be merged only once the minute of their upload has ended, which it has by the
-second time.
+Objects can be merged only once the minute of their upload has ended, which it has by
+the second time.
 """
 
 
 @define(eq=False, repr=False)
 class LogTidier:
     """
-    Merges the change log's small files in the store each minute, and takes a snapshot
-    if the log is broken.
+    Merges the change log each minute, and takes a snapshot if the log is broken.
 
-    :param folder: returns the cluster's folder in the store if this node writes the
-        change log, else None.
+    :param folder: returns the cluster's folder if this node writes the change log, else
+        None.
     """
 
     _upkeep: LogUpkeep
@@ -72,8 +68,8 @@ class LogTidier:
 
     async def turn(self) -> float:
         """
-        Merge the change log's files in the backup store, and take a snapshot if the log
-        is broken or etcd's members have changed.
+        Merge the change log, and take a snapshot if the log is broken or etcd's members
+        have changed.
 
         :return: the seconds until this is due again.
         """

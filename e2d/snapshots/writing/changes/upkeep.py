@@ -1,10 +1,9 @@
 """
-Merges the files of the change log, the continuous backup of etcd's changes, and removes
-those that are no longer needed.
+Merges the objects of the change log, and removes those that are no longer needed.
 
 Each decision is made from a listing of the store, so any node can go on where another
-was killed. A file is removed only after one that covers its revisions was read back and
-found intact.
+was killed. An object is removed only after one that covers its revisions was read back
+and found intact.
 """
 
 from __future__ import annotations
@@ -55,8 +54,7 @@ _MAX_OBJECTS_PER_PASS = 20_000
 @define(eq=False, repr=False, kw_only=True)
 class LogUpkeep:
     """
-    Merges, expires and verifies the stored objects of a change log, the continuous
-    backup of etcd's writes.
+    Merges, expires and verifies the objects of a change log.
 
     The methods raise `StoreError` if the store fails.
 
@@ -90,19 +88,14 @@ class LogUpkeep:
     _lacked_key: set[LogName] = field(factory=set, init=False)
 
     async def end_of(self, folder: ClusterFolder, after: int) -> Position | None:
-        """
-        The position at which the continuous backup in a store folder ends; None if it
-        has no revision above ``after``, or its end is unreadable.
-        """
+        """The log's last position; None if not beyond ``after``, or unreadable."""
         listed = await BackupStore(self._store).log(folder, max(0, after))
         return await self.end_of_object(max(listed).name) if listed else None
 
     async def end_of_object(self, name: LogName) -> Position | None:
         """
-        Read a stored file of the change log, and return its last revision with that
-        revision's hash.
-
-        :return: None if the file is damaged, or signed with a key that this node lacks.
+        The position at which an object ends; None if the object is damaged, or signed
+        with a key that this node lacks.
         """
         last: deque[Segment] = deque(maxlen=1)
         try:
@@ -116,9 +109,9 @@ class LogUpkeep:
 
     async def damage_of(self, name: LogName) -> str | None:
         """
-        Return why a file of the change log is unreadable; None if no problem is known.
+        Return why an object is unreadable; None if no problem is known.
 
-        If only the key that checks its signature was missing, the file is read again,
+        If only the key that checks its signature was missing, the object is read again,
         since this node may have the key now.
         """
         lacked_key = name in self._lacked_key
@@ -128,12 +121,7 @@ class LogUpkeep:
         return self.damaged.get(name)
 
     async def read_back(self, folder: ClusterFolder, snapshot: int) -> None:
-        """
-        Read back the stored change log files that follow a snapshot, newest first, to
-        detect damage.
-
-        :param snapshot: the snapshot's revision.
-        """
+        """Read the log after a snapshot's revision, newest first, to detect damage."""
         reader = await self._reader()
         listed = await BackupStore(self._store).log(folder, snapshot)
         newest_first = chain_from(listed, snapshot)[::-1]
@@ -148,8 +136,7 @@ class LogUpkeep:
 
     async def tidy(self, folder: ClusterFolder, snapshot: int) -> None:
         """
-        Merge the small files of a cluster's continuous backup (its change log) in the
-        store, and remove the expired ones.
+        Merge the small objects of a change log, and remove the expired ones.
 
         :param snapshot: the revision of the newest snapshot.
         """
@@ -178,11 +165,11 @@ class LogUpkeep:
 
     async def _remove_earlier_logs(self, folder: ClusterFolder, hours: int) -> None:
         """
-        Remove the change logs of the cluster's earlier generations, such as those from
-        before a restore, each once the newer logs together cover the retention period.
+        Remove each earlier generation's log once the newer logs together cover the
+        retention period.
 
-        :param folder: the current cluster's folder in the snapshot store.
-        :param hours: how many hours the current cluster's change log covers.
+        :param folder: the current generation's folder.
+        :param hours: how many hours its log covers.
         """
         for other in reversed((await catalogue_in(self._store)).folders):
             if other.lineage == folder.lineage and other.generation < folder.generation:
@@ -232,11 +219,9 @@ class LogUpkeep:
 
     async def _undo_merge(self, name: LogName, parts: Span) -> None:
         """
-        Remove a damaged change log file that was made by merging ``parts``, since a
-        restore would prefer it to those parts.
+        Remove a damaged merged object, since a restore would prefer it to its parts.
 
-        The file stays in the store if another node has removed any of the parts
-        already.
+        It stays if another node has removed any of the parts already.
         """
         listed = await BackupStore(self._store).log(
             name.folder, name.first - 1, reaching(name.last)
@@ -298,10 +283,7 @@ class LogUpkeep:
     async def _content(
         self, reader: LogReader, part: LogObject, after: int
     ) -> deque[bytes]:
-        """
-        Read one file of the backup change log, and return the encoded batches of
-        changes (segments) in it that end after the revision ``after``.
-        """
+        """Read an object's encoded segments that end after the revision ``after``."""
         segments = deque[bytes]()
 
         def take(segment: Segment) -> None:
@@ -362,10 +344,9 @@ async def log_bases(store: ISnapshotStore, folder: ClusterFolder) -> set[Snapsho
 
 async def _oldest(store: ISnapshotStore, folder: ClusterFolder) -> list[LogObject]:
     """
-    List the oldest files of a cluster's change log, up to a maximum number.
+    List a change log from its start, up to a limit.
 
-    e2d regularly merges small files into larger ones, so there are that many only if
-    merging has failed for hours.
+    The limit is only reached if merging has failed for hours.
     """
     return await BackupStore(store).log(
         folder, 0, lambda found: len(found) >= _MAX_OBJECTS_PER_PASS

@@ -7,12 +7,12 @@ A restore from the target works wherever copying is interrupted. A snapshot is c
 before its manifest. The change log is copied after the snapshots, and its part after
 the newest snapshot strictly in sequence.
 
-The cluster's heartbeat, a small file that names its newest backup, is read first. It is
-written last, and only if the target has what it names. So the target's heartbeat also
-tells where to continue next time: copying does not get slower as the stores grow, and
-never brings back what the target has pruned.
+The cluster's heartbeat, which names its newest backup, is read first. It is written
+last, and only if the target has what it names. So the target's heartbeat also tells
+where to continue next time: copying does not get slower as the stores grow, and never
+brings back what the target has pruned.
 
-Small files of the change log are read concurrently and written as one. Otherwise
+Small objects of the change log are read concurrently and written as one. Otherwise
 writing them in order would cost a round trip each, and a target that forbids removals
 would keep them all.
 """
@@ -87,17 +87,14 @@ class Holdings:
 
     @property
     def log(self) -> list[LogObject]:
-        """
-        The files in this store that hold the cluster's changes between snapshots,
-        except those known to be damaged.
-        """
+        """The change log's objects in this store, except those known to be damaged."""
         sizes = self.sizes.items()
         return [LogObject(key, size) for key, size in sizes if isinstance(key, LogName)]
 
     async def look(self, folder: ClusterFolder, since: str, after: int) -> None:
         """
-        List and remember a cluster's backups in this store: the snapshots from the name
-        ``since`` on, and the change log files after the revision ``after``.
+        List and remember a cluster's snapshots from the name ``since`` on, and its
+        change log after the revision ``after``.
         """
         self.sizes = {}
         position: str | None = since
@@ -146,10 +143,7 @@ class Holdings:
         self.damaged.pop(name, None)
 
     def harmful(self) -> list[_Name]:
-        """
-        The names of this cluster's damaged backup files, except for change log files
-        that a restore would skip because others cover their revisions.
-        """
+        """The damaged objects, except log objects whose revisions others cover."""
         log = [part.name for span in spans_of(self.log) for part in span]
         return [
             name
@@ -165,9 +159,8 @@ class FolderCopy:
 
     See Note [The order of a copy].
 
-    :param beat: the cluster's status file (heartbeat), as read earlier from the source
-        store.
-    :ivar copied: how many of the source's snapshots and change log files were copied.
+    :param beat: the source's heartbeat, as it was read earlier.
+    :ivar copied: how many of the source's snapshots and change log objects were copied.
     """
 
     folder: ClusterFolder
@@ -351,8 +344,7 @@ def _is_covered(name: LogName, others: Sequence[LogName]) -> bool:
 
 def _batches(log: Sequence[LogObject]) -> Iterator[Span]:
     """
-    Group consecutive objects of the backed-up change log into batches that fit into
-    memory.
+    Group consecutive change log objects into batches that fit into memory.
 
     The objects of a batch all end in the same hour, as the removal of expired changes
     expects.

@@ -49,8 +49,7 @@ _TARGET_IS_AHEAD = (
 @define(eq=False, repr=False)
 class _Side:
     """
-    What has been read from the source or the target store while copying backups: its
-    listing, and each cluster's status object (heartbeat).
+    The listing and the heartbeats of the source or the target store.
 
     :ivar documents: the heartbeats as they are stored, even if they are damaged.
     """
@@ -88,10 +87,7 @@ class _Side:
 @define(eq=False, repr=False, kw_only=True)
 class CopyRun:
     """
-    One pass that copies backups from one snapshot store to another.
-
-    It also copies the records of bootstraps and restores, and the heartbeats: the
-    objects that clusters keep rewriting to show that they are alive.
+    One pass that copies backups, claims and heartbeats from one store to another.
 
     :param is_way_back: whether backups are being recovered from a second store, or from
         an earlier state of a store. Then all of the target is checked, and a cluster
@@ -224,12 +220,7 @@ class CopyRun:
         await copy.run(since, verify=self.is_way_back)
 
     async def _finish(self, copy: FolderCopy) -> None:
-        """
-        Finish copying a cluster's backups to another store.
-
-        This reports damaged or missing backups, and copies the heartbeat: the file that
-        the cluster keeps rewriting while it has quorum.
-        """
+        """Report a cluster's damaged or missing backups, and copy its heartbeat."""
         folder = copy.folder
         url = self._source.store.url
         path = heartbeat_path(folder)
@@ -263,11 +254,10 @@ class CopyRun:
 
     async def _apply_retention(self) -> None:
         """
-        Remove expired backups from the store that was copied to, if exactly one cluster
-        had a newer heartbeat in the source store than in the target.
+        Remove the target's expired backups, if exactly one cluster had a newer
+        heartbeat in the source.
 
-        A heartbeat is a file that a serving cluster keeps rewriting. That the two
-        differ also proves that the target is not the source under another name.
+        That also proves that the target is not the source under another name.
         """
         moved = list(filter(self._is_behind, self._source.folders))
         if self.prune is None or self.problems or len(moved) != 1:
@@ -305,10 +295,7 @@ def _is_later(
 
 
 def _claim_in(content: bytes) -> dict[str, object]:
-    """
-    Parse a claim: the file in the snapshot store with which a bootstrap or restore
-    reserves the right to create a cluster. Return an empty dict if it is damaged.
-    """
+    """Parse a claim; return an empty dict if it is damaged."""
     with suppress(ArchiveError):
         if "id" in (document := parse_document(content)):
             return document

@@ -2,9 +2,9 @@
 Keeps the copy of the backups in a second store (``snapshot.copy``) up to date, and
 measures its lag.
 
-The cluster's heartbeat, a small object that it keeps rewriting, is written to the
-second store last. So its age there is the lag, and each node reads it there. Recording
-the lag in etcd would be a write that needs a backup itself.
+The cluster's heartbeat is written to the second store last. So its age there is the
+lag, and each node reads it there. Recording the lag in etcd would be a write that needs
+a backup itself.
 """
 
 from __future__ import annotations
@@ -33,11 +33,7 @@ from e2d.support.services import InterruptibleService, shielded
 _POLL_SECONDS = 1.0
 
 _LOOK_SECONDS = 60.0
-"""
-Seconds between checks of how far the second backup store lags, on nodes that do not
-copy to it. A check reads that store's copy of the heartbeat, the status object that the
-cluster keeps rewriting.
-"""
+"""Seconds between reads of the second store's heartbeat, on nodes that do not copy."""
 
 _RUN_SECONDS = 600.0
 """Seconds that copying the backups may take before the copy counts as late."""
@@ -56,10 +52,7 @@ _LOST = (
 
 
 def allowed_lag(interval: float) -> float:
-    """
-    The seconds by which the second store, to which backups are copied, may lag behind
-    the first before it counts as late.
-    """
+    """The seconds by which the copy of the backups may lag before it counts as late."""
     return 2 * interval + _RUN_SECONDS
 
 
@@ -161,10 +154,7 @@ class CopyService(InterruptibleService):
         self._loss = None
 
     def report(self) -> CopyReport:
-        """
-        Report, for the status, how far the second backup store lags behind the main
-        one, and any problem in copying to it.
-        """
+        """Report the lag and the problems of the backups' copy, for the status."""
         lag = None
         if self._copied_at is not None:
             lag = max(0.0, (self._wall_clock() - self._copied_at).total_seconds())

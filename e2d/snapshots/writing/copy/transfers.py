@@ -1,7 +1,4 @@
-"""
-Copies backup files between two stores, and verifies them as far as is possible without
-a secret key.
-"""
+"""Copies objects between two stores, with every check that needs no secret key."""
 
 from __future__ import annotations
 
@@ -28,16 +25,10 @@ from e2d.snapshots.stores.adapters import AdaptedUpload
 from e2d.snapshots.stores.objects import exists, keys_in, pieces_of
 
 HELD_BYTES = 8 * 1024 * 1024
-"""
-The size in bytes up to which a backup file is copied between stores through memory.
-Larger files are streamed.
-"""
+"""The size in bytes up to which an object is copied in memory, and not streamed."""
 
 _STREAM_WEIGHT = 4
-"""
-When backups are copied between stores, how many transfers of objects that are read
-whole need about as much memory as one streamed transfer.
-"""
+"""How many in-memory transfers need about as much memory as one streamed transfer."""
 
 Check = Callable[[Iterator[bytes]], Iterator[bytes]]
 """
@@ -69,11 +60,7 @@ def snapshot_check(manifest: Manifest) -> Check:
 
 
 def log_check(store: ISnapshotStore, name: LogName, after: int = 0) -> Check:
-    """
-    Return a filter that checks the bytes of a change log file while it is copied to
-    another store. It passes on only the segments (batches of changes) that end after
-    revision ``after``.
-    """
+    """Return a filter that checks a log object, and yields segments after ``after``."""
 
     def check(pieces: Iterator[bytes]) -> Iterator[bytes]:
         for segment in LogReader(store, SnapshotKeys()).segments(name, pieces):
@@ -116,8 +103,7 @@ class Transfers:
 
     async def verify(self, name: str, check: Check) -> None:
         """
-        Read a backup file from the store that it was copied to, and raise
-        `ArchiveError` if it was overwritten or ``check`` finds it damaged.
+        Raise `ArchiveError` if the target's object is overwritten or fails ``check``.
         """
         if self.is_overwritten and await self.is_overwritten(name):
             raise ArchiveError("it was overwritten")
@@ -141,7 +127,7 @@ class Transfers:
 
     async def write(self, name: str, content: bytes, *, replace: bool) -> None:
         """
-        Write a small object to the store that backups are being copied to.
+        Write a small object to the target store.
 
         Without ``replace``, the store is asked to write it only if it does not exist.
         An object may exist although the store's listing lacked it.

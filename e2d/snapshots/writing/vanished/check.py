@@ -38,17 +38,15 @@ from e2d.snapshots.writing.vanished.comparison import Listing, kept
 
 LAG_SECONDS = 50.0
 """
-Seconds for which revisions must be missing from the backed-up change log before they
-count as lost.
+Seconds for which a hole in the change log must last before it counts as a loss.
 
-A listing of the store may miss a file while small files are being merged into a larger
-one.
+A listing may miss an object during a merge.
 """
 
 _MAX_SNAPSHOTS = 900
 _MAX_LOG_OBJECTS = 5000
 """
-The maximum number of change log files to list. A snapshot store that denies deletions
+The maximum number of change log objects to list. A snapshot store that denies deletions
 may have millions.
 """
 
@@ -73,8 +71,7 @@ class _Comparison(NamedTuple):
 @define(eq=False, repr=False, kw_only=True)
 class InventoryCheck:
     """
-    Detects lost backups by comparing the store with the inventory, a list in etcd of
-    the backups that should exist.
+    Detects lost backups by comparing the store with the inventory.
 
     The methods raise `EtcdError`.
 
@@ -98,11 +95,10 @@ class InventoryCheck:
 
     def value_with(self, state: ClusterState, taken: SnapshotName) -> bytes | None:
         """
-        Add a new snapshot to the list of backups that should exist, and return the list
-        encoded as an etcd value.
+        Return the encoded inventory, with a new snapshot added.
 
-        :return: None if the list is about another store than the snapshot went to, or
-            if a command took the snapshot and etcd has no list yet.
+        :return: None if the inventory is about another store than the snapshot went to,
+            or if a command took the snapshot and etcd has no inventory yet.
         """
         old = self._expected(state)
         if old.store != self._store_id or (self._is_command and not state.inventory):
@@ -112,8 +108,7 @@ class InventoryCheck:
 
     async def update(self, state: ClusterState) -> bool:
         """
-        Compare the snapshot store with the inventory, etcd's list of the backups that
-        should exist.
+        Compare the store with the inventory.
 
         The inventory is rewritten if its record of missing backups has changed, the
         store has another URL, or the retention is shorter.
@@ -145,12 +140,11 @@ class InventoryCheck:
 
     async def accept_loss(self, state: ClusterState, taken: SnapshotName) -> str | None:
         """
-        Accept that backups have vanished, by resetting etcd's list of expected backups
-        to what the store has.
+        Accept that backups have vanished, by resetting the inventory to what is stored.
 
         :param taken: the snapshot that was just saved.
         :return: a description of the loss; None if there was none.
-        :raises StoreError: the store failed, or the list is about another store.
+        :raises StoreError: the store failed, or the inventory is about another store.
         """
         old = state.inventory
         if old is None or not old.loss:
@@ -170,10 +164,7 @@ class InventoryCheck:
         return Inventory(store=self._store_id, folder=folder, rules=rules)
 
     def _expected(self, state: ClusterState) -> Inventory:
-        """
-        The backups that the store should have: those that the last check found, if that
-        check still applies, or else those that are recorded in etcd.
-        """
+        """The inventory from the last check if that still applies, or else etcd's."""
         look = self._last_look
         if look and look.folder == state.folder and look.recorded == state.inventory:
             return look.found
@@ -194,10 +185,10 @@ class InventoryCheck:
 
     async def _compare(self, old: Inventory) -> Inventory:
         """
-        Compare the list of expected backups (the inventory) with the snapshot store.
+        Compare the inventory with the store.
 
-        :return: if backups have vanished, the old list with those marked as lost;
-            otherwise a new list of what the store holds.
+        :return: if backups have vanished, the old inventory with those marked as lost;
+            otherwise a new one of what the store holds.
         """
         listing = await self._list(old.folder)
         old = self._adopted(old, listing)
@@ -211,8 +202,7 @@ class InventoryCheck:
 
     def _adopted(self, old: Inventory, listing: Listing) -> Inventory:
         """
-        Adapt the inventory, etcd's list of the backups that should exist, to this
-        node's store and retention settings.
+        Adapt the inventory to this node's store and retention settings.
 
         If the store's URL has changed, the result is an empty inventory. The old one is
         kept, though, if the store has some of its snapshots, or if it records that
@@ -272,13 +262,11 @@ class InventoryCheck:
         self, old: Inventory, present: set[SnapshotName]
     ) -> set[SnapshotName]:
         """
-        Find the snapshots whose manifests (metadata files) were overwritten with
-        invalid content.
+        Find the snapshots whose manifests were overwritten with invalid content.
 
         Normally this reads only the oldest manifest, and those of snapshots that are
         recorded as lost. Once one is invalid, all later ones are read too.
 
-        :param old: the recorded list of the backups that should exist.
         :param present: the snapshots that the store lists now.
         """
         known = sorted(present.intersection(old.snapshots))

@@ -1,5 +1,5 @@
 """
-Compares the inventory of expected backups with a listing of the store, without I/O.
+Compares the inventory with a listing of the store, without I/O.
 
 Note [Vanished or pruned]
 -------------------------
@@ -54,32 +54,22 @@ class Listing:
     def bases(self, old: Inventory) -> tuple[str, ...]:
         """
         The IDs of the snapshots onto which the change log can be replayed, according to
-        ``old``, an earlier record of the store's backups.
+        the inventory ``old``.
 
-        The result is empty if that record is out of date: the change log's gapless
+        The result is empty if that inventory is out of date: the change log's gapless
         ranges of revisions no longer begin where it says.
         """
         starts = [span.first for span in self.spans[-KEPT_SPANS:]]
         return old.bases if starts == [span.first for span in old.spans] else ()
 
     def unlisted(self, old: Inventory) -> set[SnapshotName]:
-        """
-        The snapshots that should be in the backup store, but are missing from its
-        listing.
-
-        :param old: the cluster's previous record of which backups it has.
-        """
+        """The snapshots that the inventory expects, but the listing lacks."""
         if self.snapshots is None:
             return set(old.lost_snapshots)
         return kept(evolve(old, bases=self.bases(old)), self.snapshots) - self.snapshots
 
     def hole(self, old: Inventory) -> int:
-        """
-        The last revision that has vanished from the stored change log before its
-        expiry; 0 if none.
-
-        :param old: the record of the backups that the store had earlier.
-        """
+        """The last revision that vanished from the log before its expiry; 0 if none."""
         if self.log is None:
             return 0
         for span in reversed(old.spans):
@@ -103,12 +93,7 @@ class Listing:
 
 
 def kept(inventory: Inventory, more: Iterable[SnapshotName]) -> set[SnapshotName]:
-    """
-    The snapshots that the retention rules keep.
-
-    :param inventory: etcd's list of the snapshots that should exist, with those rules.
-    :param more: further snapshots to consider together with the listed ones.
-    """
+    """The snapshots that an inventory's rules keep, among its own and ``more``."""
     names = {*inventory.snapshots, *more}
     stored = tuple(StoredSnapshot(name=name, stored_bytes=0) for name in names)
     catalogue = Catalogue(snapshots=stored, unfinished=(), unknown=())
