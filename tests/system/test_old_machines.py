@@ -164,7 +164,8 @@ class NotStoppedTests(OldMachinesTestCase):
         saved = set(self.store.glob("*/000001-*/*.snap"))
         start(*self.old)
         for each in (*self.old, *self.new):
-            reason = await_code(each, "E2D-H26")["reason"]
+            # Until its etcd serves, a node knows neither members nor generation.
+            reason = await_code(each, "E2D-H26", "n3 (generation 1")["reason"]
             self.assertRegex(
                 reason, r"n1, n2, n3 \(generation 1, at revision \d+ or later"
             )

@@ -35,12 +35,17 @@ class PreviewTests(LogCase):
         third, _ = self.mark(node)
         command(node, "snapshot", "save")
         last, _ = self.mark(node)
+        others = {e: e.read_bytes() for e in self.objects() if e != missing}
         for option in (f"--revision={first}", f"--time={at}"):
             said = self.preview(node, option)
             self.assertIn(f"state is that of revision {first}", said)
             self.assertIn(f"It lacks {last - first} later revisions", said)
             self.assertIn(f"lost: every write after revision {first};", said)
-        missing.unlink()
+        for path in set(self.objects()).difference(others):  # it may be merged by now
+            path.unlink()
+        for path, content in others.items():
+            if not path.exists():
+                path.write_bytes(content)
         for option in (f"--revision={second}", f"--time={during}"):
             said = self.preview(node, option, code=1)
             self.assertRegex(said, f"{second} is in a hole .* {first} and {third}")
