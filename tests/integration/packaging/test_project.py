@@ -65,11 +65,11 @@ class ContinuousIntegrationTests(ScriptTestCase):
         self.assertEqual(self.last_line(done), "20 passed, 0 failed, 0 skipped")
 
     def test_counts_errors_as_failures(self) -> None:
-        """An error is not less than a failure."""
+        """An error is not less than a failure. Four other steps fail, too."""
         done = self.ci(
             'echo "FAILED (skips=1, failures=1, errors=3, successes=7)"; exit 1'
         )
-        self.assertEqual(self.last_line(done), "21 passed, 12 failed, 3 skipped")
+        self.assertEqual(self.last_line(done), "21 passed, 16 failed, 3 skipped")
         self.assertEqual(done.code, 1)
 
     def test_takes_the_last_verdict(self) -> None:
@@ -79,7 +79,7 @@ class ContinuousIntegrationTests(ScriptTestCase):
 
     def test_no_verdict_is_a_failure(self) -> None:
         """A run that crashed proved nothing."""
-        done = self.ci("echo Segmentation fault; exit 139")
+        done = self.ci('case "$2" in test*) echo Segmentation fault; exit 139;; esac')
         self.assertEqual(self.last_line(done), "0 passed, 3 failed, 0 skipped")
         self.assertEqual(done.code, 1)
 
@@ -88,9 +88,20 @@ class ContinuousIntegrationTests(ScriptTestCase):
         done = self.ci(
             'echo "PASSED (successes=3)"; case "$*" in *check) exit 1;; esac'
         )
-        self.assertEqual(self.last_line(done), "9 passed, 0 failed, 0 skipped")
+        self.assertEqual(self.last_line(done), "9 passed, 1 failed, 0 skipped")
         self.assertIn("ci: make check failed", done.out)
         self.assertEqual(done.code, 1)
+
+    def test_failure_after_the_verdict(self) -> None:
+        """A run that fails although its tests passed counts as one failure."""
+        done = self.ci('echo "PASSED (successes=3)"; test "$2" != test-seeds')
+        self.assertEqual(self.last_line(done), "9 passed, 1 failed, 0 skipped")
+
+    def test_failed_preparation(self) -> None:
+        """A machine without Python counts as one failure."""
+        self.ci("true")
+        done = self.run_here("env", "PYTHON=missing", self.directory / ".ci/run")
+        self.assertEqual(self.last_line(done), "0 passed, 1 failed, 0 skipped")
 
     def test_lists_the_unsteady(self) -> None:
         """What failed once is told right before the sum of what was run."""
