@@ -1,5 +1,5 @@
 # What a developer types. `make` alone lists it. Only deb-test and test-release need root.
-# Nothing is installed outside this directory: see scripts/make-venv and scripts/fetch-etcd.
+# Nothing is installed outside this directory: see scripts/make-venv and scripts/fetch.
 
 PYTHON ?= python3
 VENV ?= .venv
@@ -15,7 +15,6 @@ export PYTHON VENV
 bin := $(VENV)/bin
 trial := $(bin)/python -m twisted.trial
 build_dist := $(PYTHON) scripts/build-dist
-arch = $(if $(filter aarch64,$(shell uname -m)),arm64,amd64)
 per_core = 1
 run_tests = $(bin)/python scripts/run-tests $(if $(JOBS),--jobs $(JOBS),--per-core $(per_core))
 # Unlike the option, these variables also pin what pip installs to build a package.
@@ -131,47 +130,28 @@ fuzz: $(VENV)/.installed-test  ## look for what decoding cannot bear (RUNS=30000
 # The tests use every line of etcd below build/etcd, and else the one on PATH.
 with_etcd = etcd=$$($(bin)/python scripts/fetch-etcd --all) && PATH="$$etcd:$$PATH"
 
-# Those that have the time use one more line of etcd, built with Go, real peers of the
-# gossip ring, nft for networks that translate addresses, and a server of S3. Where one of
-# these can't be had its tests are skipped; in CI that is an error.
+# Those that have the time use one more line of etcd, built with Go, and programs from the
+# table in scripts/fetch. Where one can't be had its tests are skipped; in CI that is an error.
+fetch := scripts/fetch --optional
 test-integration bench: programs
 programs:
 	@scripts/fetch-etcd --build >/dev/null
-	@scripts/build-gopeer || test -z "$$CI"
-	@scripts/fetch-serf || test -z "$$CI"
-	@scripts/fetch-nft || test -z "$$CI"
-	@scripts/fetch-seaweedfs || test -z "$$CI"
-	@scripts/fetch-opentofu || test -z "$$CI"
-	@scripts/fetch-axe || test -z "$$CI"
-	@scripts/fetch-glibc || test -z "$$CI"
-	@scripts/fetch-conda "$(CURDIR)/build/actionlint" actionlint actionlint || test -z "$$CI"
-	@test -e build/promtool || scripts/fetch-debs trixie build/promtool promtool \
-		|| test -z "$$CI"
-	@test -e build/prometheus || scripts/fetch-debs trixie build/prometheus prometheus \
-		|| test -z "$$CI"
+	@$(fetch) gopeer serf nft seaweedfs opentofu axe bash-static glibc actionlint \
+		promtool prometheus
 
 test-integration long-programs: azurite
 azurite:
-	@scripts/fetch-azurite || test -z "$$CI"
+	@$(fetch) azurite
 
 # The tests would build these bundles themselves, but within their time limits.
 test-integration: partial-bundle
 partial-bundle: programs
-	@$(build_dist) --arch $(arch) --lines 3.7 --only tarball >/dev/null || test -z "$$CI"
+	@$(fetch) partial-bundle
 
 long-programs: programs
-	@$(build_dist) >/dev/null || test -z "$$CI"
-	@scripts/fetch-glibc aarch64 || test -z "$$CI"
-	@test -e build/qemu || scripts/fetch-debs bookworm build/qemu qemu-user-static \
-		|| test -z "$$CI"
+	@$(fetch) bundles glibc-arm64 qemu
 	@scripts/fetch-etcd --long >/dev/null
-	@scripts/fetch-radosgw || test -z "$$CI"
-	@scripts/fetch-kubernetes || test -z "$$CI"
-	@scripts/fetch-haproxy || test -z "$$CI"
-	@scripts/fetch-patroni || test -z "$$CI"
-	@test "$$(id -u)" != 0 || scripts/make-debian-root || test -z "$$CI"
-	@test "$$(id -u)" != 0 || scripts/make-debian-root 12 || test -z "$$CI"
-	@test "$$(id -u)" != 0 || scripts/make-guest || test -z "$$CI"
+	@$(fetch) radosgw kubernetes haproxy patroni debian-13 debian-12 guest
 
 # What several targets need and would install at the same time, were they started together.
 setup: $(VENV)/.installed-check
@@ -195,9 +175,7 @@ docs: $(VENV)/.installed-check  ## build/docs and build/apidocs; warnings are er
 	$(bin)/python -m pydoctor -q -W
 
 bench: $(VENV)/.installed-test  ## each promise about speed, measured side by side
-	@scripts/fetch-rclone
-	@scripts/fetch-patroni
-	@scripts/fetch-radosgw
+	@scripts/fetch rclone patroni radosgw
 	@$(with_etcd) && export PATH && for script in $(benchmarks); do \
 		echo "== $$script"; $(bin)/python $$script || exit 1; done
 

@@ -7,7 +7,7 @@ idle
     Memory and processor time of a lone agent with a directory as its store, after a
     snapshot, a change, a drill and a scrape. Aim: 65 MB. Beside it are a daemon with
     the same backups; the floor of ``idle.py`` with the libraries of backups; and an
-    agent with TLS, S3 and a passphrase, if ``scripts/fetch-seaweedfs`` was run.
+    agent with TLS, S3 and a passphrase, if ``scripts/fetch seaweedfs`` was run.
 processor
     All processor time of that lone agent at 700 puts of 256 bytes a second, beside the
     daemon's. Aim: 3 % of one core.

@@ -2,7 +2,7 @@
 How long a survey of a versioned bucket takes behind delete markers, and without them.
 
 The store is Ceph's gateway behind a proxy that delays each answer by 50 ms. Run
-``scripts/fetch-radosgw`` first. The bucket has a snapshot for each hour, and a merged
+``scripts/fetch radosgw`` first. The bucket has a snapshot for each hour, and a merged
 log. Then it gets a marker for each second of that log, as merging leaves them.
 
 The first survey is that of a command or of a node that starts. A daemon repeats it.
@@ -134,7 +134,7 @@ def main() -> None:
     if markers < 1:
         parser.error("--markers is at least 1")
     if not (PROGRAMS / "radosgw").exists():
-        raise SystemExit("no radosgw: run scripts/fetch-radosgw")
+        raise SystemExit("no radosgw: run scripts/fetch radosgw")
     os.environ.update(CREDENTIALS, AWS_EC2_METADATA_DISABLED="true")
     with slow_link(shared_radosgw().endpoint) as link:
         task.react(compare, (link, markers))

@@ -2,7 +2,7 @@
 What e2d costs, as a ratio to 1.2.0 in the same run.
 
 Nodes have the configuration that ``e2d init`` writes for S3, with TLS and encryption.
-S3 is SeaweedFS: run ``scripts/fetch-seaweedfs`` first. These parts run at the same
+S3 is SeaweedFS: run ``scripts/fetch seaweedfs`` first. These parts run at the same
 time, and are measured after a drill and a scrape:
 
 quiet

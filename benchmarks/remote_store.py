@@ -2,7 +2,7 @@
 How long e2d takes to read a distant store, beside ``rclone copy --transfers 16``.
 
 The store is SeaweedFS behind a proxy, which delays each answer by 50 ms and limits each
-connection to 50 MB/s. Run ``scripts/fetch-seaweedfs`` and ``scripts/fetch-rclone``
+connection to 50 MB/s. Run ``scripts/fetch seaweedfs`` and ``scripts/fetch rclone``
 first. The backups are compressed and encrypted. Commands are timed from start to exit.
 
 unmerged
@@ -283,7 +283,7 @@ def main() -> None:
     if min(given.seconds, given.megabytes) < 1:
         parser.error("--seconds and --megabytes are at least 1")
     if s3_missing() or not os.path.exists(RCLONE):
-        raise SystemExit(s3_missing() or "no rclone: run scripts/fetch-rclone")
+        raise SystemExit(s3_missing() or "no rclone: run scripts/fetch rclone")
     results = {}
     with slow_link(shared_s3().endpoint, bytes_per_second=BYTES_PER_SECOND) as link:
         for kind in [given.store] if given.store else AIMS:

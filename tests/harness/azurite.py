@@ -95,7 +95,7 @@ def shared_azurite(*options: str) -> Azurite:
     """One server for all tests of a process; it ends with it."""
     node = shutil.which("node")
     if not (node and _PROGRAM.exists() and find_spec("obstore")):
-        raise SkipTest("no Azurite or no obstore: run scripts/fetch-azurite")
+        raise SkipTest("no Azurite or no obstore: run scripts/fetch azurite")
     root = Path(tempfile.mkdtemp(prefix="azurite-"))
     [port] = free_ports(1)
     accounts = ";".join(f"{name}:{key}" for name, key in KEYS.items())

@@ -78,7 +78,7 @@ class BalancedCase(ClusterTestCase):
 
     timeout = 1200
     if not (_USR / "sbin/haproxy").exists():
-        skip = "no HAProxy: run scripts/fetch-haproxy"
+        skip = "no HAProxy: run scripts/fetch haproxy"
     elif namespaces_missing():
         skip = namespaces_missing()
 

@@ -43,7 +43,7 @@ def browser_missing():
     """Why there is no browser; None if there is one."""
     if not (shutil.which("chromium") and shutil.which("chromedriver")):
         return "apt-get install chromium chromium-driver"
-    return None if AXE.exists() else "run scripts/fetch-axe"
+    return None if AXE.exists() else "run scripts/fetch axe"
 
 
 class Browser:

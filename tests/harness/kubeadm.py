@@ -155,7 +155,7 @@ class KubeadmTestCase(AgentTestCase):
     etcd_line = "3.6"
     skip = kubernetes_missing() or namespaces_missing() or s3_missing()
     if KUBEADM is None:
-        skip = "no kubeadm: run scripts/fetch-kubernetes"
+        skip = "no kubeadm: run scripts/fetch kubernetes"
 
     def control_plane(self, size, **flags) -> None:
         """Start etcd with those flags beside kubeadm's, and the API server."""

@@ -37,7 +37,7 @@ _PATH = f"{ROOT / 'build/kubernetes/bin'}:{os.environ['PATH']}"
 def kubernetes_missing() -> str | None:
     """Why tests of Kubernetes are skipped."""
     found = all(shutil.which(each, path=_PATH) for each in _PROGRAMS)
-    return None if found else "no Kubernetes: run scripts/fetch-kubernetes"
+    return None if found else "no Kubernetes: run scripts/fetch kubernetes"
 
 
 class Kubernetes:

@@ -55,7 +55,7 @@ def namespaces_missing() -> str | None:
 def translation_missing() -> str | None:
     """Why tests of translated addresses are skipped."""
     if namespaces_missing() is None and _nft() is None:
-        return "no nft: run scripts/fetch-nft"
+        return "no nft: run scripts/fetch nft"
     return namespaces_missing()
 
 
@@ -71,7 +71,7 @@ def _run(*command: str, stdin: str = "") -> None:
 
 
 def _nft() -> tuple[str, ...] | None:
-    """The machine's own, or what scripts/fetch-nft unpacked."""
+    """The machine's own, or what scripts/fetch nft unpacked."""
     own = shutil.which("nft")
     if own is not None:
         return (own,)

@@ -57,7 +57,7 @@ class Tofu:
 
     def __init__(self, directory: Path, module: str, url: str) -> None:
         if not TOFU.exists():
-            raise SkipTest("needs OpenTofu: run scripts/fetch-opentofu")
+            raise SkipTest("needs OpenTofu: run scripts/fetch opentofu")
         private = shutil.ignore_patterns(".terraform*", "*.tfstate*", "*.tfvars*")
         shutil.copytree(ROOT / "deploy", directory / "deploy", ignore=private)
         self.directory = directory / "deploy" / module

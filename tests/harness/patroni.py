@@ -27,7 +27,7 @@ PROGRAMS = ROOT / "build/patroni/bin"
 def patroni_missing() -> str | None:
     """Why tests with Patroni are skipped."""
     if not (PROGRAMS / "patroni").exists():
-        return "no Patroni: run scripts/fetch-patroni"
+        return "no Patroni: run scripts/fetch patroni"
     return namespaces_missing()
 
 

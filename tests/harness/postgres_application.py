@@ -1,7 +1,7 @@
 """
 Tries to write to each PostgreSQL server in turn, for ever.
 
-``postgres_application.py HOST...`` needs the Python of ``scripts/fetch-patroni``. For
+``postgres_application.py HOST...`` needs the Python of ``scripts/fetch patroni``. For
 each round it prints the time, ``primaries``, and the hosts that took the write.
 """
 

@@ -62,7 +62,7 @@ def radosgw_missing() -> str | None:
     if not LONG:
         return "half a minute; set E2D_LONG"
     found = (PROGRAMS / "radosgw").exists()
-    return None if found else "no radosgw: run scripts/fetch-radosgw"
+    return None if found else "no radosgw: run scripts/fetch radosgw"
 
 
 @cache

@@ -49,7 +49,7 @@ def _binary() -> str | None:
 
 def s3_missing() -> str | None:
     """Why tests of S3 are skipped."""
-    return None if _binary() else "no SeaweedFS: run scripts/fetch-seaweedfs"
+    return None if _binary() else "no SeaweedFS: run scripts/fetch seaweedfs"
 
 
 @frozen

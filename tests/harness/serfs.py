@@ -39,7 +39,7 @@ def serf_missing() -> str | None:
     """Why tests of serf are skipped."""
     if _BINARY.exists():
         return None
-    return "no serf: run scripts/fetch-serf"
+    return "no serf: run scripts/fetch serf"
 
 
 @frozen(kw_only=True)

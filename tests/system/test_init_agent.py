@@ -160,7 +160,7 @@ class InitAgentTests(IsolatedTestCase):
     def test_kubeadm(self) -> None:
         """Kubeadm's own certificates and flags, at their real paths."""
         if KUBEADM is None:
-            raise SkipTest("no kubeadm: run scripts/fetch-kubernetes")
+            raise SkipTest("no kubeadm: run scripts/fetch kubernetes")
         line = line_at_hand("3.6")
         machine = self.boot(line)
         init = {

@@ -35,7 +35,7 @@ def fleet_missing() -> str | None:
     if os.geteuid() != 0 or not all(map(shutil.which, tools)):
         return "needs root, mmdebstrap and systemd-container"
     if not TOFU.exists():
-        return "needs OpenTofu: run scripts/fetch-opentofu"
+        return "needs OpenTofu: run scripts/fetch opentofu"
     return namespaces_missing()
 
 
