@@ -103,6 +103,7 @@ release = $(shell grep '^tests' tests/release.txt)
 packaged = $(filter-out %.test_untidy,$(filter tests.debian.%,$(release)))
 test-release: $(VENV)/.installed-test long-programs  ## what a release must pass (as root)
 	@$(with_etcd) E2D_LONG=1 E2D_SOAK_MINUTES=12 LARGE_GB=0.5 $(run_tests) \
+		--resume build/tests/release.json \
 		--no-skips --limit 45 "$(packaged)" $(filter-out $(packaged),$(release))
 
 test-long:  ## every test at its full length, and fuzzing (hours)

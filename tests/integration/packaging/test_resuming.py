@@ -1,0 +1,124 @@
+"""``scripts/run-tests --resume``, which ``make test-release`` uses."""
+
+import json
+import shutil
+import sys
+from pathlib import Path
+
+from tests.harness.cases import SynchronousTestCase
+from tests.harness.environments import must, run
+from tests.packaging.tree import ROOT
+
+MODULE = """
+import os, signal, time, unittest
+from pathlib import Path
+
+def kill():
+    os.kill(os.getppid(), signal.SIGKILL)
+
+def interrupt():
+    os.kill(os.getppid(), signal.SIGINT)
+    while "waiting" not in Path("errors").read_text():
+        time.sleep(0.01)
+
+class Tests(unittest.TestCase):
+    def test_it(self):
+        os.chdir(Path(__file__).parent.parent)
+        with open("ran", "a") as ran:
+            ran.write({name!r})
+        turn = Path("ran").read_text().count({name!r})
+        {body}
+"""
+
+KILLS = "if turn == 1: kill()"
+
+
+class ResumeTests(SynchronousTestCase):
+    """A repository whose tests interrupt their own run."""
+
+    def setUp(self):
+        """The script, and a product of one file."""
+        self.root = Path(self.mktemp()).absolute()
+        for name in ("scripts/run-tests", "tests/options.py", ".gitignore"):
+            self.write(name, (ROOT / name).read_text())
+        self.write("tests/__init__.py", "")
+        self.write("e2d/code.py", "")
+        must(run("git", "init", cwd=self.root))
+        must(run("git", "add", ".", cwd=self.root))
+
+    def write(self, name, text):
+        """Write a file of the repository."""
+        (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.root / name).write_text(text)
+
+    def start(self, **bodies):
+        """Run one module for each body of a test."""
+        for name, body in bodies.items():
+            self.write(f"tests/test_{name}.py", MODULE.format(name=name, body=body))
+        return self.resume()
+
+    def resume(self, *variables):
+        """Run the same command again; the lines that it printed."""
+        # A shell's background jobs, as in CI, inherit an ignored SIGINT.
+        env = ("env", "--default-signal=INT", *variables)
+        line = 'exec "$0" scripts/run-tests --jobs=1 --limit=1 --resume=kept tests'
+        done = run(*env, "sh", "-c", f"{line} 2>errors", sys.executable, cwd=self.root)
+        return done.out.splitlines()
+
+    def ran(self):
+        """The letters of the modules that have run, in order."""
+        return (self.root / "ran").read_text()
+
+    def test_goes_on(self):
+        """Only the rest runs, and the sum and the time are those of both parts."""
+        self.start(a="pass", b=KILLS)
+        kept = json.loads((self.root / "kept").read_text())
+        self.assertGreater(kept["seconds"], 0)
+        self.write("kept", json.dumps({**kept, "seconds": 7200}))
+        *_, took, total = self.resume("E2D_TIME_SCALE=7")
+        self.assertEqual((self.ran(), total), ("abb", "2 passed, 0 failed, 0 skipped"))
+        self.assertRegex(took, r"took 2:\d\d:\d\d; interruptions: 1")
+        self.assertFalse((self.root / "kept").exists())
+
+    def test_ctrl_c(self):
+        """A module that ends after Ctrl-C runs again, although it said it passed."""
+        self.start(a="if turn == 1: interrupt()")
+        self.resume()
+        self.assertEqual(self.ran(), "aa")
+
+    def test_failure_is_kept(self):
+        """Ctrl-C during the second try does not hide that the first one failed."""
+        self.start(a="assert turn > 1; turn == 2 and interrupt()")
+        self.assertIn("unsteady: tests.test_a.Tests.test_it", self.resume())
+        self.assertEqual(self.ran(), "aaa")
+
+    def test_changed_code(self):
+        """No result counts after a change, even an uncommitted one."""
+        self.start(a="pass", b=KILLS)
+        self.write("e2d/code.py", "changed")
+        self.assertIn("starting over", self.resume()[0])
+        self.assertEqual(self.ran(), "abab")
+
+    def test_other_changes(self):
+        """A new module, a setting and a damaged record each start the run over."""
+        self.start(a="kill()")
+        self.write("e2d/new.py", "")
+        self.assertIn("changed", self.resume()[0])
+        self.assertIn("changed", self.resume("E2D_SCENES=other")[0])
+        self.write("kept", "{")
+        self.assertIn("damaged", self.resume()[0])
+
+    def test_changed_while_running(self):
+        """The run fails. With the change undone, only the earlier results count."""
+        lines = self.start(a="pass", b="if turn == 1: os.remove('e2d/code.py')")
+        self.assertEqual(lines[-1], "2 passed, 1 failed, 0 skipped")
+        self.write("e2d/code.py", "")
+        self.resume()
+        self.assertEqual(self.ran(), "abb")
+
+    def test_without_git(self):
+        """Nothing is kept where a change could not be noticed."""
+        shutil.rmtree(self.root / ".git")
+        self.start(a=KILLS)
+        self.assertIn("cannot be resumed", (self.root / "errors").read_text())
+        self.assertFalse((self.root / "kept").exists())
