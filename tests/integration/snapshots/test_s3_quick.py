@@ -72,6 +72,15 @@ class QuickTests(ProxiedTestCase):
         self.assertEqual([*map(is_quick, self.headers)], [False] * 3 + [True] * 4)
 
     @driven
+    async def test_proxy(self) -> None:
+        """Quick requests go through ``http_proxy`` too."""
+        os.environ.update(http_proxy=self.proxy.endpoint, no_proxy="")
+        store = self.open("/")
+        await self.use(store)
+        await self.use(store)
+        self.assertEqual([*map(is_quick, self.headers)], [False] * 3 + [True] * 3)
+
+    @driven
     async def test_attempts(self) -> None:
         """A quick request that fails is the first attempt, and gets the same advice."""
         store = self.open("/", S3Timeouts(attempts=1), endpoint=self.proxy.endpoint)
