@@ -77,14 +77,6 @@ See ``NewBackendQuota`` in etcd's ``server/storage/quota.go``.
 QUICK_ELECTION = {"heartbeat-interval": "10", "election-timeout": "100"}
 """Flags that let a lone member elect itself at once, instead of in up to a second."""
 
-_EARLY_ELECTION = {"heartbeat-interval": "50", "election-timeout": "300"}
-"""
-The same for a quarantined member that others will join.
-
-It is restarted without them once there is a second voter. If that voter should lead
-meanwhile, the timeout still covers three heartbeats at etcd's default interval.
-"""
-
 GATEWAY_FLAG = "enable-grpc-gateway"
 
 _MAX_LEARNERS_FLAG = "max-learners"
@@ -493,8 +485,9 @@ def etcd_arguments(
     }
     if settings.restricts_peers and _PEER_ACCESS_FLAGS.isdisjoint(extra):
         flags[_PEER_NAME_FLAG] = PEER_NAME
-    if start.quarantined and QUICK_ELECTION.keys().isdisjoint(extra):
-        flags.update(QUICK_ELECTION if settings.cluster_size == 1 else _EARLY_ELECTION)
+    is_alone = start.quarantined and settings.cluster_size == 1
+    if is_alone and QUICK_ELECTION.keys().isdisjoint(extra):
+        flags.update(QUICK_ELECTION)
     gates = dict(corruption_check_gates(version))
     if not start.checked:
         flags.pop(INITIAL_CHECK_FLAG, None)

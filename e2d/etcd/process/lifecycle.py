@@ -252,7 +252,8 @@ class SupervisedProcess:
             is_open = await is_database_open()
         if was_open and is_open is not None:
             await deferLater(self.clock, _CLOSING_POLL_SECONDS)
-            if self.child is not None:
+            # etcd also frees the lock for a moment when it replaces the file.
+            if await is_database_open() is False and self.child is not None:
                 self.has_closed_data = True
                 self.send_signal(signal.SIGKILL)
 
@@ -577,8 +578,8 @@ def _clean_up_after_exit(
     inputs: LifecycleInputs, process: SupervisedProcess, ended: Exit
 ) -> None:
     # An adopted etcd leaves no exit status, but it has ended when it was asked to.
-    is_clean = process.has_closed_data or ended in (*_CLEAN_EXITS, Exit())
-    process.has_crashed |= not is_clean
+    was_hurried = process.has_closed_data and ended == Exit(signal=signal.SIGKILL)
+    process.has_crashed |= not was_hurried and ended not in (*_CLEAN_EXITS, Exit())
     process.clear_child()
     process.start_cleanup()
 

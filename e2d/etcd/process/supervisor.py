@@ -31,7 +31,6 @@ from e2d.etcd.process.binary import LaunchFailed
 from e2d.etcd.process.child import Child
 from e2d.etcd.process.command_line import (
     EtcdSettings,
-    election_seconds,
     hidden_levels,
     settings_warnings,
     stop_timeout_seconds,
@@ -180,9 +179,7 @@ class EtcdSupervisor:
         return self._launcher.quota_bytes
 
     def election_seconds(self) -> float:
-        """The election timeout that etcd was started with, or has after quarantine."""
-        if self._process.quarantined:
-            return election_seconds(dict(self._settings.options.extra_args))
+        """The election timeout that etcd was started with."""
         return self._launcher.election_seconds
 
     def max_learners(self) -> int:

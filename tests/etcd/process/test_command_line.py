@@ -45,17 +45,6 @@ class ArgumentsTests(SynchronousTestCase):
         for each in (evolve(alone, cluster_size=3), evolve(alone, options=tuned)):
             self.assertNotIn(quick, etcd_arguments(each, closed, V35))
 
-    def test_early_election(self) -> None:
-        """The timeout of a larger cluster is shortened less, and only in quarantine."""
-        closed, three = evolve(START, quarantined=True), settings(cluster_size=3)
-        tuned = evolve(three.options, extra_args=(("heartbeat-interval", "200"),))
-        early = "--election-timeout=300"
-        self.assertIn(early, etcd_arguments(three, closed, V35))
-        self.assertNotIn(early, etcd_arguments(three, START, V35))
-        self.assertNotIn(
-            early, etcd_arguments(evolve(three, options=tuned), closed, V35)
-        )
-
     def test_single_node(self) -> None:
         """The whole command line of a node with default settings."""
         self.assertEqual(

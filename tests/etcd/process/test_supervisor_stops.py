@@ -74,9 +74,22 @@ class QuarantineTests(SupervisorTests):
         self.reactor.pump([1, 1, 1])
         self.assertEqual(self.etcd.signals, [signal.SIGTERM])
 
-    def test_election_timeout(self) -> None:
-        """Disks and links are not judged by its short election timeout."""
-        self.assertEqual(self.supervisor.election_seconds(), 1)
+    def test_reopened(self) -> None:
+        """It is not killed if it has only replaced its database."""
+        self._stop()
+        fcntl.flock(self.database, fcntl.LOCK_UN)
+        self.reactor.advance(0.1)
+        fcntl.flock(self.database, fcntl.LOCK_EX)
+        self.reactor.pump([1, 1, 1])
+        self.assertEqual(self.etcd.signals, [signal.SIGTERM])
+
+    def test_panic(self) -> None:
+        """A panic frees the lock too, and is still a crash."""
+        self._stop()
+        self.database.close()
+        self.reactor.pump([0.1, 0.1])
+        self.etcd.end(code=2)
+        self.assertTrue(self.supervisor.has_crashed())
 
 
 class StopTests(SupervisorTests):
