@@ -140,7 +140,9 @@ class SpaceRepair(InterruptibleService):
             if self._unrecorded and self._snapshots is not None:
                 self._unrecorded = False
                 self._snapshots.record_last()  # etcd refused that under the alarm
-        pause = await self._early.look() if self._compacts() else IDLE_SECONDS
+        if not self._compacts():
+            return self._repeater.rest(IDLE_SECONDS)
+        pause = await self._early.look()
         return self._repeater.rest(pause) if self._early.waits_for_loop() else pause
 
     async def _repair(self, last: Situation) -> float:

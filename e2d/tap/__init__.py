@@ -53,7 +53,11 @@ from e2d.interfaces import (
 from e2d.support.services import start_logged
 from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
-from e2d.tap.footprint import import_without, share_one_arena
+from e2d.tap.footprint import (
+    install_small_reactor,
+    may_use_tls,
+    share_one_arena,
+)
 from e2d.tap.log_format import json_line, line_observer, text_line
 from e2d.tap.process import BaseComposition, CompositionError, Parts
 from e2d.tap.reexec import Reexec, own_program, own_trial
@@ -113,6 +117,7 @@ class Daemon(Service):
     """
     The top-level service of e2d, which twistd or `run_foreground` starts and stops.
 
+    :param reactor: None: install one that suits the configuration.
     :param path: the configuration, as for `load`. It is read now, and again on SIGHUP.
     :param flags: flags of Go e2d, by name.
     :param execute: replaces this process with the installed e2d; see `Reexec`.
@@ -122,20 +127,24 @@ class Daemon(Service):
 
     def __init__(
         self,
-        reactor: IDaemonReactor,
+        reactor: IDaemonReactor | None,
         path: str | None,
         flags: Mapping[str, str] = NO_FLAGS.flags,
         execute: Callable[[], None] | None = None,
     ) -> None:
-        self._reactor = reactor
-        self._clock = RunningTimeClock(boottime)
-        # Before anything is scheduled: Twisted's own default is the wall clock.
-        reactor.seconds = self._clock.seconds  # type: ignore[method-assign]
         # twistd may change the working directory before it starts us.
         self._path = path if path in {None, STANDARD_INPUT} else os.path.abspath(path)
         self._flags = flags
         self._read_version = self._file_version()
         self._loaded = load(path, flags)
+        if reactor is None:
+            if not may_use_tls(self._loaded.configuration):
+                install_small_reactor()
+            reactor = _installed_reactor()
+        self._reactor = reactor
+        self._clock = RunningTimeClock(boottime)
+        # Before anything is scheduled: Twisted's own default is the wall clock.
+        reactor.seconds = self._clock.seconds  # type: ignore[method-assign]
         self._reexec = Reexec(
             reactor,
             execute and partial(self._execute, execute),
@@ -520,18 +529,12 @@ def makeService(options: Options, reactor: IDaemonReactor | None = None) -> ISer
 
     :param reactor: None: the global one.
     """
-    if reactor is None and getattr(options, "parent", None) is not None:
-        _install_small_reactor()  # as twistd's subcommand, e2d is the only service
-    daemon = Daemon(reactor or _installed_reactor(), options["config"])
+    if reactor is None and getattr(options, "parent", None) is None:
+        reactor = _installed_reactor()  # a .tac file may have other services
+    daemon = Daemon(reactor, options["config"])
     # twistd adds its own observer later.
     globalLogPublisher.addObserver(cast("ILogObserver", daemon.complete_advice))
     return daemon
-
-
-def _install_small_reactor() -> None:
-    # Any reactor loads OpenSSL, for ``listenSSL`` and ``startTLS``. e2d uses neither,
-    # and saves a tenth of the time until etcd starts.
-    import_without("twisted.internet.reactor", optional="OpenSSL")
 
 
 def _installed_reactor() -> IDaemonReactor:
@@ -577,7 +580,7 @@ def run_foreground(
     :param flags: flags of Go e2d, by name.
     :return: the exit code.
     """
-    _install_small_reactor()
+    install_small_reactor()  # saves a tenth of the time until etcd starts
     reactor = _installed_reactor()
     daemon = Daemon(reactor, config, flags, own_program())
     line = json_line if log_format == "json" else text_line

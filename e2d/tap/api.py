@@ -18,7 +18,12 @@ from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, coded
 from e2d.tap.feature import Feature
-from e2d.tap.footprint import HeapTrimmer, clean_up_after_start, import_without
+from e2d.tap.footprint import (
+    HeapTrimmer,
+    clean_up_after_start,
+    import_without,
+    may_use_tls,
+)
 
 if TYPE_CHECKING:
     from e2d.api.service import ApiService
@@ -71,7 +76,7 @@ def api_parts(
     """
     clean_up_after_start()
     import_without("twisted.web.server", optional="h2")  # the API speaks HTTP/1.1
-    if not _may_use_tls(configuration):
+    if not may_use_tls(configuration):
         import_without("twisted.web.client", optional="OpenSSL")  # 13 MB less
     from e2d.api.service import ApiService
     from e2d.tap.kept_code import KeptCode
@@ -84,12 +89,6 @@ def api_parts(
         reactor, view, commands, address, socket, links, target, refresh=refresh
     )
     return ApiParts([service, KeptCode(reactor), HeapTrimmer(reactor)], service)
-
-
-def _may_use_tls(configuration: Configuration) -> bool:
-    """Whether a thread may be loading OpenSSL, or a plugin may need Twisted's HTTPS."""
-    has_store = configuration.snapshot.file is not None
-    return configuration.tls or has_store or configuration.discovery.is_asked
 
 
 def _commands_of(

@@ -27,6 +27,7 @@ from attrs import define, field
 from twisted.application.service import Service
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
+from e2d.config.configuration import Configuration
 from e2d.support.deadlines import cancel_timer
 
 TRIM_SECONDS = 15.0
@@ -88,6 +89,17 @@ def keep_freed_buffers() -> None:
     mallopt``, ``M_MMAP_THRESHOLD``), so this frees a large one.
     """
     bytes(16 * 1024 * 1024)
+
+
+def may_use_tls(configuration: Configuration) -> bool:
+    """Whether a thread may be loading OpenSSL, or a plugin may need Twisted's HTTPS."""
+    has_store = configuration.snapshot.file is not None
+    return configuration.tls or has_store or configuration.discovery.is_asked
+
+
+def install_small_reactor() -> None:
+    """Install the reactor without OpenSSL, and so without ``connectSSL``."""
+    import_without("twisted.internet.reactor", optional="OpenSSL")
 
 
 def import_without(name: str, *, optional: str) -> None:

@@ -96,6 +96,8 @@ def load_only(path: str | None, flags: Mapping[str, str]) -> None:
         import_module(name)
     if any(not hook.command for hook in loaded.configuration.hooks):
         import_module("e2d.hooks.url")
+    if loaded.configuration.tls:
+        import_module("e2d.etcd.client.http2")
     if (store := loaded.configuration.snapshot.file) is not None:
         from e2d.tap.backups.stores import is_s3
 
