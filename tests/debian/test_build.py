@@ -71,6 +71,7 @@ class LibraryTests(DebianTestCase):
             "gossip", "pki", "snapshots",
             "test_private_names", "integration.etcd.test_private_names",
             "integration.etcd.test_etcd_client", "integration.snapshots.test_drill",
+            "integration.daemon.test_counts",
             "system.test_issued_certificates", "system.test_snapshots",
         )  # fmt: skip
 

@@ -17,6 +17,7 @@ TESTS = (
     "tests.api.test_http_server",
     "tests.snapshots.stores.test_s3_client",
     "tests.integration.snapshots.test_s3_clouds",
+    "tests.integration.daemon.test_counts",
     "tests.integration.daemon.test_loading",
     "tests.integration.daemon.test_smoke",
 )

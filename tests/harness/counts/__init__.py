@@ -1,0 +1,1 @@
+"""Counts what a daemon loads and does, and compares that with a record."""
