@@ -120,7 +120,9 @@ class Scene:
         pairs = zip(self._percents, self._megabytes, strict=True)
         words = [f"{percent:.2f} % and {size:.1f} MB" for percent, size in pairs]
         words += [f"{kind} {count:.1f}" for kind, count in self._requests.items()]
-        return f"{', '.join(words)}; writer: {self._writer}"
+        if self.rate:
+            words.append(f"{self._writer} logs {self._reached_rate:.0f} writes/s")
+        return ", ".join(words)
 
     def percent(self) -> float:
         """Of one core."""
