@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import sdnotify
 from attrs import define, field
@@ -15,11 +15,14 @@ from e2d.advice import converted, cut
 from e2d.interfaces import IDaemonView
 from e2d.status.document import status_of, target_of
 from e2d.status.headline import headline
-from e2d.status.report import Report
+from e2d.status.report import Decision, Report
 from e2d.support.services import InterruptibleService
 
 NOTIFY_SECONDS = 1.0
 """Seconds between notifications to systemd, unless half the watchdog time is less."""
+
+STEADY_SECONDS = 5.0
+"""Seconds between two reports while the node is ready and decides nothing new."""
 
 MAX_STATUS_LENGTH = 500
 """
@@ -99,6 +102,8 @@ class SystemdNotifier(InterruptibleService):
     _is_replaced: Callable[[], bool] = lambda: False
     _ready: bool = field(default=False, init=False)
     _sent_status: str = field(default="", init=False)
+    _steady_until: float = field(default=0.0, init=False)
+    _decisions: Sequence[Decision] = field(default=(), init=False)
     _last_accepted: bool = field(default=True, init=False)
     _log: Logger = field(factory=Logger, init=False)
 
@@ -112,12 +117,10 @@ class SystemdNotifier(InterruptibleService):
         """Notify systemd, and return the seconds until the next notification."""
         if not self._ready:
             self._reload_if_changed()
-        report = self._view.report()
+        ready, status = self._state()
         lines = []
-        ready = report.ready or report.agent is not None
         if ready and not self._ready:
             lines.append("READY=1")
-        status = status_line(report)
         if status != self._sent_status:
             lines.append(f"STATUS={status}")
         if self._watchdog is not None and self._view.alive():
@@ -130,6 +133,18 @@ class SystemdNotifier(InterruptibleService):
             if self._watchdog is None
             else min(NOTIFY_SECONDS, self._watchdog / 2)
         )
+
+    def _state(self) -> tuple[bool, str]:
+        """Whether the unit is ready, and its status line."""
+        now = self._clock.seconds()
+        decisions = self._view.decisions()
+        is_steady = now < self._steady_until and decisions == self._decisions
+        if is_steady and self._last_accepted:
+            return True, self._sent_status
+        report = self._view.report()
+        self._decisions = decisions
+        self._steady_until = now + STEADY_SECONDS if report.ready else now
+        return report.ready or report.agent is not None, status_line(report)
 
     def _send(self, lines: str) -> bool:
         """

@@ -66,6 +66,22 @@ class SystemdNotifierTests(SynchronousTestCase):
             ],
         )
 
+    def test_steady(self) -> None:
+        """A ready node reports every five seconds, and feeds the watchdog between."""
+        self.view.current = serving_report()
+        self.clock.advance(1)
+        self.view.current = starting_report()
+        self.clock.pump([1] * 5)
+        self.assertEqual(self.sent[2:], ["WATCHDOG=1"] * 4 + self.sent[:1])
+
+    def test_new_decision(self) -> None:
+        """A new decision is reported at once."""
+        self.view.current = serving_report()
+        self.clock.advance(1)
+        self.view.current, self.view.past = starting_report(), ["start etcd"]
+        self.clock.advance(1)
+        self.assertEqual(self.sent[2:], self.sent[:1])
+
     def test_reloads_until_ready(self) -> None:
         """It looks at the file for the last time right before READY."""
         self.view.current = serving_report()
