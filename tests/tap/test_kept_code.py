@@ -40,8 +40,8 @@ SOURCES = {
 
 AT_THE_START = {
     "e2d.api.systemd": {"sdnotify"},
-    "e2d.snapshots.stores.s3.store": {"botocore"},
-    "e2d.snapshots.stores.s3.client": {"botocore"},
+    "e2d.snapshots.stores.s3.store": {"boto3", "botocore"},
+    "e2d.snapshots.stores.s3.client": {"boto3", "botocore"},
     "e2d.tap.composition": {"automat"},
     "e2d.tap.diagnosis": {"automat"},
     "e2d.tap.maintenance": {"automat"},

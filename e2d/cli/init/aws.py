@@ -81,5 +81,5 @@ def credentials_used(url: str, options: Snapshots) -> tuple[str, tuple[str, ...]
         case "env":
             source = "the key in your variables"
         case method:
-            source = f"the AWS profile {session.profile or 'default'} ({method})"
+            source = f"the AWS profile {session.profile_name} ({method})"
     return f"You used {source}. {_ROLE_OR_KEY}", _KEYS

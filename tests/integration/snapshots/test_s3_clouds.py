@@ -172,7 +172,7 @@ class RegionTests(SynchronousTestCase):
             asked.append(request.url)
             raise StoreError("it is not sent")
 
-        session.register("before-send", note)
+        session.events.register("before-send", note)
         self.assertRaises(StoreError, session.get_credentials().get_frozen_credentials)
         self.assertEqual(asked, ["https://sts.cn-north-1.amazonaws.com.cn/"])
 

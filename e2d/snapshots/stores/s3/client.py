@@ -1,4 +1,4 @@
-"""Connects to S3 by botocore, and uploads large objects in parts."""
+"""Connects to S3 by ``boto3``, and uploads large objects in parts."""
 
 from __future__ import annotations
 
@@ -148,7 +148,7 @@ def connect(
         response_checksum_validation="when_required",
     )
     session, region = open_session(url, place.region, options, config, models)
-    client = session.create_client(
+    client = session.client(
         "s3", endpoint_url=place.endpoint, region_name=region, config=config
     )
     _request_encryption(client, options.s3)

@@ -11,6 +11,7 @@ from datetime import datetime
 from functools import cache, partial
 from typing import Any, TypeAlias
 
+import boto3
 from botocore.config import Config
 from botocore.credentials import (
     AssumeRoleCredentialFetcher,
@@ -83,7 +84,7 @@ def open_session(
     url: str, region: str | None, options: Snapshots, config: Config, models: Loader
 ) -> tuple[Session, str | None]:
     """
-    Create a session from the current environment and AWS configuration files.
+    Create a boto3 session from the current environment and AWS configuration files.
 
     :param region: the configured one.
     :param config: for the client that assumes ``snapshot.s3.role``.
@@ -91,32 +92,29 @@ def open_session(
     :return: the session, and the region; None for Amazon's global endpoint.
     :raises BotoCoreError: there are no credentials, or a file is damaged.
     """
-    session = create_session(options.s3.profile)
-    if not options.s3.profile and (keys := _spaces_keys(url)):
-        session.set_credentials(*keys)
-    _prepare(session, models)
+    core = create_session(options.s3.profile)
+    keys = {} if options.s3.profile else _spaces_keys(url)
+    session = boto3.session.Session(botocore_session=core, **keys)
+    _prepare(core, models)
     credentials = session.get_credentials()
     if credentials is None:
         raise NoCredentialsError
     # botocore itself reads only AWS_DEFAULT_REGION and the profile.
-    region = region or os.environ.get("AWS_REGION")
-    region = region or session.get_config_variable("region")
+    region = region or os.environ.get("AWS_REGION") or session.region_name
     # Without a sign of a metadata service, a machine outside EC2 would wait for one.
-    is_named = session.get_config_variable("ec2_metadata_service_endpoint")
+    is_named = core.get_config_variable("ec2_metadata_service_endpoint")
     is_instance = credentials.method == "iam-role" or (
         is_named and options.s3.endpoint is None
     )
     if not region and is_instance:
-        region = _instance_region(session)
+        region = _instance_region(core)
     if region:
         # The role of a profile or of a web identity is assumed in the session's region.
-        session.set_config_variable("region", region)
+        core.set_config_variable("region", region)
     if options.s3.role is None:
         return session, region or None
     fetcher = AssumeRoleCredentialFetcher(
-        client_creator=partial(
-            session.create_client, region_name=region, config=config
-        ),
+        client_creator=partial(session.client, region_name=region, config=config),
         source_credentials=credentials,
         role_arn=options.s3.role,
         extra_args={"RoleSessionName": options.role_session_name or "e2d"},
@@ -143,22 +141,21 @@ class _Role(CredentialProvider):  # type: ignore[misc]  # botocore has no types
 
 def _session_with(role: _Role, region: str | None, models: Loader) -> Session:
     """
-    Create a session for an assumed AWS role. It must be a new one, since a
+    Create a boto3 session for an assumed AWS role. It must be a new one, since a
     session keeps its first credentials.
 
     :param models: botocore's loader of API descriptions.
     """
-    session = create_session()
-    if region:
-        session.set_config_variable("region", region)
-    session.register_component("credential_provider", CredentialResolver([role]))
-    _prepare(session, models)
+    core = create_session()
+    session = boto3.session.Session(botocore_session=core, region_name=region)
+    core.register_component("credential_provider", CredentialResolver([role]))
+    _prepare(core, models)
     return session
 
 
-def _prepare(session: Session, models: Loader) -> None:
-    session.register_component("data_loader", models)
-    parsers = session.get_component("response_parser_factory")
+def _prepare(core: Session, models: Loader) -> None:
+    core.register_component("data_loader", models)
+    parsers = core.get_component("response_parser_factory")
     parsers.set_parser_defaults(timestamp_parser=_parse_timestamp)
 
 
@@ -170,7 +167,7 @@ def _parse_timestamp(value: object) -> object:
     return parse_timestamp(value)
 
 
-def _spaces_keys(url: str) -> tuple[str, str] | None:
+def _spaces_keys(url: str) -> dict[str, str]:
     """
     Read DigitalOcean Spaces credentials from the environment variables that
     DigitalOcean or Go e2d define.
@@ -179,18 +176,18 @@ def _spaces_keys(url: str) -> tuple[str, str] | None:
     key = get("SPACES_ACCESS_KEY") or get("E2D_DO_SPACES_KEY")
     secret = get("SPACES_SECRET_KEY") or get("E2D_DO_SPACES_SECRET")
     if url.startswith("s3://") or not key or not secret:
-        return None
-    return key, secret
+        return {}
+    return {"aws_access_key_id": key, "aws_secret_access_key": secret}
 
 
-def _instance_region(session: Session) -> str | None:
+def _instance_region(core: Session) -> str | None:
     """
     Ask EC2's metadata service for this instance's region; None if that fails.
 
     This takes two requests, of at most a second each unless AWS's settings allow more.
     """
     try:
-        zone = IMDSRegionProvider(session).provide()  # without the zone's last letter
+        zone = IMDSRegionProvider(core).provide()  # without the zone's last letter
     except (BotoCoreError, BadIMDSRequestError):
         return None
     match = _REGION_OF_ZONE.match(zone or "")
