@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import ssl
+import time
 from io import BytesIO
 from pathlib import Path
 
@@ -126,16 +127,18 @@ class AmazonTests(SynchronousTestCase):
         self.patch(os, "environ", dict(CREDENTIALS))
         session = Session()
         self.keys, self.sent, self.moves = session.get_credentials(), [], []
+        self.errors = []
         client = session.create_client("s3", "eu-west-1", config=Config(**options))
         self.patch(client._endpoint.http_session, "send", self.send)
         self.client = QuickClient(client, self.keys)
 
     def send(self, request):
-        """Redirect a request, or accept it."""
+        """Redirect a request, fail it, or accept it."""
         self.sent.append(request)
         headers = {"x-amz-bucket-region": self.moves.pop()} if self.moves else {}
         body = HTTPResponse(BytesIO(), preload_content=False)
-        return AWSResponse(request.url, 301 if headers else 200, headers, body)
+        status = self.errors.pop() if self.errors else 200
+        return AWSResponse(request.url, 301 if headers else status, headers, body)
 
     def put(self):
         """Write an object, and return the last request."""
@@ -152,6 +155,19 @@ class AmazonTests(SynchronousTestCase):
         self.assertEqual((len(self.sent), is_quick(last.headers)), (4, True))
         self.assertEqual(last.url, "https://backups.s3.us-west-2.amazonaws.com/a")
         self.assertIn(b"/us-west-2/s3/", last.headers["Authorization"])
+
+    def test_retry_quota(self) -> None:
+        """Quick successes make up for repeated requests, so that these never end."""
+        self.patch(time, "sleep", lambda _seconds: None)
+        self.connect(
+            request_checksum_calculation="when_required", retries={"mode": "standard"}
+        )
+        for _ in range(110):  # the quota is 500, and a repetition costs 5 or more
+            self.errors += [500, 500]
+            for _ in range(16):
+                self.put()
+        self.assertEqual(len(self.sent), 110 * 18)
+        self.assertTrue(is_quick(self.sent[-1].headers))
 
     def test_signature(self) -> None:
         """It is botocore's for the present keys, with the bucket in the host name."""

@@ -215,6 +215,7 @@ class QuickClient:
             else:
                 with suppress(ParseError, ValueError):
                     if (result := parse(outcome)) is not None:
+                        self._refill_retry_quota(outcome)
                         return result
         vars(thread).update(outcome=outcome, is_watched=True)
         try:
@@ -224,6 +225,15 @@ class QuickClient:
             return result
         finally:
             vars(thread).clear()
+
+    def _refill_retry_quota(self, response: AWSResponse) -> None:
+        """
+        Report a success to botocore, which repeats requests only while enough succeed.
+
+        See ``RetryQuotaChecker`` in its ``retries/standard.py``.
+        """
+        events = self._client.meta.events
+        events.emit("after-call.s3", http_response=response, context={})
 
     def _before_attempt(self, request: AWSPreparedRequest, **_: object) -> object:
         """Note botocore's request, and supply its outcome if it was sent already."""
