@@ -5,6 +5,8 @@ from hashlib import md5
 
 from attrs import evolve
 
+from twisted.internet.defer import succeed
+
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.cluster.recovery.two_clusters import RESTING_SECONDS
 from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
@@ -149,6 +151,17 @@ class RememberingTests(RequestCase):
         self.assertEqual(result(read_document(node, "same")), b"old")
         self.assertEqual(result(read_document(copy, "changed")), b"new")
         self.assertEqual(self.store.calls, ["read"])
+
+    def test_late_listing(self) -> None:
+        """The copy's listing from before a rekey does not revive the old content."""
+        node = self.remembering()
+        result(node.write("a", b"old"))
+        older = result(self.store.objects_after("", 1000))
+        self.store.content["a"] = b"new"
+        result(node.objects_after("", 1000))
+        self.patch(LazyStore, "objects_after", lambda *_: succeed(older))
+        result(node.shared_with(self.store, at_once).objects_after("", 1000))
+        self.assertEqual(result(read_document(node, "a")), b"new")
 
     def test_limits(self) -> None:
         """Old and large objects are downloaded, and any without a new listing."""

@@ -87,4 +87,6 @@ class RememberingStore(LazyStore):
         for listed in page.objects:
             if known := self._known.get(listed.name):
                 known.is_listed = listed.etag == known.md5
+                if not known.is_listed:  # for good: an older listing may still arrive
+                    del self._known[listed.name]
         return page
