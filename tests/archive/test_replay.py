@@ -11,6 +11,7 @@ from attrs import evolve, frozen
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from twisted.internet.defer import CancelledError, Deferred, ensureDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.bbolt.writer import open_for_writing
@@ -28,6 +29,7 @@ from e2d.archive.segments import (
     SegmentWriter,
     fingerprint,
 )
+from e2d.interfaces import StoreError
 from e2d.model.changes import Change
 from e2d.snapshots.reading.change_log import LogBroken, LogReader, name_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
@@ -191,6 +193,30 @@ class ReplayCase(SynchronousTestCase):
             file.truncate(replay.finish())
             file.seek(0)
             return file.read()
+
+
+class BatchTests(SynchronousTestCase):
+    """Small objects are replayed together, in one call in a thread."""
+
+    def test_cancelled(self) -> None:
+        """The thread applies no further object once its caller is cancelled."""
+        events = events_of([[(b"a", 1, 0)]] * 3)
+        groups = ([segment(events, at, at + 1)] for at in range(REVISION, REVISION + 3))
+        store, calls = MemorySnapshotStore(), []
+        for name, content in objects_of(groups).items():
+            result(store.write(str(name), content))
+
+        async def run_only_first(function):
+            calls.append(function)
+            return function() if len(calls) == 1 else await Deferred()
+
+        replay = Replay(open_for_writing(BytesIO(DATABASE)), REVISION, REVISION + 3)
+        reader = LogReader(store, SnapshotKeys(), run_in_pool=run_only_first)
+        replaying = ensureDeferred(reader.replay(replay, FOLDER))
+        replaying.cancel()
+        self.failureResultOf(replaying, CancelledError)
+        self.assertRaises(StoreError, calls[1])
+        self.assertEqual(replay.revision, REVISION + 1)
 
 
 class DeletedPutTests(ReplayCase):

@@ -293,13 +293,15 @@ class LogReader:
         """Apply objects in batches: a change of threads costs as much as an object."""
         apply = partial(self._apply_segment, replay)
 
-        def apply_all(batch: dict[LogName, bytes]) -> None:
+        def apply_all(batch: dict[LogName, bytes], reader: BlockingReader) -> None:
             for name, content in batch.items():
-                _take_all(self.segments(name, iter([content]), replay.needs), apply)
+                pieces = iter([reader.read(len(content))])  # fails once cancelled
+                _take_all(self.segments(name, pieces, replay.needs), apply)
 
         while self._run_in_pool and (batch := await self._take_downloaded(chain)):
+            opened = partial(BytesIO, b"".join(batch.values()))
             with self._warning_of_weaknesses():
-                await self._run_in_pool(partial(apply_all, batch))
+                await read_in_pool(self._run_in_pool, opened, partial(apply_all, batch))
 
     def _apply_segment(self, replay: Replay, segment: Segment) -> None:
         replay.apply(segment, self.data_key(segment))
