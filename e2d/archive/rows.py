@@ -94,11 +94,13 @@ def encode_varint(number: int) -> bytes:
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
     """Decode the protobuf varint at an offset; return it and the offset after it."""
-    number = 0
-    for count, byte in enumerate(data[at : at + 10]):
-        number |= (byte & 0x7F) << 7 * count
+    number = shift = 0
+    for byte in data[at : at + 10]:
+        at += 1
         if byte < 0x80:  # noqa: PLR2004 - the last byte
-            return number, at + count + 1
+            return number + (byte << shift), at
+        number += (byte - 0x80) << shift
+        shift += 7
     raise BboltError("a row of the history is damaged")
 
 

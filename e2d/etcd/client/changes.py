@@ -30,6 +30,8 @@ from typing import TYPE_CHECKING
 
 from attrs import define, field
 
+from e2d.archive.bbolt.reader import BboltError
+from e2d.archive.rows import read_varint
 from e2d.etcd.client.connection import Connection
 from e2d.etcd.client.errors import error_of
 from e2d.interfaces import EtcdRefused, EtcdUnavailable
@@ -67,9 +69,6 @@ Protobuf's wire type for length-delimited fields.
 
 The other fields of a watch response are varints.
 """
-
-_GOES_ON = 0x80
-"""The bit that is set in each byte of a varint but the last."""
 
 _revision = attrgetter("revision")
 
@@ -189,17 +188,11 @@ def _end_of_whole_fields(data: bytes) -> int:
     Any run of fields is a message: https://protobuf.dev/programming-guides/encoding
     """
     end = 0
-    with suppress(IndexError):  # the data ends within a number
+    with suppress(BboltError):  # the data ends within a number
         while True:
-            at = end + 1  # each tag has one byte
-            number = shift = 0
-            while (byte := data[at]) >= _GOES_ON:
-                number += (byte - _GOES_ON) << shift
-                shift += 7
-                at += 1
-            field_end = at + 1
+            number, field_end = read_varint(data, end + 1)  # each tag has one byte
             if data[end] & 7 == _LENGTH_DELIMITED:
-                field_end += number + (byte << shift)
+                field_end += number
             if field_end > len(data):
                 break
             end = field_end
@@ -212,20 +205,22 @@ def _changes_of(response: bytes, columns: Reply) -> tuple[list[Change], list[int
 
     See Note [Events as columns] in ``e2d/rpc/messages.py``.
     """
-    numbers = message_class("WatchNumbers").FromString(response).events.kv
-    if not columns.type and not numbers.lease:
-        pairs = zip(numbers.mod_revision, columns.kv, strict=True)
-        return [Change(revision, False, row) for revision, row in pairs], []
-    events = list(message_class("WatchResponse").FromString(response).events)
-    rows = zip(events, numbers.mod_revision, columns.kv, strict=True)
-    changes = [
-        _delete_of(event.kv) if event.type else Change(revision, False, row)
-        for event, revision, row in rows
-    ]
-    return changes, [event.kv.lease for event in events] if numbers.lease else []
-
-
-def _delete_of(row: Reply) -> Change:
-    revision = row.mod_revision
-    row.mod_revision = 0  # the database has only the key of a delete
-    return Change(revision, True, row.SerializeToString())
+    if not columns.type:
+        numbers = message_class("WatchNumbers").FromString(response).events.kv
+        if not numbers.lease:
+            pairs = zip(numbers.mod_revision, columns.kv, strict=True)
+            return [Change(revision, False, row) for revision, row in pairs], []
+    events = message_class("WatchResponse").FromString(response).events
+    changes = []
+    leases = []
+    for event, encoded in zip(events, columns.kv, strict=True):
+        row = event.kv
+        revision = row.mod_revision
+        if event.type:
+            row.mod_revision = 0  # the database has only the key of a delete
+            changes.append(Change(revision, True, row.SerializeToString()))
+            leases.append(0)
+        else:
+            changes.append(Change(revision, False, encoded))
+            leases.append(row.lease)
+    return changes, leases
