@@ -12,11 +12,14 @@ Note [Reads beside the watch]
 -----------------------------
 gRPC starts a thread for each future, and the writer of the change log makes several
 small reads a second. So they use the connection that its watches have opened, which
-needs no thread. After any failure there, the read is repeated through gRPC within the
-same time limit, so errors have one source. A name or a load balancer may lead the two
-connections to different members. So a reply counts only while gRPC is connected, and
-if it comes from the member that gRPC has last heard from. With TLS, the regular reading
-of the metrics opens that connection on all other nodes, too.
+needs no thread. With TLS, the regular reading of the metrics opens that connection on
+all other nodes, too. After any failure there, the read is repeated through gRPC within
+the same time limit, so errors have one source. Silence may mean a slow etcd or a
+connection that a NAT has dropped. So gRPC is soon asked too, and the first answer wins.
+
+A name or a load balancer may lead the two connections to different members. So a reply
+counts only while gRPC is connected, and if it comes from the member that gRPC has last
+heard from.
 
 Note [New channel after a failure]
 ----------------------------------
@@ -61,6 +64,7 @@ from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
 from e2d.etcd.client.errors import error_of
+from e2d.etcd.client.head_start import first_answer
 from e2d.etcd.client.session import ClusterSessions, Login, Session, first_accepted
 from e2d.etcd.client.streams import SnapshotStream
 from e2d.etcd.client.tls import ClientTLS
@@ -345,19 +349,26 @@ class Connection:
         seconds: float,
         metadata: Metadata,
     ) -> Reply:
+        by_grpc = partial(self._call_by_grpc, method, fields, seconds, metadata)
+        http2 = self.watch_channel() if _is_small_read(method, fields) else None
         try:
-            left = seconds
-            if (http2 := self.watch_channel()) and _is_small_read(method, fields):
-                deadline = self._reactor.seconds() + seconds
-                reply = await http2.call(method, fields, seconds, metadata)
-                if reply is not None and _sender(reply) == self._last_sender:
-                    return reply
-                http2.is_proven = False
-                left = max(0.0, deadline - self._reactor.seconds())
-            return await self._call_by_grpc(method, fields, left, metadata)
+            # Etcd logs each refusal, so one that is expected is not provoked twice.
+            if http2 is None or metadata in (_NO_VALID_TOKEN, _NO_USER):
+                return await by_grpc()
+            beside = self._call_by_http2(http2, method, fields, metadata)
+            return await first_answer(self._reactor, seconds, beside, by_grpc)
         except TimedOut:
             reason = f"no answer within {seconds:g} s"
             raise EtcdUnavailable(self.current_endpoint, reason) from None
+
+    async def _call_by_http2(
+        self, http2: Http2Channel, method: Method, fields: Fields, metadata: Metadata
+    ) -> Reply | None:
+        reply = await http2.call(method, fields, metadata)
+        if reply is not None and _sender(reply) != self._last_sender:
+            http2.is_proven = False
+            return None
+        return reply
 
     def watch_channel(self) -> Http2Channel | None:
         """The connection for Note [Reads beside the watch], if it can be used now."""
@@ -371,6 +382,8 @@ class Connection:
         self, method: Method, fields: Fields, seconds: float, metadata: Metadata
     ) -> Reply:
         channel = await self._open_channel()
+        if self._last_sender is not None and channel.has_lost_connection():
+            self._last_sender = None  # the next connection may lead to another member
 
         def settled(code: str | None, details: str, reply: Reply) -> None:
             self._reactor.callFromThread(
@@ -412,7 +425,7 @@ class Connection:
             self._channel = None
         if code is None or broken:
             self.tls_error = tls_error_in(details)
-        self._last_sender = _sender(reply)
+            self._last_sender = _sender(reply)
         if answer.called:
             return  # cancelled meanwhile
         if code is None:

@@ -232,10 +232,11 @@ class EtcdClient:
 
         See Note [Revision of users and roles] of `e2d.etcd.client.metrics`.
         """
-        with suppress(EtcdUnavailable, EtcdRefused, TimedOut):
+        with suppress(EtcdUnavailable, EtcdRefused):
             if http2 := self._connection.watch_channel():
                 gauge = Gauge((_AUTH_REVISION,))
-                gauge.feed(await http2.start_of_metrics(METRICS_TIMEOUT_SECONDS))
+                with suppress(UnreadableMetrics, TimedOut):  # try a new connection
+                    gauge.feed(await http2.start_of_metrics(METRICS_TIMEOUT_SECONDS))
                 if gauge.has_all():
                     return int(gauge.values[_AUTH_REVISION.decode()])
             revision = await self.gauge(_AUTH_REVISION)

@@ -30,7 +30,13 @@ from e2d.etcd.client.endpoints import endpoint_of, tls_options
 from e2d.etcd.client.errors import error_of
 from e2d.etcd.client.frames import FrameReader, InvalidFrame, frame
 from e2d.etcd.client.tls import ClientTLS
-from e2d.interfaces import EtcdError, EtcdUnavailable, IDaemonReactor
+from e2d.interfaces import (
+    EtcdDenied,
+    EtcdError,
+    EtcdRefused,
+    EtcdUnavailable,
+    IDaemonReactor,
+)
 from e2d.model import Address
 from e2d.rpc.messages import message_class
 from e2d.rpc.methods import Fields, Metadata, Method, Reply
@@ -95,6 +101,7 @@ class Http2Channel(Protocol):
         self._decoder = Decoder()
         self._headers = lru_cache(_CACHED_HEADERS)(frames.header_block)
         self._serves_metrics = tls is not None
+        self._has_long_metrics = False
         self._next_number = 1
         self._max_streams = frames.MAX_STREAM
         self._may_send_bytes = self._may_receive_bytes = frames.FIRST_WINDOW_BYTES
@@ -129,65 +136,72 @@ class Http2Channel(Protocol):
         return stream
 
     async def call(
-        self, method: Method, fields: Fields, seconds: float, metadata: Metadata
+        self, method: Method, fields: Fields, metadata: Metadata
     ) -> Reply | None:
-        """
-        Try a call with a small request and a small reply; return None if that fails.
-
-        :raises TimedOut: there was no answer within ``seconds``.
-        """
+        """Try a call with a small request and a small reply; None if that fails."""
         request = message_class(method.request)(**fields).SerializeToString()
         if self._is_crowded() or len(request) > _MAX_REQUEST_BYTES:
             return None
         with suppress(EtcdUnavailable, DecodeError):
             stream = self.open(method, metadata)
             stream.send(request, frames.END_STREAM)
-            await self._finish(stream, WINDOW_BYTES // 2, seconds)
+            await self._finish(stream, WINDOW_BYTES // 2)
             if (message := stream.only_message()) is not None:
                 return message_class(method.response).FromString(message)
+            error = stream.error()
+            # Denials tend to last, and etcd would log each of them twice.
+            if isinstance(error, EtcdRefused) and not isinstance(error, EtcdDenied):
+                return None
+        self.is_proven = False
         return None
 
     async def start_of_metrics(self, seconds: float) -> bytes:
+        """Like `metrics`, but get only their first bytes; none if that fails."""
+        stream = await self._get_metrics(_FIRST_BYTES, seconds)
+        return b"" if stream is None else stream.unread()
+
+    async def metrics(self, seconds: float) -> bytes | None:
         """
-        Try to get the first bytes of ``/metrics``; return none if that fails.
+        Try to get ``/metrics``; None if that fails, or if they exceed `WINDOW_BYTES`.
 
         With TLS, etcd serves gRPC and HTTP on one connection (``grpcHandlerFunc`` in
         its ``embed/serve.go``). That saves the handshake of a new one.
 
         :raises TimedOut: there was no answer within ``seconds``.
         """
-        if not self._serves_metrics or self._is_crowded():
-            return b""
-        with suppress(EtcdUnavailable):
-            stream = self._request("GET", "/metrics", (), frames.END_STREAM)
-            await self._finish(stream, _FIRST_BYTES, seconds)
-            is_found = stream.headers.get(b":status") == b"200"
-            self._serves_metrics = is_found and b"grpc-status" not in stream.headers
-            if self._serves_metrics:
-                return await stream.read(_FIRST_BYTES)
-        return b""
+        if self._has_long_metrics:
+            return None
+        if (stream := await self._get_metrics(WINDOW_BYTES, seconds)) is None:
+            return None
+        text = stream.unread()
+        self._has_long_metrics = len(text) >= WINDOW_BYTES
+        return text if stream.is_whole else None
 
-    async def metrics(self, seconds: float) -> bytes | None:
-        """Like `start_of_metrics`, but get all of them; None if that fails."""
+    async def _get_metrics(self, limit: int, seconds: float) -> Http2Stream | None:
+        """Receive up to ``limit`` bytes of the metrics; None if they are not served."""
         if not self._serves_metrics or self._is_crowded():
             return None
-        stream = self._request("GET", "/metrics", (), frames.END_STREAM)
-        self.allow(stream.number, WINDOW_BYTES - _FIRST_BYTES)
         try:
-            await self._finish(stream, WINDOW_BYTES, seconds)
+            stream = self._request("GET", "/metrics", (), frames.END_STREAM)
+            if limit > _FIRST_BYTES:
+                self.allow(stream.number, limit - _FIRST_BYTES)
+            await within(self._reactor, seconds, self._finish(stream, limit))
+        except EtcdUnavailable:
+            return None
         except TimedOut:
             if not self._streams:  # else their readers notice a dead connection
                 self.abort("etcd did not send its metrics")
             raise
-        self._serves_metrics = stream.headers.get(b":status") == b"200"
+        is_found = stream.headers.get(b":status") == b"200"
+        self._serves_metrics = is_found and b"grpc-status" not in stream.headers
         self.is_proven |= self._serves_metrics
-        return stream.whole_body() if self._serves_metrics else None
+        return stream if self._serves_metrics else None
 
-    async def _finish(self, stream: Http2Stream, limit: int, seconds: float) -> None:
+    async def _finish(self, stream: Http2Stream, limit: int) -> None:
         """Wait for the end of an answer or ``limit`` bytes, and close the stream."""
         try:
-            await within(self._reactor, seconds, stream.until_received(limit))
-        except (TimedOut, CancelledError):
+            await stream.until_received(limit)
+        except CancelledError:
             self.is_proven = False
             raise
         finally:
@@ -339,7 +353,7 @@ class Http2Stream:
     is_sending: bool = field(default=True, init=False)
     is_receiving: bool = field(default=True, init=False)
     headers: dict[bytes, bytes] = field(factory=dict, init=False)
-    _is_whole: bool = field(default=False, init=False)
+    is_whole: bool = field(default=False, init=False)
     _wanted_bytes: int = field(default=0, init=False)
     _waiter: Deferred[None] | None = field(default=None, init=False)
 
@@ -358,9 +372,9 @@ class Http2Stream:
         self.channel.is_proven = True
         return int(length)
 
-    def whole_body(self) -> bytes | None:
-        """The answer to a plain HTTP request; None unless all of it has arrived."""
-        return bytes(self._received) if self._is_whole else None
+    def unread(self) -> bytes:
+        """The bytes that have arrived, and that `read` has not taken."""
+        return bytes(self._received)
 
     def only_message(self) -> bytes | None:
         """The reply to a call; None unless the call has succeeded with exactly one."""
@@ -374,7 +388,7 @@ class Http2Stream:
         Read exactly ``size_bytes`` of a gRPC message: 1 to half of `WINDOW_BYTES`.
         """
         while len(self._received) < size_bytes:
-            if error := self._error():
+            if error := self.error():
                 raise error
             await self.channel.wait(self.until_received(size_bytes))
         piece = bytes(self._received[:size_bytes])
@@ -400,8 +414,8 @@ class Http2Stream:
             raise InvalidFrame("more data has arrived than was allowed")
         self._received += data
         self._renew_window(len(body) - len(data))
-        self._is_whole = bool(flags & frames.END_STREAM)
-        self.is_receiving = not self._is_whole
+        self.is_whole = bool(flags & frames.END_STREAM)
+        self.is_receiving = not self.is_whole
 
     def take_headers(self, flags: int, headers: dict[bytes, bytes]) -> None:
         """Keep the latest headers: the last ones have the gRPC status."""
@@ -421,7 +435,8 @@ class Http2Stream:
             self.channel.allow(self.number, self._read_bytes)
             self._read_bytes = 0
 
-    def _error(self) -> EtcdError | None:
+    def error(self) -> EtcdError | None:
+        """Why no more data can arrive; None if it can."""
         if self.is_receiving:
             return self.channel.error
         endpoint = str(self.channel.address)

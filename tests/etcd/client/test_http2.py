@@ -6,18 +6,26 @@ from typing import Any, cast
 
 from h2.config import H2Configuration
 from h2.connection import H2Connection
-from h2.events import PingAckReceived, RequestReceived
+from h2.events import PingAckReceived, RequestReceived, StreamReset
 from h2.settings import SettingCodes
 from hypothesis import given
 from hypothesis import strategies as st
 
-from twisted.internet.defer import Deferred, ensureDeferred
+from twisted.internet.defer import (
+    CancelledError,
+    Deferred,
+    ensureDeferred,
+    fail,
+    succeed,
+)
 from twisted.internet.testing import StringTransport
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.etcd.client import frames
+from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.client.head_start import HEAD_START_SECONDS
 from e2d.etcd.client.http2 import WINDOW_BYTES, Http2Channel, Http2Stream
-from e2d.interfaces import EtcdDenied, EtcdUnavailable
+from e2d.interfaces import EtcdDenied, EtcdRefused, EtcdUnavailable
 from e2d.model import Address
 from e2d.rpc import methods
 from e2d.rpc.messages import message_class
@@ -26,6 +34,7 @@ from simulation.network.reactor import MemoryDaemonReactor
 from tests.etcd.client.test_connection import AtOnce, SilentChannel, SilentConnection
 
 ADDRESS = Address("127.0.0.1", 2379)
+COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 OK = [(":status", "200")]
 
 
@@ -74,6 +83,25 @@ class MetricsTests(ServerCase):
         self.server.reset_stream(1)
         self.exchange()
         self.assertIsNone(self.successResultOf(self.reading))
+
+    def test_long(self) -> None:
+        """Metrics that do not fit are asked for only once; their start still is."""
+        while room := self.server.local_flow_control_window(1):
+            self.server.send_data(1, bytes(min(room, 16384)))
+        self.exchange()
+        self.assertIsNone(self.successResultOf(self.reading))
+        self.assertIsNone(self.successResultOf(self.channel.metrics(3)))
+        self.assertEqual(self.exchange(), [])
+        self.assertNoResult(ensureDeferred(self.channel.start_of_metrics(3)))
+
+    def test_only_grpc(self) -> None:
+        """An error of gRPC has the status 200, too."""
+        reading = ensureDeferred(self.channel.metrics(3))
+        self.exchange()
+        self.server.send_headers(3, [*OK, ("grpc-status", "3")], True)
+        self.exchange()
+        self.assertIsNone(self.successResultOf(reading))
+        self.assertIsNone(self.successResultOf(self.channel.metrics(3)))
 
     def test_silent(self) -> None:
         """The connection ends, so that the next reading makes a new one."""
@@ -172,16 +200,6 @@ class StreamTests(ServerCase):
         self.assertEqual(bool(self.channel.error), self.channel.transport.disconnected)
 
 
-class ConnectedChannel(SilentChannel):
-    """A fake of `GrpcChannel` that can lose its connection."""
-
-    is_lost = False
-
-    def has_lost_connection(self) -> bool:
-        """As the test says."""
-        return self.is_lost
-
-
 def status_from(member_id: int, version: str) -> methods.Reply:
     """A member's reply."""
     header = {"cluster_id": 1, "member_id": member_id}
@@ -200,7 +218,7 @@ class SmallReadTests(ServerCase):
         self.patch(Http2Channel, "connect", connect)
         self.reactor = MemoryDaemonReactor()
         self.connection = SilentConnection(self.reactor, cast("Any", AtOnce()), ADDRESS)
-        self.connection.channel = self.grpc = ConnectedChannel()
+        self.connection.channel = self.grpc = SilentChannel()
         self.assert_uses_grpc(self.ask())
         watch = self.successResultOf(self.connection.open_http2(methods.WATCH))
         self.answer(stream=1)
@@ -262,11 +280,81 @@ class SmallReadTests(ServerCase):
         self.assert_uses_grpc(self.ask())
 
     def test_silence(self) -> None:
-        """A silent connection fails only one read."""
+        """If etcd is silent on both connections, the read ends at its time limit."""
         call = self.ask()
-        self.reactor.advance(5)
+        self.reactor.pump([HEAD_START_SECONDS, 5 - HEAD_START_SECONDS])
         self.failureResultOf(call, EtcdUnavailable)
         self.assert_uses_grpc(self.ask())
+        self.assertEqual(self.reactor.getDelayedCalls(), [])
+
+    def test_dropped_connection(self) -> None:
+        """A connection that was silently dropped delays one read, and fails none."""
+        call = self.ask()
+        self.reactor.advance(HEAD_START_SECONDS)
+        self.assert_uses_grpc(call)
+        self.assert_uses_grpc(self.ask())
+
+    def test_slow_etcd(self) -> None:
+        """The first request has the whole time limit."""
+        call = self.ask()
+        self.reactor.pump([HEAD_START_SECONDS, 4.99 - HEAD_START_SECONDS])
+        self.answer()
+        self.assertEqual(self.successResultOf(call).version, "beside")
+        self.assertEqual(self.grpc.cancelled, 1)
+
+    def test_cancelled(self) -> None:
+        """Both requests end with their caller."""
+        call = self.ask()
+        self.reactor.advance(HEAD_START_SECONDS)
+        call.cancel()
+        self.failureResultOf(call, CancelledError)
+        self.assertEqual(self.grpc.cancelled, 1)
+        self.assertIsInstance(self.exchange()[-1], StreamReset)
+
+    def refuse(self, call: Deferred[Any]) -> None:
+        """Let gRPC refuse a call."""
+        self.grpc.calls.pop()[1]("OUT_OF_RANGE", COMPACTED, None)
+        self.failureResultOf(call, EtcdRefused)
+
+    def test_refusal(self) -> None:
+        """The read after a refusal needs no call of gRPC."""
+        call = self.ask()
+        self.exchange()
+        status = [("grpc-status", "11"), ("grpc-message", COMPACTED)]
+        self.server.send_headers(3, OK + status, True)
+        self.exchange()
+        self.refuse(call)
+        call = self.ask()
+        self.answer(stream=5)
+        self.assertEqual(self.successResultOf(call).version, "beside")
+
+    def test_refusal_on_a_new_connection(self) -> None:
+        """A refusal does not tell which member gRPC has reached."""
+        self.grpc.is_lost = True
+        self.refuse(self.ask())
+        self.grpc.is_lost = False
+        call = self.ask()
+        self.answer()
+        self.assert_uses_grpc(call)
+
+    def test_probe(self) -> None:
+        """The read that authentication would refuse is sent only through gRPC."""
+        call = ensureDeferred(self.connection.auth_enabled())
+        self.answer()
+        invalid = "etcdserver: invalid auth token"
+        self.grpc.calls.pop()[1]("UNAUTHENTICATED", invalid, None)
+        self.assertTrue(self.successResultOf(call))
+        self.assertEqual(self.server.highest_inbound_stream_id, 3)
+
+    def test_users_on_a_new_connection(self) -> None:
+        """After invalid metrics or silence, the revision of users is read anew."""
+        client = EtcdClient(self.reactor, cast("Any", AtOnce()), ADDRESS)
+        client._connection = self.connection
+        starts = [succeed(bytes(20_000)), fail(TimedOut())]
+        self.patch(self.channel, "start_of_metrics", lambda _seconds: starts.pop())
+        self.patch(client, "gauge", lambda _name: succeed(7))
+        revisions = [self.successResultOf(client.auth_revision()) for _ in range(2)]
+        self.assertEqual((revisions, starts), ([7, 7], []))
 
     def test_one_time_limit(self) -> None:
         """A read that is repeated gets no more time."""
