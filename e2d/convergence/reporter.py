@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from attrs import evolve, field, frozen
+from attrs import define, evolve, field, frozen
 
 from zope.interface import implementer
 
@@ -36,6 +36,25 @@ from e2d.status.warnings import StatusWarning, choices, coded
 from e2d.support.reporting import BaseReporter
 
 
+@define(eq=False, repr=False)
+class _TurnReport:
+    """Holds the report of a turn for one further use."""
+
+    _situation: Situation | None = None
+    _report: Report | None = None
+
+    def keep(self, situation: Situation | None, report: Report) -> None:
+        """Keep the report about a situation."""
+        self._situation = situation
+        self._report = report
+
+    def take(self, situation: Situation | None) -> Report | None:
+        """Remove the report, and return it if it is about this situation."""
+        report = self._report
+        self._report = None
+        return report if situation is self._situation else None
+
+
 @implementer(IDaemonView)
 @frozen(eq=False, repr=False, kw_only=True)
 class Reporter(BaseReporter):
@@ -53,7 +72,7 @@ class Reporter(BaseReporter):
     _binary: Callable[[], str] = lambda: "etcd"
     _ring: IGossipRing | None = None
     _summary: SteadySummary = field(factory=SteadySummary, init=False)
-    _turn_reports: dict[Situation | None, Report] = field(factory=dict, init=False)
+    _turn_report: _TurnReport = field(factory=_TurnReport, init=False)
 
     def report(self) -> Report:
         """Build this node's current status report; see `IDaemonView.report`."""
@@ -62,13 +81,13 @@ class Reporter(BaseReporter):
 
     def turn_report(self) -> Report:
         """Build the report for a turn's events, and keep it for the turn's summary."""
-        self._turn_reports.clear()
-        report = self._turn_reports[self._loop.last_situation()] = self.report()
+        report = self.report()
+        self._turn_report.keep(self._loop.last_situation(), report)
         return report
 
     def summary(self) -> NodeSummary:
         """The summary of this node's status that the other nodes display."""
-        report = self._turn_reports.pop(self._loop.last_situation(), None)
+        report = self._turn_report.take(self._loop.last_situation())
         if report is None or self._loop.health.problem(self._clock.seconds()):
             report = self.report()
         decisions = self.decisions()
