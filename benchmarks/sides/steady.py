@@ -133,7 +133,7 @@ class Scene:
         names = [node.keys["overrideName"] for node in self.nodes]
         percents = dict(zip(names, self._percents, strict=True))
         del percents[self._writer]
-        return mean(percents.values())
+        return float(mean(percents.values()))
 
     def megabytes(self) -> float:
         """Resident, at the end."""
