@@ -40,7 +40,7 @@ class AgentDuties(SnapshotDuties):
 
     def log_folder(self) -> ClusterFolder | None:
         """
-        The folder to which this agent writes the change log; None unless it does.
+        The change log's folder; None unless this agent writes the log.
 
         While etcd is unreachable the result stays as it was. The writer must not forget
         how far it has got, since the store may be unreachable too.

@@ -77,7 +77,10 @@ class Catalogue:
 
     @property
     def seen(self) -> set[ClusterFolder]:
-        """The cluster folders that hold any object other than a complete backup."""
+        """
+        The cluster folders that hold anything other than complete snapshots, such as an
+        unfinished upload or a change log.
+        """
         named = {name.folder for name in (*self.unfinished, *self.missing)}
         named |= {part.name.folder for part in self.log}
         places = (ClusterFolder.parse(name.rpartition("/")[0]) for name in self.unknown)

@@ -1,6 +1,6 @@
 """
 Maps a time to a revision, although the clocks that dated backups may have been wrong.
-The times come from marks: see `e2d.archive.change_log`.
+The times come from snapshots and from the change log.
 
 A *mark* is a revision with the time at which it was read: see `Mark`.
 

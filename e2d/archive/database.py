@@ -72,7 +72,7 @@ class SnapshotChecksum:
         return self._last_bytes == self._database_hash.digest()
 
     def full_hash(self) -> hashlib._Hash:
-        """The SHA-256 of all of the snapshot's bytes so far, including the last 32."""
+        """The SHA-256 of the snapshot so far, including etcd's 32-byte checksum."""
         whole = self._database_hash.copy()
         whole.update(self._last_bytes)
         return whole

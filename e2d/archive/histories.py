@@ -435,7 +435,7 @@ class Histories:
     def at(self, wanted: int | datetime, generation: int | None = None) -> Point:
         """
         Find the backed-up state at a revision or time. Its etcd users and roles come
-        from a snapshot, so they may be older.
+        from a snapshot, so they may be older than its keys.
         """
         if isinstance(wanted, datetime):
             point = self._with_later_backups(self._at_time(wanted, generation))
@@ -556,7 +556,7 @@ class Histories:
         return [self.of(folder) for folder in sorted(later, reverse=True)[:MAX_WATCHED]]
 
     def _last_restore(self, folder: ClusterFolder) -> RestoreProposal | None:
-        """The claim of the latest restore from a backup after ``folder``, if any."""
+        """The proposal of the latest restore from a backup after ``folder``, if any."""
         for restore in self._restores_after(folder):
             if isinstance(restore.source, SnapshotSource):
                 return restore

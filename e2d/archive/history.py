@@ -246,8 +246,8 @@ class History:
 
     def _best_beside(self, base: SnapshotName) -> Point:
         """
-        The latest state that can be restored from ``base``, or from a snapshot taken
-        concurrently if that has a higher revision.
+        The latest state that can be restored from ``base`` and the change log, or from
+        a snapshot taken concurrently if that has a higher revision.
         """
         point = self._continued(base, self._end_of_log())
         for name in self._snapshots_after(self.manifest(base).previous):

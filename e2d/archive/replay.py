@@ -95,7 +95,10 @@ class _Fingerprints:
 
     @property
     def compacted(self) -> bytes | None:
-        """The hash of the last put that survives a compaction here, if any."""
+        """
+        The hash of this revision's last put among those that survive a compaction at
+        this revision, if any.
+        """
         return next(reversed(self._kept.values()), None)
 
 

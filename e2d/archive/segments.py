@@ -72,7 +72,7 @@ MAX_SEGMENT_BYTES = 1 << 36
 """
 The maximum size of a segment, which is as much as AES-GCM can encrypt.
 
-A revision is never split across segments, and may delete all keys.
+It is so high because a revision is never split, and may delete all keys.
 """
 
 MAX_RECORD_BYTES = 256 * 1024 * 1024

@@ -30,7 +30,10 @@ It is more than a node has keys. With RSA-4096 they take 12 kB.
 def sign_replacement(
     replaced: Iterable[ClusterID], keys: Sequence[Key]
 ) -> list[dict[str, str]]:
-    """Sign the replaced clusters' IDs with each key that can sign; return JSON."""
+    """
+    Authorize a restore to replace clusters, by signing their IDs with each key that can
+    sign. Return the signatures as JSON objects.
+    """
     message = _message(replaced)
     return [
         {"key": key.name, "signature": b64encode(signature).decode("ascii")}

@@ -139,7 +139,10 @@ class Code(Enum):
     """The data directory of a former member is still empty after ten minutes."""
 
     MUST_LISTEN_FIRST = "E2D-H06"
-    """Discovery lacks the configuration key that says which nodes to look for."""
+    """
+    No cluster is created, because discovery lacks the configuration key that says which
+    nodes to look for.
+    """
 
     STORE_UNCLEAR = "E2D-H07"
     """e2d cannot determine whether the snapshot store is empty."""
@@ -209,7 +212,9 @@ class Code(Enum):
     """A backup agent's address leads to more than one member."""
 
     STORE_EMPTIED = "E2D-H29"
-    """The store is empty, but its old versions or ``snapshot.copy`` have backups."""
+    """
+    The store is empty, but its old object versions or ``snapshot.copy`` have backups.
+    """
 
     APART = "E2D-H21"
     """Enough members have data, but they have reached no quorum for ten minutes."""

@@ -149,7 +149,10 @@ class ReportSync:
             sender.handle_acknowledgement(version)
 
     def is_outdated(self, version: ReportVersion | None) -> bool:
-        """Whether a peer with this version (None: no report) lacks the newest one."""
+        """
+        Whether a peer that has ``version`` of this node's report (None: no report)
+        lacks the newest one.
+        """
         newest = self.newest
         return newest is not None and (version is None or version < version_of(newest))
 

@@ -33,7 +33,7 @@ class StoreState(Enum):
     """Whether the snapshot store has anything to restore."""
 
     EMPTY = "empty"
-    """The snapshot store was listed in full, and has nothing but bootstrap claims."""
+    """A full listing of the store found nothing, except perhaps bootstrap claims."""
     HOLDS = "holds"
     """The snapshot store has objects, whether e2d understands them or not."""
     UNCLEAR = "unclear"

@@ -302,7 +302,8 @@ class KeyHistory:
 
     def entries(self, after: int) -> Iterator[HistoryEntry]:
         """
-        Yield the history after a revision, oldest first, merging loops of deletes.
+        Yield the history after a revision, oldest first. Revisions that look like one
+        client's loop of deletes become one entry.
         """
         run = None
         last = None

@@ -38,7 +38,7 @@ from e2d.model.summary import LossCost
 from e2d.model.warning_codes import WarningCode
 
 RARE_INTERVAL = 3600.0
-"""Seconds between two snapshots while the change log works."""
+"""Seconds between two snapshots while the change log allows them to be rare."""
 
 STUCK_SECONDS = 600.0
 """

@@ -90,7 +90,7 @@ def _candidates(situation: Situation) -> list[InitialMember]:
 
 
 def _same_candidates(situation: Situation) -> Condition:
-    """The condition that times how long the bootstrap candidates are unchanged."""
+    """The timed condition that the bootstrap candidates are unchanged."""
     return SameCandidates(tuple(member.node_id for member in _candidates(situation)))
 
 
@@ -150,7 +150,10 @@ def abandon_withdrawn(situation: Situation) -> AbandonBootstrap | None:
 
 
 def withdrawn_bootstrap(situation: Situation) -> BootstrapProposal | None:
-    """The proposal that this node started, if its proposer or a majority withdrew."""
+    """
+    The proposal for which this node has started etcd, if its proposer or a majority has
+    since withdrawn.
+    """
     observation = situation.observation
     record = observation.bootstrap_record
     if record is None or not record.started or observation.node_id is None:
@@ -199,7 +202,9 @@ def _next_record(
 
 
 def _step_towards(after: BootstrapRecord, situation: Situation) -> Step:
-    """The step that stores the next bootstrap record, or starts etcd if it says so."""
+    """
+    Store ``after`` as the bootstrap record, or start etcd if it has come that far.
+    """
     observation = situation.observation
     policy = situation.policy
     record = observation.bootstrap_record

@@ -54,7 +54,8 @@ def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
 
 def store_emptied(store: StoreAnswer, consequence: str) -> Halt | None:
     """
-    Halt if the store is empty, but its old versions or ``snapshot.copy`` have backups.
+    Halt if the store is empty, but its old object versions or ``snapshot.copy`` have
+    backups.
 
     :param consequence: what e2d therefore does not do, for the message.
     """

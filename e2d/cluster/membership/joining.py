@@ -261,7 +261,10 @@ def acceptable_offer(
 
 
 def spare_learners(membership: Membership) -> int:
-    """How many spares to keep: ``membership.spares``, up to any member's limit."""
+    """
+    How many spares to keep: ``membership.spares``, or fewer if a member's limit on
+    learners is lower.
+    """
     return min(membership.policy.spares, *_max_learners_by_node(membership).values())
 
 

@@ -109,7 +109,10 @@ def next_removal(membership: Membership) -> Step | None:
 
 
 def removal_ahead(view: MemberView, membership: Membership) -> float | str | None:
-    """The seconds until a failed member is removed, or what prevents that, if known."""
+    """
+    The seconds until a failed member is removed automatically, or what prevents that;
+    None if no such removal is in sight.
+    """
     case = _strongest_reason(view, membership)
     if case is None or case.reason in _REQUESTED_REASONS:
         return None
@@ -123,7 +126,10 @@ def _is_started_voter(case: _Removal) -> bool:
 
 
 def _strongest_reason(view: MemberView, membership: Membership) -> _Removal | None:
-    """The first reason to remove a member that is due, or else the first of all."""
+    """
+    Of the reasons to remove a member, the first that is due, or else the first
+    that holds now.
+    """
     reasons = [_gone, _replaced, _dead, _unfit, _idle, _stuck, _orphan]
     if not membership.observation.only_full:  # these two need the lock
         reasons = [_asked, *reasons, _surplus]

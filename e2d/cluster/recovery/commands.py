@@ -105,7 +105,9 @@ class RecoveryPreview:
 
     @property
     def refusal(self) -> str | None:
-        """Why the command is refused; None if it names every unreachable voter gone."""
+        """
+        Why the command is refused; None if ``--gone`` names all unreachable voters.
+        """
         if not self.unnamed:
             return None
         return Advice(

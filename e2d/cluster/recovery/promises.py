@@ -32,10 +32,10 @@ On a disk that is missing or unreadable, a promise would not be with the data.
 
 _MAX_WITHDRAWN = 16
 """
-The number of withdrawn restore proposals that a node remembers and reports.
+The maximum number of withdrawn restore proposals that a node remembers and reports.
 
-A peer that has missed more keeps its promise until a later restore replaces the
-cluster.
+A peer that has missed more withdrawals than this keeps its promise until a later
+restore replaces the cluster.
 """
 
 

@@ -114,7 +114,7 @@ class RecoveryView:
 
     @cached_property
     def is_idle(self) -> bool:
-        """Whether there is no sign of any past or possible recovery."""
+        """Whether there is no sign of a past, running or possible recovery."""
         observation = self._observation
         return not (
             self.record != _EMPTY_STATE.record

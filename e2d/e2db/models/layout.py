@@ -29,7 +29,7 @@ _DECODING_ERRORS = (*CONVERSION_ERRORS, RecursionError)
 
 
 class TableKeys:
-    """The etcd keys and prefixes of a table that migrations do not change."""
+    """A table's etcd keys and prefixes, which stay the same through migrations."""
 
     def __init__(self, namespace: bytes, name: str) -> None:
         self.name = name

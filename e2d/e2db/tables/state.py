@@ -85,7 +85,10 @@ class TableState:
         return RowFormat(self.keys.name, schema, self.encryption_keys)
 
     def new_schema(self) -> Schema:
-        """Make a schema for this table with a new random generation."""
+        """
+        Make a schema for this table with a new random ``generation``: the ID in its
+        rows' keys, not the cluster's generation.
+        """
         generation = self.client.random.randbytes(6).hex()
         return Schema.of(self.model, self.version, generation, self.encryption_keys)
 

@@ -135,7 +135,10 @@ class _Watch:
     _is_fragment: bool = field(default=False, init=False)
 
     async def wait_for_answer(self) -> None:
-        """Wait until the watch's first response begins, then cancel the watch."""
+        """
+        Wait until the watch's first response begins, then cancel the watch so that etcd
+        sends no further changes.
+        """
         self._bytes_left = await self.stream.next_message()
         self.stream.send(_request(cancel_request={"watch_id": 0}))
 

@@ -181,7 +181,7 @@ class Session:
 
     def forget(self) -> None:
         """
-        Discard the token, which could hang a call; see
+        Discard the login token, with which a call can hang on a restored cluster; see
         Note [Tokens of another cluster].
         """
         self.token = None

@@ -38,7 +38,7 @@ A check contacts neither etcd nor the store.
 """
 
 RETRY_SECONDS = 5.0
-"""Seconds before a failed heartbeat is retried, unless the interval is shorter."""
+"""Seconds before a failed heartbeat is retried, but at most one heartbeat interval."""
 
 STALL_SECONDS = 10.0
 """Seconds after which a write counts as failed, so that another node takes over."""

@@ -49,7 +49,8 @@ have noticed the loss.
 
 HALT_OVER_SECONDS = 60.0
 """
-Seconds to wait before a halt is reported as ended, unless all is well again.
+Seconds to wait before a halt is reported as ended. There is no delay if all is well
+again.
 
 A halt can seem to be over while e2d makes another attempt, which takes a while to fail.
 """

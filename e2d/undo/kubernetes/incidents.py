@@ -302,7 +302,7 @@ def _is_long_run(run: Sequence[Cascade]) -> bool:
 
 
 def _without_derived(deletions: Sequence[Deletion]) -> Iterator[Deletion]:
-    """Leave out the APIServices of deleted CRDs, as a restore does."""
+    """Leave out the APIServices in a deleted CRD's API group, as an undo does."""
     names = (deletion.name for deletion in deletions)
     groups = {_api_group(name) for name in names if name.resource == DEFINITIONS}
     for deletion in deletions:

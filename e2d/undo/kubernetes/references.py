@@ -195,7 +195,8 @@ class References:
 
     def _left_behind(self) -> Iterator[Broken]:
         """
-        Yield the deleted dependents of restored objects that no controller recreates.
+        Yield the deleted objects that refer to a restored object, but are neither
+        restored themselves nor recreated by a controller.
         """
         objects = self._objects
         for key, envelope in objects.then.items():

@@ -203,7 +203,7 @@ class ChangeLogService(Service):
         self._repeaters["record"].follow(loop)
 
     async def upload_rest(self) -> bool:
-        """Upload the segments left after a stop; return whether fewer wait now."""
+        """Upload the segments left after a stop; return whether the queue shrank."""
         before = len(self._waiting or ())
         with suppress(*FAILURES):
             while self._waiting and not self.running and not await self._upload():

@@ -143,7 +143,10 @@ class Spool:
             raise
 
     def must_give_way(self) -> bool:
-        """Whether the spool must be deleted, since less than etcd's reserve is free."""
+        """
+        Whether the spool must be deleted, since the disk has less free space than is
+        reserved for etcd.
+        """
         return spare_bytes(self._volume()) < 0
 
     def read(self, segments: Sequence[Spooled]) -> Iterator[bytes]:
@@ -172,7 +175,8 @@ class Spool:
 
     def _volume(self) -> str:
         """
-        The spool's directory, which may be a mount point; its parent if it is missing.
+        An existing directory on the spool's file system: its own, which may be a mount
+        point, or else its parent.
         """
         exists = os.path.isdir(self.directory)
         return self.directory if exists else os.path.dirname(self.directory)

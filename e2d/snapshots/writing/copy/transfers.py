@@ -60,7 +60,10 @@ def snapshot_check(manifest: Manifest) -> Check:
 
 
 def log_check(store: ISnapshotStore, name: LogName, after: int = 0) -> Check:
-    """Return a filter that checks a log object, and yields segments after ``after``."""
+    """
+    Return a filter that checks a log object, and passes on the segments that end after
+    revision ``after``.
+    """
 
     def check(pieces: Iterator[bytes]) -> Iterator[bytes]:
         for segment in LogReader(store, SnapshotKeys()).segments(name, pieces):
