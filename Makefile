@@ -23,45 +23,34 @@ pip := PIP_CONSTRAINT=$(constraints) PIP_BUILD_CONSTRAINT=$(constraints) \
 	$(bin)/python -m pip install -q --disable-pip-version-check
 
 modules_in = $(subst /,.,$(basename $(sort $(wildcard $(1:%=tests/%/test_*.py)))))
+folders_in = $(sort $(patsubst $1/%/__init__.py,%,$(wildcard $1/*/__init__.py)))
 simulations := $(call modules_in,simulation)
 # Everything else under tests/ but those that start real processes.
-units := $(patsubst tests/%/__init__.py,tests.%,$(filter-out \
-	$(patsubst %,tests/%/__init__.py,debian harness integration simulation system),\
-	$(wildcard tests/*/__init__.py))) \
+units := $(addprefix tests.,$(filter-out debian harness integration simulation system,\
+	$(call folders_in,tests))) \
 	$(patsubst tests/%.py,tests.%,$(wildcard tests/test_*.py))
 # The tests with real processes that `make test` runs. Their classes set `smoke`.
-smoke := tests.system.test_smoke $(addprefix tests.integration.daemon.test_,smoke readme)
-real := $(call modules_in,system integration/*)
+smoke := tests.system.clusters.test_smoke \
+	$(addprefix tests.integration.daemon.test_,smoke readme)
+real := $(call modules_in,system/* integration/*)
 # A short package comes first, for an early result. Names in one pair of quotes share a
 # process, because most packages take as long to import as to run.
 first := tests.model $(smoke) tests.simulation tests.snapshots
-rest := $(sort $(filter-out $(first),$(units)))
-quick := $(first) "$(wordlist 1,8,$(rest))" "$(wordlist 9,$(words $(rest)),$(rest))"
-# The modules of unit tests that `make test` shortens: see tests/options.py.
-shortened = $(sort $(subst /,.,$(basename $(shell grep -rlE --include='test_*.py' \
-	--exclude-dir=integration --exclude-dir=simulation \
-	'^from (hypothesis|tests.options .*(examples|thorough))' tests))))
+second := $(addprefix tests.,advice agent api archive cli cluster config convergence)
+quick := $(first) "$(second)" "$(sort $(filter-out $(first) $(second),$(units)))"
+shortened = $(shell $(PYTHON) -I tests/shortened.py)
 benchmarks := $(wildcard benchmarks/*.py)
 
-# The parts of test-long, and what each runs. A new module with real processes is in
-# `clusters`, unless its name fits another part.
+# Each folder of tests/system is a part of test-long. A part runs the folders of its name
+# in tests/system and tests/integration, and what `also_NAME` adds.
 computing := simulations recoveries endurance e2db
-parts := $(computing) maintenance snapshots restores agent large clusters package
-system = $(filter $(1:%=tests.system.test_%),$(real))
-long_recoveries := $(addprefix tests.simulation.test_,recoveries maintenance)
-long_simulations := $(filter-out $(long_recoveries),$(simulations))
-long_endurance := $(call system,soak) $(units)
-long_e2db := $(call modules_in,integration/e2db)
-long_maintenance := $(call system,maintenance_% no_space defrag rolling_restart upgrades \
-	ca_rotation %certificates tls_migration)
-long_snapshots := $(call system,change_log% log_% loss_window orderly_stop replay old_release \
-	snapshots drill kubernetes azure) $(call modules_in,integration/snapshots)
-long_restores := $(call system,restore_% total_loss survivors old_machines old_nodes \
-	lying_store escrow_key disaster_pages interrupts gone)
-long_agent := $(call system,agent% kubernetes_scenes kubelet)
-long_large := $(call system,large)
-long_package := tests.debian $(call modules_in,integration/packaging)
-long_clusters := $(filter-out $(foreach part,$(parts),$(long_$(part))),$(real))
+parts := $(computing) $(filter-out $(computing),$(call folders_in,tests/system)) package
+also_recoveries := tests.simulation.test_recoveries tests.simulation.test_maintenance
+also_simulations := $(filter-out $(also_recoveries),$(simulations))
+also_endurance := $(units)
+also_package := tests.debian $(call modules_in,integration/packaging)
+also_clusters := $(call modules_in,$(addprefix integration/,\
+	$(filter-out $(parts) packaging,$(call folders_in,tests/integration))))
 
 .PHONY: help run test test-integration test-long fuzz check bench docs deb venv clean
 .PHONY: test-seeds test-release coverage dist package partial-bundle azurite
@@ -99,8 +88,8 @@ test-integration: $(VENV)/.installed-test  ## tests with real etcds, peers and c
 
 # The tests of the package share a process, which builds it once. The untidy machines
 # would take most of its time limit.
-release = $(shell grep '^tests' tests/release.txt)
-packaged = $(filter-out %.test_untidy,$(filter tests.debian.%,$(release)))
+release = $(filter tests.%,$(shell cut -d' ' -f1 tests/release.txt))
+packaged = $(filter-out tests.debian.test_untidy,$(filter tests.debian.%,$(release)))
 test-release: $(VENV)/.installed-test long-programs  ## what a release must pass (as root)
 	@$(with_etcd) E2D_LONG=1 E2D_SOAK_MINUTES=12 LARGE_GB=0.5 $(run_tests) \
 		--resume build/tests/release.json \
@@ -123,7 +112,7 @@ test-long-large: minutes = 240
 $(parts:%=test-long-%): test-long-%: $(VENV)/.installed-test long-programs
 	@echo "== $@"
 	@$(with_etcd) E2D_LONG=1 $(run_tests) --whole --limit $(minutes) \
-		$(long_$*)
+		$(call modules_in,system/$* integration/$*) $(also_$*)
 
 fuzz: $(VENV)/.installed-test  ## look for what decoding cannot bear (RUNS=3000000)
 	@scripts/fuzz $(VENV) $(RUNS)

@@ -39,9 +39,9 @@ from start import PORTS, PUT, argument, configuration, scratch
 
 sys.path.append(str(Path(__file__).parent.parent))
 
-from tests.harness.agents import Agent
-from tests.harness.etcds import EtcdLine, Etcds
-from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
+from tests.harness.etcd.etcds import EtcdLine, Etcds
+from tests.harness.nodes.agents import Agent
+from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import get, until
 
 SECONDS = 40.0

@@ -22,10 +22,10 @@ from start import argument
 
 sys.path.append(str(Path(__file__).parent.parent))
 
-from tests.harness.applications import Site, now
-from tests.harness.clusters import RESEATING
-from tests.harness.lines import newest
-from tests.harness.patroni import patroni_missing
+from tests.harness.clients.applications import Site, now
+from tests.harness.clients.patroni import patroni_missing
+from tests.harness.etcd.lines import newest
+from tests.harness.nodes.clusters import RESEATING
 from tests.harness.watching import until
 
 ROUNDS = 3

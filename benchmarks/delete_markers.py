@@ -39,9 +39,9 @@ from e2d.tap.threads import SnapshotThreads
 sys.path.append(str(Path(__file__).parent.parent))
 
 from tests.config.loading import loaded
-from tests.harness.radosgw import PROGRAMS, shared_radosgw
-from tests.harness.s3_server import CREDENTIALS, S3Server
-from tests.harness.slow_link import SlowLink, slow_link
+from tests.harness.stores.radosgw import PROGRAMS, shared_radosgw
+from tests.harness.stores.s3_server import CREDENTIALS, S3Server
+from tests.harness.stores.slow_link import SlowLink, slow_link
 from tests.snapshots.saved import INTERVAL, NOON, Saving
 
 AIM = 2.0

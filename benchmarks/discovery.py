@@ -47,7 +47,7 @@ def serve(pipe: Connection) -> None:
     """Send an instance's environment, then on each message the count of new calls."""
     sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
     # Imported here, so that the process that is measured is without moto.
-    from tests.harness.aws import REGION, Answer, Asked, Cloud  # noqa: PLC0415
+    from tests.harness.clouds.aws import REGION, Answer, Asked, Cloud  # noqa: PLC0415
 
     answers: dict[frozenset[tuple[str, str]], Answer] = {}
 

@@ -168,8 +168,8 @@ class ByHand:
 def running_etcd() -> Iterator[Address]:
     """One member of the newest line, which syncs its log to the disk."""
     sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-    from tests.harness.etcds import Etcds  # noqa: PLC0415 - after the path is set
-    from tests.harness.lines import newest  # noqa: PLC0415 - likewise
+    from tests.harness.etcd.etcds import Etcds  # noqa: PLC0415 - after the path is set
+    from tests.harness.etcd.lines import newest  # noqa: PLC0415 - likewise
 
     etcds = Etcds(newest())
     peer = etcds.new_peer_url()

@@ -2,8 +2,9 @@
 How long writes fail while the instances of ``deploy/aws`` are replaced or lost.
 
 OpenTofu applies the module to moto, and containers boot from its user data; see
-``tests/harness/fleet``. One client writes 50 times a second through the balancer, and
-gives each write two seconds. An outage is the time between two acknowledged writes.
+``tests/harness/clouds/fleet``. One client writes 50 times a second through the
+balancer, and gives each write two seconds. An outage is the time between two
+acknowledged writes.
 
 Where the cluster has to be restored, the outage's end is measured from the power-on of
 the first new machine, and from the first start of e2d's service on one. The aim is held
@@ -25,8 +26,8 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).parent.parent))
 
-from tests.harness.fleet.deployment import Fleet, fleet_missing
-from tests.harness.fleet.events import EVENTS, Outcome, play
+from tests.harness.clouds.fleet.deployment import Fleet, fleet_missing
+from tests.harness.clouds.fleet.events import EVENTS, Outcome, play
 
 AIM_SECONDS = {
     "refresh": 3.0,

@@ -49,7 +49,7 @@ from sides import restoring, steady
 from sides.nodes import NEW, OLD, SIDES, etcd_line, program, surviving
 from start import scratch
 
-from tests.harness.s3_server import CREDENTIALS, s3_missing
+from tests.harness.stores.s3_server import CREDENTIALS, s3_missing
 
 GOALS = {
     "quiet": (0.5, "% of a core"),

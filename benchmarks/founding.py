@@ -31,7 +31,7 @@ from start import scratch
 
 sys.path.append(str(Path(__file__).parent.parent))
 
-from tests.harness.machines import Machine, Network, translation_missing
+from tests.harness.machines.network import Machine, Network, translation_missing
 
 ROUNDS = 10
 AIM_SECONDS = 5.0

@@ -69,8 +69,8 @@ from e2d.snapshots.reading.encryption_keys import load_keys
 sys.path.append(str(Path(__file__).parent.parent))
 
 from tests.harness.ports import free_ports
-from tests.harness.s3_server import CREDENTIALS, S3Server, s3_missing, shared_s3
-from tests.harness.slow_link import SlowLink, slow_link
+from tests.harness.stores.s3_server import CREDENTIALS, S3Server, s3_missing, shared_s3
+from tests.harness.stores.slow_link import SlowLink, slow_link
 
 AIMS = {
     "unmerged": {"fetch": 1.5, "history": 1.5, "copy": 1.2},

@@ -1,4 +1,4 @@
-// An application for tests/harness/applications.py, which describes what it prints.
+// An application for tests/harness/clients/applications.py, which describes what it prints.
 //
 // Two candidates campaign, the elected one writes numbers, and a watch reports them. It
 // has one client for its whole life, set up as docs/guide/production/connecting-clients.rst says.

@@ -183,7 +183,7 @@ def bare(ports: Mapping[str, int], _seed: int) -> Command:
         json.dumps({"name": name, "port": port, **settings})
         for name, port in ports.items()
     ]
-    return _python("tests.harness.ourpeer_run", arguments)
+    return _python("tests.harness.gossip.ourpeer_run", arguments)
 
 
 def members(directory: Path, label: str) -> Callable[..., Command]:

@@ -2,9 +2,9 @@
 Members of a ring as e2d has them: everything of the daemon that is about gossip.
 
 Each argument is one, as JSON with ``name``, ``port``, ``directory``, ``seeds``, and
-``label``, empty for none. They speak of themselves as nodes whose etcd serves.
-Events and commands are JSON lines, as those of ``tests/harness/ourpeer_run.py``; of
-the events there are ``ready`` and ``join``, of the commands there is ``update``.
+``label``, empty for none. They speak of themselves as nodes whose etcd serves. Events
+and commands are JSON lines, as those of ``tests/harness/gossip/ourpeer_run.py``; of the
+events there are ``ready`` and ``join``, of the commands there is ``update``.
 """
 
 from __future__ import annotations

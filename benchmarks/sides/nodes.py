@@ -23,12 +23,12 @@ from recovery import E2D
 from start import PUT
 
 from e2d.cli.init import files, settings
-from tests.harness.agents import Agent
-from tests.harness.daemon import Daemon
-from tests.harness.etcds import EtcdLine, Etcds
+from tests.harness.etcd.etcds import EtcdLine, Etcds
+from tests.harness.nodes.agents import Agent
+from tests.harness.nodes.daemon import Daemon
+from tests.harness.nodes.releases import RELEASE_1_2, old_source
 from tests.harness.ports import free_ports
-from tests.harness.releases import RELEASE_1_2, old_source
-from tests.harness.s3_server import CREDENTIALS, S3Server, shared_s3
+from tests.harness.stores.s3_server import CREDENTIALS, S3Server, shared_s3
 from tests.harness.watching import until
 
 OLD, NEW = SIDES = ("1.2.0", "this e2d")

@@ -33,9 +33,9 @@ from sides.nodes import (
     start,
     surviving,
 )
-from tests.harness.daemon import Daemon
-from tests.harness.s3_server import shared_s3
-from tests.harness.slow_link import slow_link
+from tests.harness.nodes.daemon import Daemon
+from tests.harness.stores.s3_server import shared_s3
+from tests.harness.stores.slow_link import slow_link
 from tests.harness.watching import until
 
 COUNT = json.dumps({"key": "L3I=", "range_end": "eA==", "count_only": True})

@@ -27,9 +27,9 @@ from sides.nodes import (
     start,
     surviving,
 )
-from tests.harness.daemon import Daemon
-from tests.harness.s3_proxy import FaultyProxy
-from tests.harness.s3_server import shared_s3
+from tests.harness.nodes.daemon import Daemon
+from tests.harness.stores.s3_proxy import FaultyProxy
+from tests.harness.stores.s3_server import shared_s3
 
 EARLY_DRILL = {"drill": {"delay": "5s"}}
 

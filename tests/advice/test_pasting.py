@@ -34,7 +34,13 @@ from e2d.etcd.process.log_lines import parse_line
 from e2d.model import RecoveryState
 from e2d.model.summary import NodeSummary, NodeWarning
 from tests.cluster.restores import HEALTHY, POLICY, SOURCE, typed
-from tests.harness.pasting import ODD_NAMES, ODD_PATH, arguments, parameters, subcommand
+from tests.harness.manual.pasting import (
+    ODD_NAMES,
+    ODD_PATH,
+    arguments,
+    parameters,
+    subcommand,
+)
 
 
 def last_command(text):

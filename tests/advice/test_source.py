@@ -14,7 +14,7 @@ import e2d
 from e2d.advice import Advice, Command, commands_of
 from e2d.advice.target import Target
 from e2d.cli.program import COMMANDS, program
-from tests.harness.pasting import ODD_PATH, parsed, subcommand
+from tests.harness.manual.pasting import ODD_PATH, parsed, subcommand
 from tests.options import thorough
 
 

@@ -12,7 +12,7 @@ from click.testing import CliRunner, Result
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.program import program
-from tests.harness.other_user import NOBODY
+from tests.harness.machines.other_user import NOBODY
 
 
 class WaitTests(SynchronousTestCase):

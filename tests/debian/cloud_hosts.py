@@ -10,8 +10,8 @@ from pathlib import Path
 
 from simulation.certificates import TestAuthority
 from tests.debian.hosts import DebianTestCase, Host
-from tests.harness.discovery_sources import now
-from tests.harness.environments import must, run
+from tests.harness.clouds.discovery_sources import now
+from tests.harness.packaging.environments import must, run
 from tests.options import scaled
 from tests.packaging.tree import ROOT
 

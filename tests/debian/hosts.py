@@ -17,8 +17,14 @@ from typing import Any
 from twisted.trial.unittest import SkipTest
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import Outcome, must, run, source_copy, workshop
-from tests.harness.machines import Machine, Network
+from tests.harness.machines.network import Machine, Network
+from tests.harness.packaging.environments import (
+    Outcome,
+    must,
+    run,
+    source_copy,
+    workshop,
+)
 from tests.harness.watching import until
 from tests.options import scaled
 from tests.packaging.tree import ROOT

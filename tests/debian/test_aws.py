@@ -17,15 +17,15 @@ from typing import Any, ClassVar
 from urllib.parse import urlsplit
 
 from e2d.archive import sealing, segments
-from tests.harness.aws import now
-from tests.harness.bundle import HOST
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import must, run
-from tests.harness.fleet.deployment import Fleet, fleet_missing
-from tests.harness.fleet.events import Outcome, play
-from tests.harness.fleet.group import GroupInstance
-from tests.harness.fleet.policy import rights_of, s3_call
-from tests.harness.opentofu import REGION
+from tests.harness.clouds.aws import now
+from tests.harness.clouds.fleet.deployment import Fleet, fleet_missing
+from tests.harness.clouds.fleet.events import Outcome, play
+from tests.harness.clouds.fleet.group import GroupInstance
+from tests.harness.clouds.fleet.policy import rights_of, s3_call
+from tests.harness.clouds.opentofu import REGION
+from tests.harness.packaging.bundle import HOST
+from tests.harness.packaging.environments import must, run
 from tests.options import long
 
 UNUSED_RIGHTS = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from tests.debian.hosts import SHARED, DebianTestCase, builder, package
-from tests.harness.environments import workshop
+from tests.harness.packaging.environments import workshop
 from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 
@@ -72,7 +72,8 @@ class LibraryTests(DebianTestCase):
             "test_private_names", "integration.etcd.test_private_names",
             "integration.etcd.test_etcd_client", "integration.snapshots.test_drill",
             "integration.daemon.test_counts",
-            "system.test_issued_certificates", "system.test_snapshots",
+            "system.security.test_issued_certificates",
+            "system.snapshots.test_snapshots",
         )  # fmt: skip
 
     def test_e2db(self) -> None:

@@ -10,8 +10,8 @@ from functools import cache
 from e2d import __version__
 from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, package, package_of
 from tests.debian.manual import commands, configuration
-from tests.harness.bundle import HOST, bundle_folder, dist_file
-from tests.harness.environments import must, run, workshop
+from tests.harness.packaging.bundle import HOST, bundle_folder, dist_file
+from tests.harness.packaging.environments import must, run, workshop
 from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 

@@ -7,7 +7,7 @@ import json
 from e2d import __version__
 from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, package_of
 from tests.debian.manual import configuration, follow
-from tests.harness.releases import LAST
+from tests.harness.nodes.releases import LAST
 from tests.harness.watching import until
 from tests.options import long, scaled
 

@@ -6,10 +6,10 @@ from urllib.parse import urlsplit
 
 from tests.debian.cloud_hosts import CloudTestCase
 from tests.debian.hosts import Host
-from tests.harness.bundle import dist_file
-from tests.harness.digitalocean import SECRET, SPACES, Account
-from tests.harness.discovery_sources import TOKEN
-from tests.harness.opentofu import TofuFailed
+from tests.harness.clouds.digitalocean import SECRET, SPACES, Account
+from tests.harness.clouds.discovery_sources import TOKEN
+from tests.harness.clouds.opentofu import TofuFailed
+from tests.harness.packaging.bundle import dist_file
 from tests.harness.watching import until
 from tests.options import long, scaled
 

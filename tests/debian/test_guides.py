@@ -12,10 +12,10 @@ from werkzeug.serving import make_server
 from tests.debian.cloud_hosts import CloudTestCase
 from tests.debian.hosts import SHARED, DebianTestCase, Host, package
 from tests.docs.pages import blocks
-from tests.harness.bundle import HOST, dist_file
-from tests.harness.discovery_sources import serve
-from tests.harness.manual import Reader, Shell
-from tests.harness.s3_server import CREDENTIALS, s3_missing, start_s3
+from tests.harness.clouds.discovery_sources import serve
+from tests.harness.manual.pages import Reader, Shell
+from tests.harness.packaging.bundle import HOST, dist_file
+from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, start_s3
 from tests.options import long
 from tests.packaging.tree import ROOT
 

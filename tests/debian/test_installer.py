@@ -15,9 +15,9 @@ from tests.debian.test_bundle import (
     rpm,
     shared,
 )
-from tests.harness.environments import workshop
-from tests.harness.installer import SCRIPT, next_tarball, real_tarball
-from tests.harness.installing import script
+from tests.harness.manual.installing import script
+from tests.harness.packaging.environments import workshop
+from tests.harness.packaging.installer import SCRIPT, next_tarball, real_tarball
 from tests.options import long
 
 INSTALL = "cd /srv/dist; umask 077; sh install.sh"

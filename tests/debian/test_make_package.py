@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.debian import test_bundle
 from tests.debian.hosts import SHARED
-from tests.harness.environments import must, run, workshop
+from tests.harness.packaging.environments import must, run, workshop
 from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 

@@ -24,11 +24,11 @@ from tests.debian.hosts import SHARED, DebianTestCase, package
 from tests.debian.manual import follow
 from tests.debian.untidy_hosts import NUMBERS, STORE, Proxy, UntidyHost, is_public
 from tests.docs.pages import blocks
-from tests.harness.environments import workshop
-from tests.harness.listeners import Listeners
-from tests.harness.s3_server import CREDENTIALS, REGION, s3_missing, shared_s3
-from tests.harness.steady import SteadyWriter, meanwhile
-from tests.harness.tunnels import Tunnel
+from tests.harness.machines.listeners import Listeners
+from tests.harness.machines.tunnels import Tunnel
+from tests.harness.packaging.environments import workshop
+from tests.harness.snapshots.steady_writes import SteadyWriter, meanwhile
+from tests.harness.stores.s3_server import CREDENTIALS, REGION, s3_missing, shared_s3
 from tests.harness.watching import until
 from tests.options import long, scaled
 from tests.packaging.tree import ROOT

@@ -6,7 +6,7 @@ import base64
 import gzip
 
 from tests.debian.cloud_hosts import CloudTestCase
-from tests.harness.opentofu import Moto, Tofu, make_subnets, publish_image
+from tests.harness.clouds.opentofu import Moto, Tofu, make_subnets, publish_image
 from tests.options import long
 
 

@@ -21,8 +21,8 @@ from ipaddress import ip_network
 from urllib.parse import urlsplit
 
 from tests.debian.hosts import Host
-from tests.harness.listeners import Listener
-from tests.harness.machines import Machine, Network
+from tests.harness.machines.listeners import Listener
+from tests.harness.machines.network import Machine, Network
 
 LATE = 20.0
 """Seconds from the end of a boot until the private interface appears."""

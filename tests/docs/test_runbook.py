@@ -13,7 +13,7 @@ from e2d.model.warning_codes import WarningCode
 ROOT = Path(__file__).parents[2]
 
 ADVICE = "integration.daemon.test_advice"
-ANEW = "system.test_made_anew"
+FOUNDING = "system.clusters.test_founding_advice"
 BY_HAND = "integration.snapshots.test_restore_by_hand.WithDaemonTests"
 
 FOLLOWED = {
@@ -23,36 +23,38 @@ FOLLOWED = {
     "E2D-H04": f"{ADVICE}.DataTests.test_begun_anew",
     "E2D-H06": f"{ADVICE}.ConfigurationTests.test_discovery_of_another_kind",
     "E2D-H07": f"{ADVICE}.ConfigurationTests.test_a_store",
-    "E2D-H08": "system.test_losses.EvictionTests.test_rejoin",
+    "E2D-H08": "system.clusters.test_losses.EvictionTests.test_rejoin",
     "E2D-H09": f"{ADVICE}.ConfigurationTests.test_a_snapshot_is_required",
     "E2D-H10": f"{ADVICE}.DataTests.test_vanished_for_good",
-    "E2D-H11": "system.test_remedies.DamagedTests.test_a_new_seat",
+    "E2D-H11": "system.clusters.test_repair_advice.DamagedTests.test_a_new_seat",
     "E2D-H12": "integration.daemon.test_addresses.ChangedAddressTests.test_clients",
-    "E2D-H13": "system.test_survivors.ByHandTests.test_one_is_left",
-    "E2D-H14": f"{ANEW}.TwoClustersTests.test_one_has_old_data",
-    "E2D-H15": f"{ANEW}.FoundingTests.test_one_after_the_other",
-    "E2D-H16": f"{ANEW}.FoundingTests.test_one_after_the_other",
-    "E2D-H17": f"{ANEW}.FoundingTests.test_one_after_the_other",
-    "E2D-H18": f"{ANEW}.TwoClustersTests.test_one_has_old_data",
-    "E2D-H19": "system.test_set_back.NeededTests.test_needed",
-    "E2D-H20": "system.test_operators.WishTests.test_keys_that_nobody_understands",
-    "E2D-H21": "system.test_operators.AddressTests.test_all_addresses_change",
+    "E2D-H13": "system.restores.test_survivors.ByHandTests.test_one_is_left",
+    "E2D-H14": f"{FOUNDING}.TwoClustersTests.test_one_has_old_data",
+    "E2D-H15": f"{FOUNDING}.FoundingTests.test_one_after_the_other",
+    "E2D-H16": f"{FOUNDING}.FoundingTests.test_one_after_the_other",
+    "E2D-H17": f"{FOUNDING}.FoundingTests.test_one_after_the_other",
+    "E2D-H18": f"{FOUNDING}.TwoClustersTests.test_one_has_old_data",
+    "E2D-H19": "system.clusters.test_set_back.NeededTests.test_needed",
+    "E2D-H20": "system.clusters.test_operator_requests.WishTests"
+    ".test_keys_that_nobody_understands",
+    "E2D-H21": "system.clusters.test_operator_requests.AddressTests"
+    ".test_all_addresses_change",
     "E2D-H22": "integration.etcd.test_upgrades.AloneTests.test_way_back",
     "E2D-H23": f"{ADVICE}.ConfigurationTests.test_snapshots_and_no_data",
     "E2D-H24": f"{BY_HAND}.test_newest_is_damaged",
-    "E2D-H25": "system.test_old_nodes.AfterwardsTests"
+    "E2D-H25": "system.restores.test_old_nodes.AfterwardsTests"
     ".test_majority_and_the_new_is_kept",
-    "E2D-H26": "system.test_old_machines.NotStoppedTests.test_keep_the_new",
-    "E2D-H27": "system.test_agent.OthersTests.test_other_cluster",
-    "E2D-W01": "system.test_losses.ColdStartTests.test_stopped",
+    "E2D-H26": "system.restores.test_old_machines.NotStoppedTests.test_keep_the_new",
+    "E2D-H27": "system.agent.test_one_member.OthersTests.test_other_cluster",
+    "E2D-W01": "system.clusters.test_losses.ColdStartTests.test_stopped",
     "E2D-W03": f"{ADVICE}.DataTests.test_damaged",
     "E2D-W04": f"{ADVICE}.DataTests.test_no_answer",
-    "E2D-W05": "system.test_losses.ColdStartTests.test_crashed",
+    "E2D-W05": "system.clusters.test_losses.ColdStartTests.test_crashed",
     "E2D-W06": f"{ADVICE}.DataTests.test_begun_anew",
-    "E2D-W63": "system.test_addresses.AddressTests.test_corrected",
+    "E2D-W63": "system.discovery.test_addresses.AddressTests.test_corrected",
     "E2D-W07": "integration.daemon.test_daemon.PauseTests"
     ".test_observing_founds_nothing_until_resumed",
-    "E2D-H29": "system.test_store_lost.OneNodeTests.test_deleted",
+    "E2D-H29": "system.restores.test_store_lost.OneNodeTests.test_deleted",
     "E2D-W09": "integration.daemon.test_surroundings.DataTests.test_disk_that_fills_up",
     "E2D-W11": "integration.daemon.test_remedies.DeniedTests.test_log_in",
     "E2D-W12": "integration.daemon.test_remedies.FullTests.test_make_room",
@@ -61,19 +63,23 @@ FOLLOWED = {
     "E2D-W16": f"{ADVICE}.ConfigurationTests.test_a_name_that_another_has",
     "E2D-W17": "integration.daemon.test_daemon.TakeoverTests"
     ".test_takes_over_from_the_original",
-    "E2D-W18": f"{ANEW}.FoundingTests.test_one_after_the_other",
-    "E2D-W20": "system.test_operators.WishTests.test_replace_and_remove",
-    "E2D-W21": "system.test_operators.WishTests.test_one_becomes_three",
+    "E2D-W18": f"{FOUNDING}.FoundingTests.test_one_after_the_other",
+    "E2D-W20": "system.clusters.test_operator_requests.WishTests"
+    ".test_replace_and_remove",
+    "E2D-W21": "system.clusters.test_operator_requests.WishTests"
+    ".test_one_becomes_three",
     "E2D-W23": f"{BY_HAND}.test_now",
     "E2D-W24": f"{BY_HAND}.test_stopped",
-    "E2D-W25": "system.test_survivors.ByHandTests.test_one_is_left",
-    "E2D-W26": "system.test_rolling_restart.TroubleTests.test_does_not_come_back",
-    "E2D-W27": "system.test_ca_rotation.TroubleTests.test_leaves_only",
-    "E2D-W28": "system.test_ca_rotation.ChangedFileTests.test_broken_then_renewed",
-    "E2D-W30": "system.test_certificates.CertificateTests"
+    "E2D-W25": "system.restores.test_survivors.ByHandTests.test_one_is_left",
+    "E2D-W26": "system.maintenance.test_rolling_restart.TroubleTests"
+    ".test_does_not_come_back",
+    "E2D-W27": "system.security.test_ca_rotation.TroubleTests.test_leaves_only",
+    "E2D-W28": "system.security.test_ca_rotation.ChangedFileTests"
+    ".test_broken_then_renewed",
+    "E2D-W30": "system.security.test_wrong_certificates.CertificateTests"
     ".test_a_node_at_another_address",
-    "E2D-W31": "system.test_tls_migration.MigrationTests.test_under_load",
-    "E2D-W49": "system.test_agent.LineTests.test_secure",
+    "E2D-W31": "system.security.test_tls_migration.MigrationTests.test_under_load",
+    "E2D-W49": "system.agent.test_one_member.LineTests.test_secure",
 }
 """The test that does what the page says, below ``tests``."""
 

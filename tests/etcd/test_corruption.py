@@ -1,4 +1,8 @@
-"""Tests of `e2d.etcd.corruption`. ``tests.system.test_remedies`` damages real data."""
+"""
+Tests of `e2d.etcd.corruption`.
+
+``tests.system.clusters.test_repair_advice`` damages real data.
+"""
 
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -17,7 +17,7 @@ from e2d.snapshots.restoring.drill.room import Room
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing import heartbeats
 from e2d.snapshots.writing import scheduler as service
-from tests.harness.trends import Sample, growth, table
+from tests.harness.monitoring.trends import Sample, growth, table
 from tests.options import LONG
 from tests.snapshots.restoring.drill.test_service import PLENTY, DrillCase
 from tests.snapshots.saved import Saving

@@ -9,7 +9,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.support.files import NoRoom, read_file, require_room_beside
-from tests.harness.disks import mount_disk
+from tests.harness.machines.disks import mount_disk
 
 
 class ReadFileTests(SynchronousTestCase):

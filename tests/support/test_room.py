@@ -12,8 +12,8 @@ from e2d.interfaces import StoreError
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.support.files import NoRoom, require_room, spare_bytes
 from tests.etcd.on_disk import at_once
-from tests.harness.daemon import ROOT
-from tests.harness.disks import mount_disk
+from tests.harness.machines.disks import mount_disk
+from tests.harness.nodes.daemon import ROOT
 
 MIB = 1024 * 1024
 

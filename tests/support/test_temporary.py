@@ -1,4 +1,8 @@
-"""Tests of `e2d.support.temporary`. Kills are in ``tests.system.test_other_users``."""
+"""
+Tests of `e2d.support.temporary`.
+
+Kills are in ``tests.system.security.test_other_users``.
+"""
 
 import os
 from pathlib import Path

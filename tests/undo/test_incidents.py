@@ -11,7 +11,7 @@ from e2d.undo.key_history import Revisions
 from e2d.undo.kubernetes import incidents as grouping
 from e2d.undo.kubernetes.envelope import read_envelope
 from e2d.undo.kubernetes.keys import Kubernetes
-from tests.harness.scenes import recording
+from tests.harness.kubernetes.scenes import recording
 from tests.options import examples, thorough
 from tests.undo.clusters import (
     ROOT,

@@ -16,7 +16,7 @@ from e2d.cli.backups.applications import Applications
 from e2d.cli.backups.swapping import EtcdSetup, SetupFinder
 from e2d.cli.init.distributions import KUBEADM, RKE2
 from e2d.cli.terminal import Failed
-from tests.harness.agents import swap_in
+from tests.harness.nodes.agents import swap_in
 
 
 def setup_of(data="/data/etcd", owner=None, **flags):

@@ -17,16 +17,12 @@ from e2d.cli.backups.options import KeyOptions
 from e2d.cli.keys.commands import keys
 from e2d.cli.keys.history_output import print_history
 from e2d.cli.keys.options import command_for, selection_options
-from e2d.cli.keys.undo_output import (
-    RestoreOutput,
-    print_diff,
-    print_diff_as_json,
-)
+from e2d.cli.keys.undo_output import RestoreOutput, print_diff, print_diff_as_json
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.key_history import Revisions
 from e2d.undo.past import Past
 from e2d.undo.putting_back import UndoPlan
-from tests.harness.pasting import parameters
+from tests.harness.manual.pasting import parameters
 from tests.undo.samples import at, compared, delete, history_of, put
 
 EVERY_BYTE = bytes(range(256))

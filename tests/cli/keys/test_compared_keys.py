@@ -7,7 +7,7 @@ from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.kubernetes.order import Order
 from e2d.undo.kubernetes.references import Harm, References
 from e2d.undo.past import Past
-from tests.harness.scenes.recording import DERIVED, ROOT, recorded
+from tests.harness.kubernetes.scenes.recording import DERIVED, ROOT, recorded
 from tests.undo.simulated import now
 
 BLUE = ROOT.encode()

@@ -19,7 +19,7 @@ from tests.cli.keys.restores import (
     SHOP,
     RestoreCase,
 )
-from tests.harness.scenes.recording import recorded
+from tests.harness.kubernetes.scenes.recording import recorded
 from tests.undo.controllers import POD as WITH_CLAIM
 from tests.undo.documents import stored
 

@@ -12,8 +12,8 @@ from contextlib import closing
 import yaml
 
 from e2d.cli.init import files, settings
-from tests.harness.daemon import Daemon
-from tests.harness.lines import newest
+from tests.harness.etcd.lines import newest
+from tests.harness.nodes.daemon import Daemon
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
 from tests.options import scaled

@@ -2,8 +2,8 @@
 
 import signal
 
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import DaemonTestCase
 from tests.harness.watching import until
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
-from tests.harness.load import Gateway
+from tests.harness.clients.load import Gateway
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 from tests.harness.ports import free_ports
 from tests.harness.watching import PATIENCE, is_running, until
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import shutil
 
-from tests.harness.bare import BareEtcd
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.bare import BareEtcd
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import DaemonTestCase
 
 
 @on_newest_line

@@ -8,9 +8,9 @@ import signal
 from pathlib import Path
 from typing import Any
 
-from tests.harness.advice import follow, restore
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.lines import newest
+from tests.harness.etcd.lines import newest
+from tests.harness.manual.advice import follow, restore
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 from tests.harness.ports import free_ports
 
 KEY = "AAECAwQFBgcICQoLDA0ODw=="

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.docs.pages import DOCS, blocks
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.prometheus import PANELS
+from tests.harness.monitoring.prometheus import PANELS
 from tests.packaging.tree import ROOT
 
 PROMTOOL = shutil.which(ROOT / "build/promtool/usr/bin/promtool")

@@ -8,7 +8,7 @@ import tempfile
 import threading
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.daemon import E2D
+from tests.harness.nodes.daemon import E2D
 from tests.harness.watching import PATIENCE
 from tests.integration.daemon.test_interrupts import ORDER, SlowDaemon
 

@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from simulation.certificates import TestAuthority
-from tests.harness.daemon import E2D, Daemon, DaemonTestCase
-from tests.harness.lines import newest
+from tests.harness.etcd.lines import newest
+from tests.harness.nodes.daemon import E2D, Daemon, DaemonTestCase
 from tests.packaging.tree import ROOT
 
 

@@ -19,10 +19,10 @@ from enum import Enum
 
 from attrs import frozen
 
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
-from tests.harness.load import Gateway, Load, Writers
+from tests.harness.clients.load import Gateway, Load, Writers
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 from tests.harness.watching import is_running, until
 from tests.options import LONG, scaled
 

@@ -14,10 +14,10 @@ from twisted.trial.unittest import SkipTest
 
 from tests.etcd.original import CLUSTER_ID, MEMBER_ID, NAME, unpack
 from tests.harness.cases import TestCase
-from tests.harness.daemon import E2D, TWISTD, Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine, find_lines
-from tests.harness.lines import number, on_each_line, on_newest_line
-from tests.harness.load import Gateway
+from tests.harness.clients.load import Gateway
+from tests.harness.etcd.etcds import EtcdLine, find_lines
+from tests.harness.etcd.lines import number, on_each_line, on_newest_line
+from tests.harness.nodes.daemon import E2D, TWISTD, Daemon, DaemonTestCase
 from tests.harness.ports import free_ports, give_back, take
 from tests.harness.watching import get, is_running, loads, until
 from tests.tarballs import extract

@@ -19,8 +19,8 @@ from e2d.etcd.data.directory import DataDirectory
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.model import DataState, HoldsMember, NeverWritten
 from simulation.contracts.data_directory import FOUNDING, STARTED
-from tests.harness.bare import ROOT, BareEtcd, binary
 from tests.harness.cases import TestCase
+from tests.harness.etcd.bare import ROOT, BareEtcd, binary
 from tests.harness.watching import until
 from tests.options import scaled
 

@@ -7,10 +7,10 @@ import signal
 import socket
 import time
 
-from tests.harness.daemon import E2D, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_each_line, on_newest_line
-from tests.harness.load import Gateway, GatewayError
+from tests.harness.clients.load import Gateway, GatewayError
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_each_line, on_newest_line
+from tests.harness.nodes.daemon import E2D, DaemonTestCase
 from tests.harness.ports import free_ports
 from tests.harness.watching import get, until
 

@@ -6,9 +6,9 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.harness.daemon import E2D, TWISTD, Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import newest
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import newest
+from tests.harness.nodes.daemon import E2D, TWISTD, Daemon, DaemonTestCase
 from tests.harness.watching import is_running
 
 REMOVED = (

@@ -11,12 +11,12 @@ from typing import Any
 
 import yaml
 
-from tests.harness.cluster_node import Node, Places
-from tests.harness.clusters import ClusterTestCase
-from tests.harness.daemon import E2D, Outcome
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_each_line
-from tests.harness.machines import Machine
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_each_line
+from tests.harness.machines.network import Machine
+from tests.harness.nodes.cluster_node import Node, Places
+from tests.harness.nodes.clusters import ClusterTestCase
+from tests.harness.nodes.daemon import E2D, Outcome
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
 from tests.integration.daemon.test_interrupts import SlowDaemon

@@ -7,10 +7,10 @@ import signal
 import sys
 
 from tests.docs.pages import blocks
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.hooks import SECRET, Webhook, appending_to, events_in
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.monitoring.hooks import SECRET, Webhook, appending_to, events_in
+from tests.harness.nodes.daemon import DaemonTestCase
 from tests.harness.watching import is_running, until
 from tests.options import long
 

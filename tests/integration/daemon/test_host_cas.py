@@ -9,13 +9,13 @@ import sys
 from pathlib import Path
 
 from simulation.certificates import TestAuthority
-from tests.harness.aws import REGION, Cloud, now
-from tests.harness.bundle import bundle_folder
-from tests.harness.daemon import E2D, DaemonTestCase, Outcome
-from tests.harness.discovery_sources import DigitalOcean
-from tests.harness.etcds import Etcds
-from tests.harness.hooks import Webhook
-from tests.harness.lines import newest
+from tests.harness.clouds.aws import REGION, Cloud, now
+from tests.harness.clouds.discovery_sources import DigitalOcean
+from tests.harness.etcd.etcds import Etcds
+from tests.harness.etcd.lines import newest
+from tests.harness.monitoring.hooks import Webhook
+from tests.harness.nodes.daemon import E2D, DaemonTestCase, Outcome
+from tests.harness.packaging.bundle import bundle_folder
 from tests.harness.watching import until
 from tests.options import long
 from tests.packaging.tree import ROOT

@@ -12,7 +12,7 @@ from socketserver import ThreadingUnixStreamServer
 from typing import Any
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.daemon import E2D
+from tests.harness.nodes.daemon import E2D
 from tests.harness.watching import PATIENCE
 from tests.status.test_document import full_report, sent
 

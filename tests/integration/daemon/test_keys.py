@@ -7,9 +7,9 @@ import shlex
 from datetime import UTC, datetime
 
 from simulation.certificates import TestAuthority
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 
 ODD = "/registry/\x1b[2J \u202e/"
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import sys
 from importlib.util import find_spec
 
-from tests.harness.agents import SECONDS, AgentTestCase
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.agents import SECONDS, AgentTestCase
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
 from tests.options import scaled

@@ -7,9 +7,9 @@ import sys
 import yaml
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from tests.harness.agents import grpc_has_openssl
-from tests.harness.isolated import HOST, IsolatedTestCase
-from tests.harness.lines import on_each_line
+from tests.harness.etcd.lines import on_each_line
+from tests.harness.machines.isolated import HOST, IsolatedTestCase
+from tests.harness.nodes.agents import grpc_has_openssl
 from tests.options import long
 
 FIND = """

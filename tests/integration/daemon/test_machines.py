@@ -8,13 +8,13 @@ import sys
 from pathlib import Path
 
 from tests.harness.cases import TestCase
-from tests.harness.machines import namespaces_missing
+from tests.harness.machines.network import namespaces_missing
 from tests.harness.watching import PATIENCE, is_running, until
 from tests.packaging.tree import ROOT
 
 KILLED = """
 import os, signal, subprocess
-from tests.harness.machines import Network
+from tests.harness.machines.network import Network
 machine = Network().machine(1)
 command = machine.command("sh", "-c", "echo there; exec sleep 1000")
 child = subprocess.Popen(command, stdout=subprocess.PIPE)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import platform
 from pathlib import Path
 
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import DaemonTestCase
 
 HEAP_BYTES = 64 * 1024 * 1024
 """What glibc reserves for each arena but the first, at a multiple of this size."""

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import shutil
 
-from tests.harness.daemon import E2D, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import E2D, DaemonTestCase
 
 WITHOUT_NETWORK = ("unshare", "--map-root-user", "--net")
 

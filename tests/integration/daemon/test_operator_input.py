@@ -8,10 +8,10 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from tests.harness.daemon import Daemon, DaemonTestCase, Outcome
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
-from tests.harness.releases import LAST, install
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase, Outcome
+from tests.harness.nodes.releases import LAST, install
 
 _MAIN = "from e2d.cli import main; main()"
 _PACKAGED = (

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.harness.daemon import TWISTD, Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import TWISTD, Daemon, DaemonTestCase
 from tests.harness.ports import free_ports
 
 

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import Outcome, run
+from tests.harness.packaging.environments import Outcome, run
 
 # The libraries come first: they would look for the modules of the other system.
 PRETEND = """

@@ -7,9 +7,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 
 
 def code(status: dict[str, Any]) -> str | None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.lines import newest
+from tests.harness.etcd.lines import newest
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 
 QUOTA_BYTES = 512 * 1024
 """Full after a few values; etcd takes any number."""

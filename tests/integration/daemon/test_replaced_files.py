@@ -11,13 +11,13 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from simulation.certificates import TestAuthority
-from tests.harness.agents import SECONDS, AgentTestCase
-from tests.harness.bundle import bundle_folder
-from tests.harness.daemon import E2D, TWISTD, Daemon, DaemonTestCase
-from tests.harness.hooks import Webhook, appending_to, events_in
-from tests.harness.lines import newest
+from tests.harness.etcd.lines import newest
+from tests.harness.monitoring.hooks import Webhook, appending_to, events_in
+from tests.harness.nodes.agents import SECONDS, AgentTestCase
+from tests.harness.nodes.daemon import E2D, TWISTD, Daemon, DaemonTestCase
+from tests.harness.packaging.bundle import bundle_folder
 from tests.harness.ports import free_ports
-from tests.harness.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
+from tests.harness.stores.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
 from tests.harness.watching import until
 from tests.options import long
 from tests.packaging.tree import ROOT

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import subprocess
 
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 
 UNSHARED = ("unshare", "--mount", "--map-root-user")
 OWN_DATA = 'mount --bind "$0" "$1" && shift && exec "$@"'

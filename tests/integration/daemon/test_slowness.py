@@ -9,13 +9,13 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest
 
 from e2d.model import Address
-from tests.harness.agents import AgentTestCase
-from tests.harness.clusters import ClusterTestCase
-from tests.harness.hooks import appending_to, events_in
-from tests.harness.lines import newest
-from tests.harness.load import Load
-from tests.harness.restores import start
-from tests.harness.tunnels import Tunnel
+from tests.harness.clients.load import Load
+from tests.harness.etcd.lines import newest
+from tests.harness.machines.tunnels import Tunnel
+from tests.harness.monitoring.hooks import appending_to, events_in
+from tests.harness.nodes.agents import AgentTestCase
+from tests.harness.nodes.clusters import ClusterTestCase
+from tests.harness.snapshots.restores import start
 from tests.harness.watching import until
 from tests.options import long, scaled
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 import json
 import signal
 
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
-from tests.harness.load import Gateway
+from tests.harness.clients.load import Gateway
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import DaemonTestCase
 from tests.harness.watching import is_running, until
 
 HEALTHY = '{"alive": true, "reason": null}\n'

@@ -5,8 +5,8 @@ from __future__ import annotations
 import signal
 import time
 
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.lines import newest
+from tests.harness.etcd.lines import newest
+from tests.harness.nodes.daemon import DaemonTestCase
 from tests.harness.watching import until
 
 STANDSTILL_SECONDS = 5.0

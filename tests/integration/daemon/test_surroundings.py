@@ -19,11 +19,11 @@ from typing import Any
 
 from twisted.trial.unittest import SkipTest
 
-from tests.harness.daemon import E2D, Daemon, DaemonTestCase
-from tests.harness.disks import small_disk
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import lines, on_each, on_each_line, on_newest_line
-from tests.harness.load import Gateway, GatewayError
+from tests.harness.clients.load import Gateway, GatewayError
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import lines, on_each, on_each_line, on_newest_line
+from tests.harness.machines.disks import small_disk
+from tests.harness.nodes.daemon import E2D, Daemon, DaemonTestCase
 from tests.harness.ports import free_ports
 from tests.harness.watching import is_running, until
 from tests.options import scaled

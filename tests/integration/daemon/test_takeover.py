@@ -8,8 +8,8 @@ from pathlib import Path
 from e2d.etcd.data.examination import DirectoryExaminer
 from e2d.model import HoldsMember
 from tests.etcd import original
-from tests.harness.bare import BareEtcd, binary
 from tests.harness.cases import TestCase
+from tests.harness.etcd.bare import BareEtcd, binary
 
 
 class Takeover:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 from tests.docs.pages import blocks
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.discovery_sources import TOKEN, DigitalOcean
-from tests.harness.lines import newest
+from tests.harness.clouds.discovery_sources import TOKEN, DigitalOcean
+from tests.harness.etcd.lines import newest
+from tests.harness.nodes.daemon import DaemonTestCase
 from tests.packaging.tree import ROOT
 
 

@@ -29,8 +29,17 @@ from e2d.support import aws_sessions
 from e2d.support.services import Backoff
 from simulation.certificates import TestAuthority
 from tests.discovery.aws.test_answers import PAGE
-from tests.harness.aws import POLICY, REGION, TAGS, Answer, Asked, Cloud, error, now
 from tests.harness.cases import TestCase
+from tests.harness.clouds.aws import (
+    POLICY,
+    REGION,
+    TAGS,
+    Answer,
+    Asked,
+    Cloud,
+    error,
+    now,
+)
 from tests.options import long
 
 GROUP = Discovery(type="aws/autoscaling-group")

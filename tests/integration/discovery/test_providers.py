@@ -21,7 +21,7 @@ from e2d.model import Address, Instance, InstanceState
 from e2d.support.web import MAX_BODY_BYTES
 from tests.docs.pages import DOCS, blocks
 from tests.harness.cases import TestCase
-from tests.harness.discovery_sources import (
+from tests.harness.clouds.discovery_sources import (
     TOKEN,
     DigitalOcean,
     NameServer,

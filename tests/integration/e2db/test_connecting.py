@@ -14,11 +14,11 @@ from e2d.rpc import methods
 from e2d.rpc.channel import open_channel
 from e2d.rpc.errors import CallError
 from e2d.rpc.methods import Method
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.database_users import LONG_TTL, ConcurrentTestCase, in_thread
-from tests.harness.databases import PATIENCE, QUICK, RawEtcd, User
-from tests.harness.etcds import Etcds, Security
-from tests.harness.lines import newest, on_each_line, on_newest_line
+from tests.harness.e2db.database_users import LONG_TTL, ConcurrentTestCase, in_thread
+from tests.harness.e2db.databases import PATIENCE, QUICK, RawEtcd, User
+from tests.harness.etcd.etcds import Etcds, Security
+from tests.harness.etcd.lines import newest, on_each_line, on_newest_line
+from tests.harness.nodes.daemon import DaemonTestCase
 from tests.harness.watching import until
 from tests.options import long
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.lines import on_newest_line
 from tests.integration.e2db.test_manual import run_page
 
 

@@ -12,7 +12,7 @@ from threading import Event
 from typing import Annotated
 
 from e2d import e2db
-from tests.harness.databases import DatabaseTestCase, User
+from tests.harness.e2db.databases import DatabaseTestCase, User
 
 OLD, NEW = e2db.generate_key(), e2db.generate_key()
 

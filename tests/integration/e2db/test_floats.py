@@ -7,7 +7,7 @@ from decimal import Decimal
 from typing import Annotated
 
 from e2d import e2db
-from tests.harness.databases import DatabaseTestCase
+from tests.harness.e2db.databases import DatabaseTestCase
 
 EVEN = 2**53
 ODD = EVEN + 1

@@ -19,12 +19,12 @@ from e2d.model import Address
 from e2d.rpc import methods
 from e2d.rpc.channel import open_channel
 from e2d.rpc.errors import CallError
-from tests.harness.database_users import in_thread
-from tests.harness.databases import PATIENCE, QUICK, RawEtcd, User
-from tests.harness.etcds import Etcds, Node
-from tests.harness.lines import newest, on_each_line
+from tests.harness.e2db.database_users import in_thread
+from tests.harness.e2db.databases import PATIENCE, QUICK, RawEtcd, User
+from tests.harness.etcd.etcds import Etcds, Node
+from tests.harness.etcd.lines import newest, on_each_line
+from tests.harness.machines.tunnels import Tunnel
 from tests.harness.ports import free_ports
-from tests.harness.tunnels import Tunnel
 from tests.harness.watching import until
 from tests.integration.e2db import test_connecting
 from tests.integration.e2db.test_connecting import (

@@ -7,8 +7,8 @@ import sys
 
 from tests.docs.pages import blocks
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.databases import PATIENCE, etcd_of
-from tests.harness.lines import on_each_line, on_newest_line
+from tests.harness.e2db.databases import PATIENCE, etcd_of
+from tests.harness.etcd.lines import on_each_line, on_newest_line
 from tests.packaging.tree import ROOT
 
 

@@ -14,8 +14,8 @@ from typing import Annotated
 import attrs
 
 from e2d import e2db
-from tests.harness.databases import PATIENCE, DatabaseTestCase, User
-from tests.harness.lines import on_each_line
+from tests.harness.e2db.databases import PATIENCE, DatabaseTestCase, User
+from tests.harness.etcd.lines import on_each_line
 from tests.packaging.tree import ROOT
 
 

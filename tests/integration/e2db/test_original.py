@@ -9,8 +9,8 @@ from typing import Annotated
 
 from e2d import e2db
 from tests.e2db.original_fixture import FIELD_SECRET, TABLE_SECRETS, original_keys
-from tests.harness.databases import DatabaseTestCase, User, etcd_of
-from tests.harness.lines import on_each_line, on_newest_line
+from tests.harness.e2db.databases import DatabaseTestCase, User, etcd_of
+from tests.harness.etcd.lines import on_each_line, on_newest_line
 from tests.integration.e2db.test_manual import run_page
 
 

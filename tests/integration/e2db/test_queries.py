@@ -13,8 +13,8 @@ from typing import Annotated
 from e2d import e2db
 from e2d.e2db.connections import open_database
 from e2d.rpc import methods
-from tests.harness.databases import PATIENCE, DatabaseTestCase, User
-from tests.harness.lines import on_each_line
+from tests.harness.e2db.databases import PATIENCE, DatabaseTestCase, User
+from tests.harness.etcd.lines import on_each_line
 from tests.options import LONG, long
 
 SEEDS = 3000 if LONG else 60

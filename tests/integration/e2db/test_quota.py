@@ -9,11 +9,11 @@ from typing import Annotated
 from e2d import e2db
 from e2d.rpc import methods
 from e2d.rpc.errors import CallError
-from tests.harness.concurrency.audit import AuditedTable, below
-from tests.harness.concurrency.scheduler import Process, Scheduler
-from tests.harness.databases import PATIENCE, QUICK, DatabaseTestCase, RawEtcd
-from tests.harness.etcds import Etcds
-from tests.harness.lines import on_newest_line
+from tests.harness.e2db.concurrency.audit import AuditedTable, below
+from tests.harness.e2db.concurrency.scheduler import Process, Scheduler
+from tests.harness.e2db.databases import PATIENCE, QUICK, DatabaseTestCase, RawEtcd
+from tests.harness.etcd.etcds import Etcds
+from tests.harness.etcd.lines import on_newest_line
 
 _SMALL = {"quota-backend-bytes": "1000000", "backend-batch-limit": "1"}
 """Each write makes the file grow at once, under the writes that are on their way."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from e2d import e2db
 from e2d.rpc import methods
 from e2d.rpc.errors import CallError
-from tests.harness.concurrency.audit import KEYS
-from tests.harness.concurrency.scheduler import Process, Scheduler
-from tests.harness.databases import DatabaseTestCase, User
+from tests.harness.e2db.concurrency.audit import KEYS
+from tests.harness.e2db.concurrency.scheduler import Process, Scheduler
+from tests.harness.e2db.databases import DatabaseTestCase, User
 
 
 class GenerationTests(DatabaseTestCase):

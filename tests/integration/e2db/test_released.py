@@ -12,7 +12,7 @@ from typing import Annotated, Any, Literal
 from uuid import UUID
 
 from e2d.e2db import Encrypted, Index, PrimaryKey, Unique, UniqueViolation
-from tests.harness.databases import DatabaseTestCase
+from tests.harness.e2db.databases import DatabaseTestCase
 
 FIXTURE = Path(__file__).parents[2] / "fixtures/released/e2db-1.json"
 """Written by 4b1c1f7: the keys of a namespace and their values, both as Latin-1."""

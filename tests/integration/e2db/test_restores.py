@@ -15,10 +15,15 @@ from e2d.e2db.connections import open_database
 from e2d.e2db.models import ordering
 from e2d.rpc import methods
 from e2d.rpc.errors import CallError
-from tests.harness.database_users import LONG_TTL, ConcurrentTestCase, in_thread
-from tests.harness.databases import PATIENCE, RawEtcd, User
-from tests.harness.lines import line_at_hand, newest
-from tests.harness.restores import RestoreTestCase, command, newest_version, save
+from tests.harness.e2db.database_users import LONG_TTL, ConcurrentTestCase, in_thread
+from tests.harness.e2db.databases import PATIENCE, RawEtcd, User
+from tests.harness.etcd.lines import line_at_hand, newest
+from tests.harness.snapshots.restores import (
+    RestoreTestCase,
+    command,
+    newest_version,
+    save,
+)
 from tests.options import long
 
 BILLION = 10**9

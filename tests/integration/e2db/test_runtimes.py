@@ -14,9 +14,9 @@ from twisted.internet import defer, reactor, task  # noqa: TID251 - trial runs i
 
 from e2d import e2db
 from e2d.rpc.channel import grpc
-from tests.harness.database_users import LONG_TTL, ConcurrentTestCase, in_thread
-from tests.harness.databases import PATIENCE, User
-from tests.harness.lines import on_each
+from tests.harness.e2db.database_users import LONG_TTL, ConcurrentTestCase, in_thread
+from tests.harness.e2db.databases import PATIENCE, User
+from tests.harness.etcd.lines import on_each
 from tests.harness.watching import until
 
 

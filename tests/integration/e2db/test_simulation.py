@@ -7,10 +7,10 @@ from collections import Counter
 
 from e2d import e2db
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.concurrency.simulation import Simulation
-from tests.harness.concurrency.workloads import WORKLOADS
-from tests.harness.databases import etcd_of
-from tests.harness.lines import newest, number, on_each_line
+from tests.harness.e2db.concurrency.simulation import Simulation
+from tests.harness.e2db.concurrency.workloads import WORKLOADS
+from tests.harness.e2db.databases import etcd_of
+from tests.harness.etcd.lines import newest, number, on_each_line
 from tests.options import long
 from tests.simulation.changed import load_changed, modules_in
 

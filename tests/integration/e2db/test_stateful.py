@@ -21,10 +21,10 @@ from hypothesis.stateful import (
 import tests.properties  # noqa: F401 - sets up Hypothesis
 from e2d.e2db.models.layout import MAX_COPIED_BYTES
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.concurrency.audit import KEYS
-from tests.harness.concurrency.scheduler import NETWORK_FAULTS, Process, Scheduler
-from tests.harness.concurrency.simulation import RollBack
-from tests.harness.concurrency.stores import (
+from tests.harness.e2db.concurrency.audit import KEYS
+from tests.harness.e2db.concurrency.scheduler import NETWORK_FAULTS, Process, Scheduler
+from tests.harness.e2db.concurrency.simulation import RollBack
+from tests.harness.e2db.concurrency.stores import (
     QUERIES,
     Bank,
     DictStore,
@@ -33,8 +33,8 @@ from tests.harness.concurrency.stores import (
     outcome_of,
     read_store,
 )
-from tests.harness.databases import PATIENCE, etcd_of
-from tests.harness.lines import on_newest_line
+from tests.harness.e2db.databases import PATIENCE, etcd_of
+from tests.harness.etcd.lines import on_newest_line
 from tests.options import LONG
 
 

@@ -12,17 +12,17 @@ from random import Random
 
 from e2d import e2db
 from tests.harness.children import dying_with_parent
-from tests.harness.concurrency import worker
-from tests.harness.concurrency.stores import Bank, Player, read_store
-from tests.harness.databases import (
+from tests.harness.e2db.concurrency import worker
+from tests.harness.e2db.concurrency.stores import Bank, Player, read_store
+from tests.harness.e2db.databases import (
     PATIENCE,
     QUICK,
     DatabaseTestCase,
     RawEtcd,
     etcd_of,
 )
-from tests.harness.etcds import Etcds
-from tests.harness.lines import newest, on_each_line
+from tests.harness.etcd.etcds import Etcds
+from tests.harness.etcd.lines import newest, on_each_line
 from tests.harness.watching import until
 from tests.options import long, scaled
 

@@ -11,9 +11,9 @@ from typing import Annotated
 from e2d import e2db
 from e2d.e2db.connections import open_database
 from e2d.rpc.errors import CallError
-from tests.harness.database_users import ConcurrentTestCase
-from tests.harness.databases import PATIENCE, DatabaseTestCase, User
-from tests.harness.lines import newest, on_each_line
+from tests.harness.e2db.database_users import ConcurrentTestCase
+from tests.harness.e2db.databases import PATIENCE, DatabaseTestCase, User
+from tests.harness.etcd.lines import newest, on_each_line
 
 
 @dataclass

@@ -12,8 +12,8 @@ from typing import Annotated, Any, NewType
 from e2d import e2db
 from e2d.e2db import Encrypted, Index, PrimaryKey, Required, Unique
 from e2d.e2db.models.schema import Schema
-from tests.harness.databases import PATIENCE, DatabaseTestCase
-from tests.harness.lines import on_each_line
+from tests.harness.e2db.databases import PATIENCE, DatabaseTestCase
+from tests.harness.etcd.lines import on_each_line
 from tests.options import scaled
 
 Auto = Annotated[int, PrimaryKey(auto=True)]

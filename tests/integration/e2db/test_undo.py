@@ -8,9 +8,9 @@ from functools import partial
 from typing import Annotated
 
 from e2d import e2db
-from tests.harness.databases import PATIENCE, User
-from tests.harness.lines import on_newest_line
-from tests.harness.undoing import UndoCase
+from tests.harness.e2db.databases import PATIENCE, User
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.snapshots.undoing import UndoCase
 from tests.options import long
 
 COUNT = 200

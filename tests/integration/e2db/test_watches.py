@@ -10,9 +10,9 @@ from typing import Annotated
 from e2d import e2db
 from e2d.e2db import Deleted, Inserted, Reset, Updated
 from tests.harness.children import resident_bytes
-from tests.harness.database_users import LONG_TTL, ConcurrentTestCase, in_thread
-from tests.harness.databases import PATIENCE, User
-from tests.harness.lines import newest, on_each_line
+from tests.harness.e2db.database_users import LONG_TTL, ConcurrentTestCase, in_thread
+from tests.harness.e2db.databases import PATIENCE, User
+from tests.harness.etcd.lines import newest, on_each_line
 from tests.harness.watching import until
 from tests.options import long
 

@@ -20,8 +20,8 @@ from e2d.rpc.channel import GrpcChannel
 from simulation.contracts.driving import driven
 from simulation.contracts.etcd_client import EtcdClientContract
 from tests.harness.cases import TestCase
-from tests.harness.etcds import EtcdLine, Etcds, Node, shared
-from tests.harness.lines import lines
+from tests.harness.etcd.etcds import EtcdLine, Etcds, Node, shared
+from tests.harness.etcd.lines import lines
 from tests.harness.watching import loads
 from tests.options import long
 

@@ -19,10 +19,10 @@ from e2d.etcd.client.connection import Timeouts
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.interfaces import IEtcdClient
 from tests.harness.cases import TestCase
-from tests.harness.etcds import STEADY, EtcdLine, Etcds, Node
-from tests.harness.lines import lines
-from tests.harness.lockstep import FakeSide, RealSide
-from tests.harness.lockstep_run import Lockstep
+from tests.harness.etcd.etcds import STEADY, EtcdLine, Etcds, Node
+from tests.harness.etcd.lines import lines
+from tests.harness.etcd.lockstep import FakeSide, RealSide
+from tests.harness.etcd.lockstep_run import Lockstep
 from tests.options import ROUNDS
 
 UNHEALTHY = 4.0

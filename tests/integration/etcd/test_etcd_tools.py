@@ -18,9 +18,9 @@ from e2d.etcd.data.database import open_unused_database
 from e2d.etcd.process.procfs import Processes
 from e2d.interfaces import SCRATCH_MEMBER, EtcdUnavailable, JobFailed
 from e2d.model import Address
-from tests.harness.etcds import EtcdLine, Security
-from tests.harness.lines import line_at_hand, on_each_line, on_newest_line
-from tests.harness.scratch import REACTOR, ScratchTestCase, processes_in
+from tests.harness.etcd.etcds import EtcdLine, Security
+from tests.harness.etcd.lines import line_at_hand, on_each_line, on_newest_line
+from tests.harness.etcd.scratch import REACTOR, ScratchTestCase, processes_in
 from tests.harness.watching import arguments_of, until
 from tests.options import long
 

@@ -38,8 +38,8 @@ from e2d.model import (
 from simulation.contracts.data_directory import FOUNDING, JOINING, STARTED, lost
 from tests.etcd.on_disk import ORIGINAL, write_database, write_log, write_snapshot
 from tests.harness.cases import TestCase
-from tests.harness.etcds import EtcdLine, Etcds, Node
-from tests.harness.lines import lines, on_each, on_each_line
+from tests.harness.etcd.etcds import EtcdLine, Etcds, Node
+from tests.harness.etcd.lines import lines, on_each, on_each_line
 from tests.harness.watching import until
 from tests.options import scaled
 

@@ -15,8 +15,8 @@ from e2d.etcd.data.wal import HEAD_BYTES, read_head
 from e2d.model import HoldsMember, NeverWritten
 from simulation.contracts.data_directory import STARTED
 from tests.harness.children import dying_with_parent
-from tests.harness.etcds import EtcdLine, Etcds
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.etcds import EtcdLine, Etcds
+from tests.harness.etcd.lines import on_newest_line
 from tests.harness.watching import PATIENCE, is_running, until
 from tests.integration.etcd.test_first_start import SNAPSHOTS, Learner
 from tests.options import LONG

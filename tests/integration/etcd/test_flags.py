@@ -9,8 +9,8 @@ from pathlib import Path
 
 from e2d.config.etcd_flags import EXPERIMENTAL, GATES, GRADUATED, OWNED_FLAGS, known_as
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import number, on_each_line
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import number, on_each_line
 from tests.options import scaled
 
 _RECORDED = Path(__file__).resolve().parents[2] / "fixtures" / "etcd-flags-3.7.txt"

@@ -9,10 +9,10 @@ from pathlib import Path
 
 from e2d.pki.issuing import SERVER_AUTH
 from simulation.certificates import TestAuthority
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
-from tests.harness.load import Gateway, GatewayError
+from tests.harness.clients.load import Gateway, GatewayError
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 from tests.options import long
 
 RESTART = "run `e2d restart --socket "

@@ -6,10 +6,10 @@ import contextlib
 import ssl
 from pathlib import Path
 
-from tests.harness.daemon import E2D, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
-from tests.harness.load import Gateway, GatewayError
+from tests.harness.clients.load import Gateway, GatewayError
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import E2D, DaemonTestCase
 from tests.options import long
 
 REQUESTS = {

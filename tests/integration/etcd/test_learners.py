@@ -17,8 +17,8 @@ from e2d.etcd.client.session import ClusterSessions, Login
 from e2d.interfaces import EtcdError, EtcdUnavailable, IEtcdClient
 from e2d.model import EtcdRole, EtcdStatus, MemberID
 from tests.harness.cases import TestCase
-from tests.harness.etcds import EtcdLine, Etcds, Node
-from tests.harness.lines import on_each_line
+from tests.harness.etcd.etcds import EtcdLine, Etcds, Node
+from tests.harness.etcd.lines import on_each_line
 from tests.options import scaled
 
 T = TypeVar("T")

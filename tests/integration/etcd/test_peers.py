@@ -25,14 +25,8 @@ from simulation.certificates import TestAuthority, TestLeaf
 from simulation.contracts.driving import driven
 from simulation.contracts.etcd_peers import EtcdPeersContract, EtcdPeersTests
 from tests.harness.cases import TestCase
-from tests.harness.etcds import (
-    EtcdLine,
-    Etcds,
-    Node,
-    Security,
-    shared,
-)
-from tests.harness.lines import lines
+from tests.harness.etcd.etcds import EtcdLine, Etcds, Node, Security, shared
+from tests.harness.etcd.lines import lines
 from tests.harness.ports import free_ports
 from tests.harness.watching import loads
 from tests.options import scaled

@@ -11,8 +11,8 @@ import grpc._channel
 
 from e2d.rpc.channel import GrpcChannel, open_channel, single_threaded_streams
 from e2d.rpc.methods import STATUS, WATCH
-from tests.harness.daemon import PATIENCE, DaemonTestCase
-from tests.harness.lines import newest
+from tests.harness.etcd.lines import newest
+from tests.harness.nodes.daemon import PATIENCE, DaemonTestCase
 from tests.harness.watching import until
 
 

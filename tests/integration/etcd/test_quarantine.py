@@ -27,9 +27,9 @@ from e2d.etcd.process.supervisor import EtcdSupervisor
 from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.model import Address, Serving
 from tests.harness.cases import TestCase
-from tests.harness.etcds import EtcdLine, Security
-from tests.harness.lines import on_newest_line
-from tests.harness.supervised import Node
+from tests.harness.etcd.etcds import EtcdLine, Security
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.etcd.supervised import Node
 
 LOGIN = Login("root", password=Secret("secret"))
 

@@ -16,10 +16,10 @@ from e2d.etcd.process.log_lines import parse_line
 from e2d.etcd.refusals import LASTING_SECONDS, Refusals
 from e2d.pki.issuing import SERVER_AUTH
 from simulation.certificates import TestAuthority
-from tests.harness.daemon import E2D, Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_each_line, on_newest_line
-from tests.harness.releases import install
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_each_line, on_newest_line
+from tests.harness.nodes.daemon import E2D, Daemon, DaemonTestCase
+from tests.harness.nodes.releases import install
 from tests.harness.watching import PATIENCE, until
 from tests.options import long, scaled
 

@@ -31,8 +31,8 @@ from e2d.model import (
     Starting,
 )
 from tests.harness.cases import TestCase
-from tests.harness.lines import line_at_hand, lines, newest
-from tests.harness.supervised import ROOT, Node
+from tests.harness.etcd.lines import line_at_hand, lines, newest
+from tests.harness.etcd.supervised import ROOT, Node
 
 
 def _is_running(pid: int) -> bool:
@@ -344,7 +344,7 @@ class NewestTests(Supervision, TestCase):
 
     def _e2d(self) -> subprocess.Popen[bytes]:
         node = self.node
-        command = [sys.executable, "-m", "tests.harness.supervising"]
+        command = [sys.executable, "-m", "tests.harness.etcd.supervising"]
         process = subprocess.Popen(
             [*command, node.binary, node.directory, str(node.port)],
             stdout=subprocess.PIPE,

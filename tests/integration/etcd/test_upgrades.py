@@ -7,10 +7,10 @@ import socket
 from http.client import HTTPConnection
 
 from e2d.etcd.data.membership import MAXIMUM_LOG_BYTES
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import line_at_hand, on_each_line
-from tests.harness.load import Gateway
+from tests.harness.clients.load import Gateway
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import line_at_hand, on_each_line
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 from tests.harness.watching import get, until
 from tests.options import long, scaled
 

@@ -1,7 +1,7 @@
 """
 Go's encoding/gob reads what e2d writes, and e2d reads what Go writes.
 
-Needs Go to build ``tests/harness/gob``, which only uses the standard library.
+Needs Go to build ``tests/harness/gossip/gob``, which only uses the standard library.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from e2d.gossip.original.messages import (
     encode_status,
 )
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import workshop
+from tests.harness.packaging.environments import workshop
 from tests.options import LONG, scaled
 
 _GO = shutil.which("go")
-_SOURCE = Path(__file__).parents[2] / "harness" / "gob" / "main.go"
+_SOURCE = Path(__file__).parents[2] / "harness/gossip/gob/main.go"
 _SECONDS = scaled(120)
 _RANDOM = 20_000 if LONG else 500
 _BATCH = 2000

@@ -13,17 +13,17 @@ from twisted.internet.defer import Deferred
 
 from e2d.model import Address
 from tests.harness.children import Child
-from tests.harness.commanded import PATIENT, PeerRefused, PeerSettings
-from tests.harness.events import Ended
-from tests.harness.gopeers import (
+from tests.harness.gossip.commanded import PATIENT, PeerRefused, PeerSettings
+from tests.harness.gossip.events import Ended
+from tests.harness.gossip.gopeers import (
     GoPeer,
     PeerLine,
     newest_peer,
     oldest_peer,
     on_each_peer,
 )
-from tests.harness.peering import PeerTestCase
-from tests.harness.serfs import SERF_VERSIONS
+from tests.harness.gossip.peering import PeerTestCase
+from tests.harness.gossip.serfs import SERF_VERSIONS
 from tests.harness.watching import is_running, until
 from tests.options import scaled
 

@@ -19,10 +19,10 @@ from attrs import evolve
 
 from e2d.gossip.original.messages import OriginalMember, OriginalStatus, encode_member
 from e2d.model import Address
-from tests.harness.commanded import PeerSettings
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.gopeers import oldest_peer
-from tests.harness.lines import newest
+from tests.harness.etcd.lines import newest
+from tests.harness.gossip.commanded import PeerSettings
+from tests.harness.gossip.gopeers import oldest_peer
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
 from tests.options import scaled

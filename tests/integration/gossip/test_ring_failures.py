@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from tests.harness.commanded import CALM, FAST, CommandedPeer
-from tests.harness.gopeers import PeerLine, newest_peer, oldest_peer, on_each_peer
-from tests.harness.peering import PeerTestCase, see_each_other
-from tests.harness.spans import moment, passes
+from tests.harness.gossip.commanded import CALM, FAST, CommandedPeer
+from tests.harness.gossip.gopeers import (
+    PeerLine,
+    newest_peer,
+    oldest_peer,
+    on_each_peer,
+)
+from tests.harness.gossip.peering import PeerTestCase, see_each_other
+from tests.harness.gossip.spans import moment, passes
 from tests.options import LONG, scaled
 
 PAUSE = 60.0 if LONG else 0.0

@@ -6,12 +6,12 @@ import struct
 from itertools import pairwise
 from random import Random
 
-from tests.harness.commanded import CALM, FAST, CommandedPeer, PeerRefused
-from tests.harness.gopeers import GoPeer, PeerLine, on_newest_peer
-from tests.harness.ourpeers import OurPeer
-from tests.harness.peering import PeerTestCase, see_each_other
-from tests.harness.spans import moment, passes
-from tests.harness.strangers import SilentListener, Stranger, dial, shout
+from tests.harness.gossip.commanded import CALM, FAST, CommandedPeer, PeerRefused
+from tests.harness.gossip.gopeers import GoPeer, PeerLine, on_newest_peer
+from tests.harness.gossip.ourpeers import OurPeer
+from tests.harness.gossip.peering import PeerTestCase, see_each_other
+from tests.harness.gossip.spans import moment, passes
+from tests.harness.gossip.strangers import SilentListener, Stranger, dial, shout
 from tests.harness.watching import PATIENCE
 from tests.options import scaled
 

@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from itertools import pairwise
 
 from e2d.model import Address
-from tests.harness.commanded import CALM, FAST, PATIENT, CommandedPeer, Member
-from tests.harness.gopeers import PeerLine, on_each_peer
-from tests.harness.peering import PeerTestCase, see_each_other
+from tests.harness.gossip.commanded import CALM, FAST, PATIENT, CommandedPeer, Member
+from tests.harness.gossip.gopeers import PeerLine, on_each_peer
+from tests.harness.gossip.peering import PeerTestCase, see_each_other
+from tests.harness.gossip.serfs import SERF_VERSIONS
+from tests.harness.gossip.spans import passes
 from tests.harness.ports import free_ports
-from tests.harness.serfs import SERF_VERSIONS
-from tests.harness.spans import passes
 from tests.options import scaled
 
 LOOPBACK = bytes([127, 0, 0, 1])

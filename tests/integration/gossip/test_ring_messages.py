@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import chain
 
-from tests.harness.commanded import CALM, PATIENT, CommandedPeer
-from tests.harness.gopeers import PeerLine, on_each_peer
-from tests.harness.peering import PeerTestCase, see_each_other
+from tests.harness.gossip.commanded import CALM, PATIENT, CommandedPeer
+from tests.harness.gossip.gopeers import PeerLine, on_each_peer
+from tests.harness.gossip.peering import PeerTestCase, see_each_other
 
 OFTEN = {**CALM, "retransmit_mult": 10, "gossip_nodes": 4}
 """A broadcast of a user goes one hop, to peers by chance: often enough for all."""

@@ -50,9 +50,9 @@ from e2d.swim.encryption import Keyring
 from e2d.swim.settings import LOCAL
 from tests.gossip.samples import seen
 from tests.harness.children import within
-from tests.harness.commanded import PATIENT
-from tests.harness.gopeers import GoPeer, oldest_peer
-from tests.harness.peering import PeerTestCase
+from tests.harness.gossip.commanded import PATIENT
+from tests.harness.gossip.gopeers import GoPeer, oldest_peer
+from tests.harness.gossip.peering import PeerTestCase
 from tests.harness.ports import free_ports
 from tests.harness.watching import PATIENCE
 from tests.options import scaled

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from tests.harness.commanded import PATIENT, CommandedPeer, PeerRefused
-from tests.harness.gopeers import PeerLine, newest_peer, on_each_peer
-from tests.harness.peering import PeerTestCase, see_each_other
+from tests.harness.gossip.commanded import PATIENT, CommandedPeer, PeerRefused
+from tests.harness.gossip.gopeers import PeerLine, newest_peer, on_each_peer
+from tests.harness.gossip.peering import PeerTestCase, see_each_other
+from tests.harness.gossip.spans import passes
 from tests.harness.ports import free_ports
-from tests.harness.spans import passes
 from tests.integration.gossip.test_ring_messages import OFTEN, hears
 from tests.options import scaled
 

@@ -26,7 +26,7 @@ from simulation.certificates import TestAuthority
 from tests.docs.pages import blocks
 from tests.etcd.on_disk import at_once
 from tests.harness.cases import TestCase
-from tests.harness.hooks import SECRET, Webhook, appending_to, events_in
+from tests.harness.monitoring.hooks import SECRET, Webhook, appending_to, events_in
 from tests.harness.watching import is_running
 from tests.integration.discovery.test_providers import eventually
 

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.lifecycle import run_lifecycle
+from tests.harness.clouds.lifecycle import run_lifecycle
 
 START = 1_000_000
 DAY = 86400

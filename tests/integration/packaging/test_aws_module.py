@@ -27,9 +27,9 @@ from simulation.fake_daemon import starting_report
 from tests.api.page.test_backups import backed_up
 from tests.api.reads import ReadsCase
 from tests.docs.pages import blocks
-from tests.harness.aws import now
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.opentofu import (
+from tests.harness.clouds.aws import now
+from tests.harness.clouds.opentofu import (
     ON_DEMAND_VCPUS,
     REGION,
     ROOT,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import Outcome, run
+from tests.harness.packaging.environments import Outcome, run
 from tests.packaging.tree import ROOT
 
 

@@ -11,9 +11,9 @@ from types import ModuleType
 
 from twisted.trial.unittest import SkipTest
 
-from tests.harness.bundle import HOST, bundle_folder
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import must, run
+from tests.harness.packaging.bundle import HOST, bundle_folder
+from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import shutil
 from functools import cache
 
-from tests.harness.environments import source_copy
-from tests.harness.installer import publish, real_tarball
-from tests.harness.installing import script
-from tests.harness.podman import PodmanTestCase, build
+from tests.harness.manual.installing import script
+from tests.harness.packaging.environments import source_copy
+from tests.harness.packaging.installer import publish, real_tarball
+from tests.harness.packaging.podman import PodmanTestCase, build
 from tests.harness.watching import until
 from tests.options import long
 

@@ -10,9 +10,9 @@ import yaml
 from e2d.config import HostFacts, load
 from tests.docs.pages import blocks
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.digitalocean import VPC, Account
-from tests.harness.discovery_sources import TOKEN
-from tests.harness.opentofu import Tofu, TofuFailed
+from tests.harness.clouds.digitalocean import VPC, Account
+from tests.harness.clouds.discovery_sources import TOKEN
+from tests.harness.clouds.opentofu import Tofu, TofuFailed
 from tests.options import long
 
 

@@ -16,9 +16,9 @@ from typing import BinaryIO
 from e2d.etcd.data.database import read_data_format
 from e2d.etcd.process.versions import LINES, version_warnings
 from e2d.model import EtcdVersion
-from tests.harness.environments import TIMEOUT, Outcome, run
-from tests.harness.etcds import Etcds
-from tests.harness.lines import line_at_hand
+from tests.harness.etcd.etcds import Etcds
+from tests.harness.etcd.lines import line_at_hand
+from tests.harness.packaging.environments import TIMEOUT, Outcome, run
 from tests.harness.watching import until
 from tests.integration.packaging import test_project
 from tests.integration.packaging.etcd_releases import NEWEST, RELEASES, publish

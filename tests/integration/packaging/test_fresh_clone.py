@@ -14,8 +14,14 @@ from twisted.trial.unittest import SkipTest
 
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.children import dying_with_parent
-from tests.harness.environments import TIMEOUT, must, run, source_copy, workshop
-from tests.harness.lines import newest
+from tests.harness.etcd.lines import newest
+from tests.harness.packaging.environments import (
+    TIMEOUT,
+    must,
+    run,
+    source_copy,
+    workshop,
+)
 from tests.harness.watching import until
 from tests.integration.packaging.etcd_releases import NEWEST, publish
 from tests.options import long, scaled
@@ -138,6 +144,6 @@ class FreshCloneTests(SynchronousTestCase):
         command = self.as_user(f"E2D_TIME_SCALE={scaled(1)}", "make", "test")
         done = must(run(*command, seconds=scaled(2400)))
         self.assertRegex(done.out, r"(?m)^[1-9]\d* passed, 0 failed")
-        ask = "from tests.harness.lines import newest; print(newest().directory)"
+        ask = "from tests.harness.etcd.lines import newest; print(newest().directory)"
         found = must(run(*self.as_user(".venv/bin/python", "-c", ask)))
         self.assertEqual(found.out, f"{self.clone}/build/etcd/{NEWEST}/usr/bin\n")

@@ -10,12 +10,17 @@ import tempfile
 import threading
 from pathlib import Path
 
-from tests.harness.bundle import HOST
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.disks import mount_disk
-from tests.harness.environments import TIMEOUT, Outcome, must, run, workshop
-from tests.harness.installer import SCRIPT, ReleaseServer, publish, tiny_tarball
-from tests.harness.installing import script
+from tests.harness.machines.disks import mount_disk
+from tests.harness.manual.installing import script
+from tests.harness.packaging.bundle import HOST
+from tests.harness.packaging.environments import TIMEOUT, Outcome, must, run, workshop
+from tests.harness.packaging.installer import (
+    SCRIPT,
+    ReleaseServer,
+    publish,
+    tiny_tarball,
+)
 from tests.options import long
 from tests.packaging.tree import ROOT
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.environments import must, run
-from tests.harness.installer import SCRIPT, next_tarball, real_tarball
-from tests.harness.lines import newest
+from tests.harness.etcd.lines import newest
+from tests.harness.nodes.daemon import DaemonTestCase
+from tests.harness.packaging.environments import must, run
+from tests.harness.packaging.installer import SCRIPT, next_tarball, real_tarball
 
 
 class UpgradeTests(DaemonTestCase):

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SkipTest
 from e2d.cli.program import COMMANDS
 from e2d.config.configuration import KEYS
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import Outcome, must, run, workshop
+from tests.harness.packaging.environments import Outcome, must, run, workshop
 from tests.packaging.tree import ROOT
 
 

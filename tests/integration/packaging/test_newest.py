@@ -6,8 +6,8 @@ import os
 import sys
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import must, run, source_copy, workshop
-from tests.harness.lines import newest
+from tests.harness.etcd.lines import newest
+from tests.harness.packaging.environments import must, run, source_copy, workshop
 from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 

@@ -13,8 +13,10 @@ from twisted.trial.unittest import SkipTest
 
 from e2d import __version__
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.environments import (
+from tests.harness.etcd.lines import newest
+from tests.harness.manual.installing import commands, script
+from tests.harness.nodes.daemon import DaemonTestCase
+from tests.harness.packaging.environments import (
     Environment,
     editable,
     git_url,
@@ -25,8 +27,6 @@ from tests.harness.environments import (
     wheel,
     workshop,
 )
-from tests.harness.installing import commands, script
-from tests.harness.lines import newest
 from tests.options import long
 
 NOBODY = 65534

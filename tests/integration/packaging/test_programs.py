@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import Outcome, must, run
+from tests.harness.packaging.environments import Outcome, must, run
 from tests.packaging.tree import ROOT
 
 DEBIAN = 'test $3 != prometheus && mkdir -p "$2/usr/bin" && touch "$2/usr/bin/$3"'

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import Outcome, run
+from tests.harness.packaging.environments import Outcome, run
 from tests.packaging.tree import ROOT
 
 
@@ -197,6 +197,13 @@ class RunTestsTests(ScriptTestCase):
         ]
         self.assertEqual(kept, ["tests.real.test_a"])
 
+    def test_folders(self) -> None:
+        """A package includes its folders, with a process for each module."""
+        self.write_modules("system/clusters", a=PASSES, b=PASSES)
+        done = self.run_modules("tests.system")
+        self.assertEqual(done.out.count(" s of CPU  tests.system.clusters.test_"), 2)
+        self.assertEqual(done.out.splitlines()[-1], "2 passed, 0 failed, 0 skipped")
+
     def test_too_many_by_chance(self) -> None:
         """Four that failed once are a failure."""
         done = self.run_modules(**{name: self.sometimes(name) for name in "abcd"})
@@ -257,7 +264,7 @@ esac
     def setUp(self) -> None:
         """A copy of the script and of the program, and Debian's sources unpacked."""
         super().setUp()
-        program = "tests/harness/gopeer"
+        program = "tests/harness/gossip/gopeer"
         shutil.copytree(ROOT / program, self.directory / program)
         (self.directory / "scripts").mkdir()
         shutil.copy(ROOT / "scripts" / "build-gopeer", self.directory / "scripts")
@@ -285,7 +292,7 @@ esac
         self.assertEqual(self.built(), ["0.2", "0.7"])
         self.assertEqual(self.build(), Outcome(code=0, out="", err=""))
         self.assertEqual(self.log.read_text(), "built\n" * 2)
-        more = self.directory / "tests/harness/gopeer/more.go"
+        more = self.directory / "tests/harness/gossip/gopeer/more.go"
         more.write_text("package main\n")
         self.assertEqual(self.build().code, 0)
         self.assertEqual(self.log.read_text(), "built\n" * 4)

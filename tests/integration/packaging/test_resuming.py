@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import must, run
+from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
 
 MODULE = """

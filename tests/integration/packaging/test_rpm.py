@@ -12,9 +12,9 @@ from functools import cache
 
 from twisted.trial.unittest import SkipTest
 
-from tests.harness.bundle import dist_file
-from tests.harness.environments import run, workshop
-from tests.harness.podman import PodmanTestCase, build
+from tests.harness.packaging.bundle import dist_file
+from tests.harness.packaging.environments import run, workshop
+from tests.harness.packaging.podman import PodmanTestCase, build
 from tests.harness.watching import until
 from tests.options import long
 from tests.packaging.tree import ROOT

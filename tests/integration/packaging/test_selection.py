@@ -9,7 +9,7 @@ from pathlib import Path
 from twisted.trial.runner import ErrorHolder, TestLoader
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import must, run
+from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
 
 UNSET = ("env", *(f"-uE2D_{name}" for name in ("LONG", "QUICK", "TIME_SCALE", "ETCD")))
@@ -64,7 +64,10 @@ class SelectionTests(SynchronousTestCase):
 
     def test_named(self):
         """A module that is named runs whole."""
-        for name in ("tests.system.test_spares", "tests.simulation.test_mutants"):
+        for name in (
+            "tests.system.clusters.test_spares",
+            "tests.simulation.test_mutants",
+        ):
             self.assertEqual(set(self.reasons(name).values()), {None})
 
     def test_without_etcd(self):

@@ -6,8 +6,8 @@ import json
 
 import yaml
 
-from tests.harness.agents import AgentTestCase
-from tests.harness.kubernetes import Kubernetes, kubernetes_missing
+from tests.harness.kubernetes.control_plane import Kubernetes, kubernetes_missing
+from tests.harness.nodes.agents import AgentTestCase
 from tests.options import long
 from tests.packaging.tree import ROOT
 

@@ -11,12 +11,12 @@ import tarfile
 from pathlib import Path
 
 from e2d import __version__
-from tests.harness.azurite import shared_azurite
-from tests.harness.bundle import HOST, bundle_folder, dist_file
-from tests.harness.daemon import Daemon, DaemonTestCase, Outcome
-from tests.harness.environments import must, run
-from tests.harness.etcds import PATIENT, EtcdLine
-from tests.harness.glibc_root import FOLDER, entering
+from tests.harness.etcd.etcds import PATIENT, EtcdLine
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase, Outcome
+from tests.harness.packaging.bundle import HOST, bundle_folder, dist_file
+from tests.harness.packaging.environments import must, run
+from tests.harness.packaging.glibc_root import FOLDER, entering
+from tests.harness.stores.azurite import shared_azurite
 from tests.harness.watching import until
 from tests.options import LONG, long, scaled
 from tests.packaging.tree import ROOT

@@ -8,7 +8,7 @@ import shutil
 from twisted.trial.unittest import SkipTest
 
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.environments import must, run
+from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
 
 WORKFLOW = ROOT / ".github/workflows/ci.yml"

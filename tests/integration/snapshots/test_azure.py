@@ -17,7 +17,8 @@ from e2d.snapshots.stores.adapters import try_upload
 from e2d.snapshots.stores.objects import read_document
 from e2d.tap.threads import SnapshotThreads
 from simulation.contracts.driving import driven
-from tests.harness.azurite import (
+from tests.harness.cases import TestCase
+from tests.harness.stores.azurite import (
     Azurite,
     ScriptedAzure,
     container_token,
@@ -25,7 +26,6 @@ from tests.harness.azurite import (
     section,
     shared_azurite,
 )
-from tests.harness.cases import TestCase
 from tests.snapshots.stores.contract import StoreContract
 
 

@@ -9,13 +9,13 @@ import time
 from functools import partial
 from itertools import repeat
 
-from tests.harness.agents import AgentTestCase
-from tests.harness.azurite import shared_azurite
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.lines import on_newest_line
-from tests.harness.load import Gateway
-from tests.harness.s3_proxy import FaultyProxy, forward, hang
-from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
+from tests.harness.clients.load import Gateway
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.agents import AgentTestCase
+from tests.harness.nodes.daemon import DaemonTestCase
+from tests.harness.stores.azurite import shared_azurite
+from tests.harness.stores.s3_proxy import FaultyProxy, forward, hang
+from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import PATIENCE, until
 from tests.options import long
 

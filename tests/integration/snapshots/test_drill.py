@@ -18,12 +18,12 @@ from pathlib import Path
 from typing import Any
 
 from e2d.archive.bbolt.layout import parse_meta
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine, Etcds
-from tests.harness.lines import line_at_hand, newest, on_newest_line
-from tests.harness.load import Gateway, Load
-from tests.harness.s3_proxy import FaultyProxy, forward, refuse
-from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
+from tests.harness.clients.load import Gateway, Load
+from tests.harness.etcd.etcds import EtcdLine, Etcds
+from tests.harness.etcd.lines import line_at_hand, newest, on_newest_line
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
+from tests.harness.stores.s3_proxy import FaultyProxy, forward, refuse
+from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import get, until
 from tests.options import LONG, long, scaled
 from tests.snapshots.released import unpack

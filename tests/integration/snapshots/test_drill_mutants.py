@@ -11,9 +11,9 @@ from e2d.snapshots.restoring.drill import trial
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.tap.backups.building import make_drill
 from e2d.tap.backups.stores import make_store
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import newest, on_each_line
-from tests.harness.scratch import ScratchTestCase, eventually
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import newest, on_each_line
+from tests.harness.etcd.scratch import ScratchTestCase, eventually
 from tests.options import long
 from tests.simulation.changed import load_changed
 

@@ -19,13 +19,13 @@ from twisted.internet.defer import CancelledError, Deferred
 from e2d.snapshots.stores.s3.client import MultipartUpload
 from e2d.tap.threads import StoreThreads
 from tests.harness.cases import TestCase
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.discovery_sources import serve
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
-from tests.harness.load import Gateway
-from tests.harness.s3_proxy import FaultyProxy, hang
-from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
+from tests.harness.clients.load import Gateway
+from tests.harness.clouds.discovery_sources import serve
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import DaemonTestCase
+from tests.harness.stores.s3_proxy import FaultyProxy, hang
+from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import until
 from tests.options import long, scaled
 

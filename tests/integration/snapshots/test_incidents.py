@@ -1,8 +1,8 @@
 """``keys history`` for Kubernetes, where etcd no longer has the past."""
 
-from tests.harness.lines import newest
-from tests.harness.restores import command
-from tests.harness.undoing import UndoCase
+from tests.harness.etcd.lines import newest
+from tests.harness.snapshots.restores import command
+from tests.harness.snapshots.undoing import UndoCase
 from tests.options import long
 from tests.undo.samples import stored_objects
 

@@ -10,9 +10,9 @@ from tempfile import TemporaryDirectory
 from twisted.trial.unittest import SkipTest
 
 from tests.archive.test_retention import FOLDER
-from tests.harness.azurite import container_token, shared_azurite
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
+from tests.harness.stores.azurite import container_token, shared_azurite
+from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.options import long
 from tests.packaging.tree import ROOT
 from tests.snapshots.crowded import old_backup

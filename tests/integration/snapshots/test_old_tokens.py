@@ -14,11 +14,11 @@ from e2d.etcd.data.wal import read_newest_head
 from e2d.etcd.data.wal_tail import read_tail
 from e2d.interfaces import FirstMember
 from e2d.model import NodeName, SurvivorSource
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_each_line
-from tests.harness.load import GatewayError
-from tests.harness.scratch import ScratchTestCase
-from tests.harness.tokens import assert_refused, log_in, write_with
+from tests.harness.clients.load import GatewayError
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_each_line
+from tests.harness.etcd.scratch import ScratchTestCase
+from tests.harness.etcd.tokens import assert_refused, log_in, write_with
 from tests.harness.watching import PATIENCE, until
 from tests.options import long
 

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
-from tests.harness.advice import follow
-from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING
-from tests.harness.daemon import E2D
-from tests.harness.restores import (
+from tests.harness.manual.advice import follow
+from tests.harness.nodes.cluster_node import Node
+from tests.harness.nodes.clusters import FORMING
+from tests.harness.nodes.daemon import E2D
+from tests.harness.snapshots.restores import (
     RestoreTestCase,
     await_code,
     command,

@@ -5,11 +5,8 @@ from __future__ import annotations
 import gzip
 
 from tests.etcd.original import FIXTURES
-from tests.harness.clusters import FORMING
-from tests.harness.restores import (
-    RestoreTestCase,
-    save,
-)
+from tests.harness.nodes.clusters import FORMING
+from tests.harness.snapshots.restores import RestoreTestCase, save
 from tests.options import long
 from tests.tarballs import extract
 

@@ -3,8 +3,8 @@
 import shutil
 
 from e2d.model import GIVEN_FILE, SnapshotSource
-from tests.harness.lines import on_each_line
-from tests.harness.scratch import ScratchTestCase
+from tests.harness.etcd.lines import on_each_line
+from tests.harness.etcd.scratch import ScratchTestCase
 from tests.options import long
 
 

@@ -12,9 +12,14 @@ from e2d.interfaces import ORIGINAL, EtcdRefused, JobFailed
 from e2d.model import GIVEN_FILE, JobProgress, SnapshotSource
 from e2d.tap.backups.restoring import make_restorer
 from tests.etcd.original import FIXTURES
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import newest, on_newest_line
-from tests.harness.scratch import REACTOR, ScratchTestCase, eventually, processes_in
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import newest, on_newest_line
+from tests.harness.etcd.scratch import (
+    REACTOR,
+    ScratchTestCase,
+    eventually,
+    processes_in,
+)
 from tests.options import long
 from tests.snapshots.released import unpack
 from tests.tarballs import extract

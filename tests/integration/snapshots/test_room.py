@@ -4,11 +4,11 @@ import os
 from contextlib import closing
 
 from e2d.support.files import spare_bytes
-from tests.harness.disks import mount_disk, small_disk
-from tests.harness.lines import on_newest_line
-from tests.harness.load import Gateway
-from tests.harness.restores import command, start
-from tests.harness.undoing import UndoCase, numbered
+from tests.harness.clients.load import Gateway
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.machines.disks import mount_disk, small_disk
+from tests.harness.snapshots.restores import command, start
+from tests.harness.snapshots.undoing import UndoCase, numbered
 from tests.harness.watching import until
 from tests.options import long
 

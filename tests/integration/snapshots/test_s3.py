@@ -21,8 +21,8 @@ from e2d.tap.threads import SnapshotThreads
 from simulation.contracts.driving import driven
 from tests.archive.test_retention import FOLDER
 from tests.harness.cases import TestCase
-from tests.harness.radosgw import radosgw_missing, shared_radosgw
-from tests.harness.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
+from tests.harness.stores.radosgw import radosgw_missing, shared_radosgw
+from tests.harness.stores.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
 from tests.snapshots.crowded import old_backup
 from tests.snapshots.stores.contract import StoreContract
 

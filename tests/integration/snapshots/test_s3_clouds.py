@@ -23,10 +23,10 @@ from simulation.contracts.driving import driven
 from tests.config.loading import loaded
 from tests.docs.pages import blocks
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.daemon import DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
-from tests.harness.s3_proxy import (
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import DaemonTestCase
+from tests.harness.stores.s3_proxy import (
     Fault,
     FaultyProxy,
     demand_encryption,
@@ -35,7 +35,7 @@ from tests.harness.s3_proxy import (
     refuse,
     with_header,
 )
-from tests.harness.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
+from tests.harness.stores.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
 from tests.harness.watching import until
 from tests.integration.snapshots.test_s3 import S3TestCase
 from tests.snapshots.stores.contract import StoreContract

@@ -12,7 +12,7 @@ from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.stores.objects import completing
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from simulation.contracts.driving import driven
-from tests.harness.s3_proxy import (
+from tests.harness.stores.s3_proxy import (
     FaultyProxy,
     answer,
     cut,

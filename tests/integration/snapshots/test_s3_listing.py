@@ -19,7 +19,7 @@ from e2d.snapshots.writing.pruning import Pruner
 from e2d.support import aws_sessions
 from tests.config.loading import loaded
 from tests.harness.cases import SynchronousTestCase
-from tests.harness.s3_server import CREDENTIALS
+from tests.harness.stores.s3_server import CREDENTIALS
 from tests.snapshots.crowded import CrowdedStore
 from tests.snapshots.saved import at_once
 from tests.snapshots.stores import test_listing

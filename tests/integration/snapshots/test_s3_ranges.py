@@ -10,7 +10,14 @@ from e2d.interfaces import StoreError
 from e2d.snapshots.stores.objects import exists, pieces_of
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from simulation.contracts.driving import driven
-from tests.harness.s3_proxy import FaultyProxy, answer, cut, forward, lose_answer, spoil
+from tests.harness.stores.s3_proxy import (
+    FaultyProxy,
+    answer,
+    cut,
+    forward,
+    lose_answer,
+    spoil,
+)
 from tests.harness.watching import until
 from tests.integration.snapshots.test_s3 import S3TestCase
 from tests.options import scaled

@@ -7,7 +7,13 @@ from e2d.snapshots.stores.remembering import RememberingStore
 from e2d.snapshots.stores.s3 import batches
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from simulation.contracts.driving import driven
-from tests.harness.s3_proxy import FaultyProxy, answer, forward, lose_answer, refuse
+from tests.harness.stores.s3_proxy import (
+    FaultyProxy,
+    answer,
+    forward,
+    lose_answer,
+    refuse,
+)
 from tests.integration.snapshots.test_s3 import S3TestCase
 from tests.integration.snapshots.test_s3_clouds import ProxiedTestCase, refusal
 from tests.snapshots.saved import at_once

@@ -14,11 +14,11 @@ import socket
 import time
 from pathlib import Path
 
-from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_newest_line
-from tests.harness.load import Gateway
-from tests.harness.s3_server import CREDENTIALS
+from tests.harness.clients.load import Gateway
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
+from tests.harness.stores.s3_server import CREDENTIALS
 from tests.harness.watching import PATIENCE, until
 from tests.options import LONG
 

@@ -14,11 +14,11 @@ from select import select
 from twisted.trial.unittest import SkipTest
 
 from e2d.snapshots.reading.protection import Weakness
-from tests.harness.daemon import E2D, Daemon, DaemonTestCase
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import newest, on_each_line
-from tests.harness.s3_proxy import FaultyProxy, answer
-from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import newest, on_each_line
+from tests.harness.nodes.daemon import E2D, Daemon, DaemonTestCase
+from tests.harness.stores.s3_proxy import FaultyProxy, answer
+from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import until
 from tests.snapshots.released import REVISIONS, unpack
 

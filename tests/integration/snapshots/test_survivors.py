@@ -18,10 +18,10 @@ from e2d.etcd.data.wal_tail import read_tail, records_backwards
 from e2d.interfaces import JobFailed
 from e2d.model import ClusterID, LogPosition, SurvivorSource
 from e2d.rpc import methods
-from tests.harness.etcds import EtcdLine, Node
-from tests.harness.lines import on_newest_line
-from tests.harness.other_user import listeners_of, open_to_nobody
-from tests.harness.scratch import ScratchTestCase, eventually, processes_in
+from tests.harness.etcd.etcds import EtcdLine, Node
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.etcd.scratch import ScratchTestCase, eventually, processes_in
+from tests.harness.machines.other_user import listeners_of, open_to_nobody
 from tests.harness.watching import until
 from tests.options import long
 

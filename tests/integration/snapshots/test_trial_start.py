@@ -14,9 +14,9 @@ from e2d.interfaces import JobFailed
 from e2d.model import GIVEN_FILE, NodeName, RestoredData, RestoreRequest, SnapshotSource
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.tap.backups.restoring import LazyRestorer
-from tests.harness.etcds import EtcdLine
-from tests.harness.lines import line_at_hand, newest, on_newest_line
-from tests.harness.scratch import REACTOR, ScratchTestCase, processes_in
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import line_at_hand, newest, on_newest_line
+from tests.harness.etcd.scratch import REACTOR, ScratchTestCase, processes_in
 from tests.options import long
 
 

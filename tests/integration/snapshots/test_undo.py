@@ -1,7 +1,7 @@
 """A wrong delete is found and undone, while the cluster serves."""
 
-from tests.harness.lines import on_newest_line
-from tests.harness.undoing import UndoCase
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.snapshots.undoing import UndoCase
 
 ORDERS = {b"/orders/%03d" % n: b"secret %d" % n for n in range(300)}
 ORDERS[b"/orders/\x1b[2J\xff"] = b"\x00\x1b"

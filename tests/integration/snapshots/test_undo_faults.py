@@ -7,12 +7,12 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from e2d.model import Address
-from tests.harness.clusters import FORMING
-from tests.harness.daemon import E2D
-from tests.harness.lines import on_newest_line
-from tests.harness.load import Gateway, GatewayError
-from tests.harness.tunnels import Tunnel
-from tests.harness.undoing import UndoCase, numbered
+from tests.harness.clients.load import Gateway, GatewayError
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.machines.tunnels import Tunnel
+from tests.harness.nodes.clusters import FORMING
+from tests.harness.nodes.daemon import E2D
+from tests.harness.snapshots.undoing import UndoCase, numbered
 from tests.harness.watching import until
 from tests.options import long
 

@@ -4,12 +4,12 @@ import contextlib
 import os
 import sys
 
-from tests.harness.daemon import E2D
-from tests.harness.histories import b64
-from tests.harness.lines import on_newest_line
-from tests.harness.load import GatewayError
-from tests.harness.restores import command
-from tests.harness.undoing import UndoCase, numbered
+from tests.harness.clients.load import GatewayError
+from tests.harness.etcd.histories import b64
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.daemon import E2D
+from tests.harness.snapshots.restores import command
+from tests.harness.snapshots.undoing import UndoCase, numbered
 from tests.harness.watching import until
 from tests.options import long, scaled
 

@@ -3,9 +3,9 @@
 import os
 import subprocess
 
-from tests.harness.daemon import E2D
-from tests.harness.lines import newest
-from tests.harness.undoing import UndoCase
+from tests.harness.etcd.lines import newest
+from tests.harness.nodes.daemon import E2D
+from tests.harness.snapshots.undoing import UndoCase
 from tests.options import long
 from tests.undo.samples import stored_objects
 

@@ -5,12 +5,12 @@ import shutil
 from datetime import UTC, datetime, timedelta
 
 from e2d.archive.change_log import LogName
-from tests.harness.clusters import FORMING
-from tests.harness.lines import on_newest_line
+from tests.harness.etcd.lines import on_newest_line
+from tests.harness.nodes.clusters import FORMING
 from tests.harness.ports import free_ports
-from tests.harness.restores import command
-from tests.harness.s3_server import CREDENTIALS
-from tests.harness.undoing import UndoCase, numbered
+from tests.harness.snapshots.restores import command
+from tests.harness.snapshots.undoing import UndoCase, numbered
+from tests.harness.stores.s3_server import CREDENTIALS
 from tests.harness.watching import until
 from tests.options import long
 

@@ -3,10 +3,10 @@
 import re
 import shlex
 
-from tests.harness.histories import b64
-from tests.harness.lines import newest
-from tests.harness.restores import command
-from tests.harness.undoing import UndoCase
+from tests.harness.etcd.histories import b64
+from tests.harness.etcd.lines import newest
+from tests.harness.snapshots.restores import command
+from tests.harness.snapshots.undoing import UndoCase
 from tests.options import long
 from tests.undo.documents import claim, stored, volume
 

@@ -1,0 +1,1 @@
+"""Clients and applications that use a cluster during a test."""

@@ -1,0 +1,1 @@
+"""Mock clouds, and the modules of ``deploy`` that are applied to them."""

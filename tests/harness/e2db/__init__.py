@@ -1,0 +1,1 @@
+"""Connections of e2db to real etcds, and their users."""

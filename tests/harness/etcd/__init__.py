@@ -1,0 +1,1 @@
+"""Real etcds of each release line, without a daemon."""

@@ -1,0 +1,1 @@
+"""Gossip peers of e2d, memberlist and serf."""

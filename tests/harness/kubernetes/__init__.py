@@ -1,0 +1,1 @@
+"""Control planes, a kubelet, and the mistakes that people make in them."""

@@ -1,0 +1,1 @@
+"""Networks, disks and users of the machines that tests make."""

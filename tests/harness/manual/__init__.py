@@ -1,0 +1,1 @@
+"""Types the commands that the manual and e2d give."""

@@ -1,0 +1,1 @@
+"""Watches nodes as operators do: with a browser, Prometheus and hooks."""

@@ -1,0 +1,1 @@
+"""Real daemons and agents, alone and in clusters."""

@@ -1,0 +1,91 @@
+"""Installs an old release of e2d on a node, or this e2d again."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import tempfile
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+
+from twisted.trial.unittest import SkipTest
+
+from tests.harness.nodes.daemon import Daemon
+from tests.packaging.tree import ROOT
+from tests.tarballs import extract
+
+__all__ = [
+    "FIRST",
+    "LAST",
+    "RELEASE_1_2",
+    "install",
+    "old_source",
+    "roll_back",
+    "upgrade",
+]
+
+FIRST = "91e9ebc"
+"""The first release. It takes no snapshots, and has no ``e2d reexec``."""
+
+LAST = "ba3a8d1"
+"""The last release without a change log."""
+
+RELEASE_1_2 = "fb4ffc6"
+
+
+@cache
+def old_source(release: str) -> Path:
+    """Where the packages of a release are; git unpacks them once."""
+    source = ROOT / "build/releases" / release
+    if source.exists():
+        return source
+    source.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=source.parent) as work:
+        archive, unpacked = Path(work, "source.tar"), Path(work, "source")
+        try:
+            subprocess.run(
+                ["git", "archive", f"--output={archive}", release, "e2d", "twisted"],
+                cwd=ROOT,
+                capture_output=True,
+                check=True,
+            )
+        except (OSError, subprocess.CalledProcessError):
+            raise SkipTest(
+                f"needs git, and a clone with the commit {release}"
+            ) from None
+        extract(archive, unpacked)
+        with suppress(OSError):  # another test was faster
+            unpacked.rename(source)
+    return source
+
+
+def install(node: Daemon, release: str | None = None) -> None:
+    """
+    Replace the files of a node's e2d, as a package does: also under a running daemon.
+
+    :param release: None for this e2d.
+    """
+    source = ROOT if release is None else old_source(release)
+    installed, new = node.root / "installed", node.root / "installed.new"
+    new.symlink_to(source)
+    new.replace(installed)
+    node.variables = {**node.variables, "PYTHONPATH": str(installed)}
+    found = node.run(sys.executable, "-c", "import e2d; print(e2d.__file__)")
+    assert found.out.startswith(str(installed)), found
+
+
+def roll_back(*nodes: Daemon) -> None:
+    """Their next start and their commands are of the last release."""
+    for node in nodes:
+        install(node, LAST)
+        snapshot = node.keys["snapshot"].items()
+        node.configure(snapshot={k: v for k, v in snapshot if k != "continuous"})
+
+
+def upgrade(*nodes: Daemon) -> None:
+    """Their next start and their commands are of this e2d, with the change log."""
+    for node in nodes:
+        install(node)
+        logged = {"continuous": {"enabled": True}}
+        node.configure(snapshot={**node.keys["snapshot"], **logged})

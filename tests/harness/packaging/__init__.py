@@ -1,0 +1,1 @@
+"""Builds and installs e2d in each of its forms."""

@@ -1,0 +1,1 @@
+"""What tests of the change log, drills, restores and undo share."""

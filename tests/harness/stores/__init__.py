@@ -1,0 +1,1 @@
+"""Servers of S3 and Azure, and faulty ways to them."""

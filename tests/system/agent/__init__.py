@@ -1,0 +1,1 @@
+"""Backup agents beside etcds that e2d does not run."""

@@ -1,0 +1,1 @@
+"""Applications keep working while their cluster changes."""

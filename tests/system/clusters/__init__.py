@@ -1,0 +1,1 @@
+"""Clusters form, and lose, replace and move their members."""

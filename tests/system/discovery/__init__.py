@@ -1,0 +1,1 @@
+"""Nodes find their own addresses and each other."""

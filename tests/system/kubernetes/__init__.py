@@ -1,0 +1,1 @@
+"""Backups, restores and undo under a real Kubernetes."""

@@ -1,0 +1,1 @@
+"""Clusters with gigabytes of data."""

@@ -1,0 +1,1 @@
+"""Defragmentation, full databases, restarts and reboots."""

@@ -1,0 +1,142 @@
+"""``e2d wait --for safe-to-stop --reserve`` on real nodes."""
+
+from __future__ import annotations
+
+import os
+import signal
+import uuid
+
+from tests.harness.nodes.releases import RELEASE_1_2, install
+from tests.harness.packaging.bundle import unavailable
+from tests.harness.snapshots.restores import command, lose, start
+from tests.harness.watching import until
+from tests.options import long, scaled
+from tests.system.maintenance.test_wait import WaitTestCase, fails, holds
+
+RESERVE = ("wait", "--for", "safe-to-stop", "--reserve")
+
+
+def boot(node):
+    """Start a node in a mount namespace in which it reads a new boot ID."""
+    boot_id = node.root / "boot_id"
+    boot_id.write_text(f"{uuid.uuid4()}\n")
+    user = ("--map-root-user",) if os.geteuid() else ()
+    mount = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
+    wrapper = ("unshare", "--mount", *user, "sh", "-c", mount, str(boot_id))
+    if node.run(*wrapper, "true").code:
+        raise unavailable("this user cannot make a mount namespace")
+    node.start(wrapper=wrapper)
+
+
+def await_holder(node, name):
+    """Wait until a node's status names the holder of the turn."""
+    until(
+        f"{name} has the turn", lambda: node.status()["reserved_by"] == name, scaled(60)
+    )
+
+
+class RebootTests(WaitTestCase):
+    """Three members."""
+
+    timeout = 600
+
+    def ask(self, node):
+        """Start the command beside the test."""
+        return self.spawn(node, *node.program, *RESERVE, "-c", str(node.config))
+
+    def test_all_at_once(self):
+        """One node after the other gets a yes, once the previous one is back."""
+        nodes = self.cluster().found()
+        waiting = {node: self.ask(node) for node in nodes}
+
+        def answered():
+            return [node for node in waiting if waiting[node].poll() is not None]
+
+        while waiting:
+            [holder] = until("a node has the turn", answered, scaled(60))
+            self.assertEqual(waiting.pop(holder).returncode, 0)
+            other = next(node for node in nodes if node is not holder)
+            await_holder(other, holder.name)
+            self.assertIn(f"{holder.name} has the turn", other.e2d("status").out)
+            self.assertEqual(holder.stop(), 0)
+            other.ctl("put", "without", holder.name)
+            self.assertEqual(answered(), [])
+            boot(holder)
+
+    @long
+    def test_before_the_reboot(self):
+        """Restarts of e2d, and commands that give up, leave the turn where it is."""
+        holder, other, _ = self.cluster().found()
+        command(holder, *RESERVE)
+        waiting = self.ask(other)
+        for end in holder.kill, holder.stop:
+            end()
+            holder.serve()
+            late = command(other, *RESERVE, "--timeout", f"{scaled(6):.0f}s", code=1)
+            self.assertIn("has the turn", late.err)
+        waiting.send_signal(signal.SIGINT)
+        self.assertNotEqual(waiting.wait(), 0)
+        fails(other, "safe-to-stop", "has the turn")
+        self.assertIn("has the turn", other.e2d("restart", "--yes").err)
+        command(holder, *RESERVE)
+
+    @long
+    def test_full_database(self):
+        """A turn ends under NOSPACE too, and the repair follows."""
+        cluster = self.cluster(etcd={"quotaBackendBytes": 16 << 20})
+        holder, other, _ = cluster.found()
+        command(holder, *RESERVE)
+        for number in range(200):
+            if other.etcdctl("put", f"large/{number}", "x" * 120_000).code:
+                break
+        other.ctl("del", "--prefix", "large/")
+        self.assertIn("NOSPACE", other.etcdctl("alarm", "list").out)
+        command(holder, *RESERVE, "--timeout", "3s", code=1)
+        holder.stop()
+        boot(holder)
+        command(other, *RESERVE)
+        other.ctl("put", "key", "value")
+
+    @long
+    def test_restored(self):
+        """A turn in the backup means nothing to the restored cluster."""
+        cluster = self.backed_up()
+        holder, other, _ = nodes = cluster.found()
+        command(holder, *RESERVE)
+        cluster.write(holder)
+        holds(holder, "backed-up")
+        lose(*nodes)
+        start(*nodes)
+        self.assert_restored(cluster, *nodes)
+        self.assertIn("boot_id", other.etcdctl("get", "/.e2d/restart").out)
+        command(other, *RESERVE)
+
+    @long
+    def test_beside_1_2(self):
+        """An older node takes no turn, waits for another's, and cannot erase it."""
+        cluster = self.cluster()
+        old, first, second = nodes = cluster.prepare(3)
+        install(old, RELEASE_1_2)
+        start(*nodes)
+        cluster.await_voters(*(node.name for node in nodes))
+        command(old, *RESERVE, code=2)
+        self.assertIn(f"runs on {old.name},", command(first, *RESERVE).err)
+        fails(old, "safe-to-stop", "majority")
+        self.assertEqual(old.status()["restart"]["restarting"], first.name)
+        first.stop()
+        boot(first)
+        holds(old, "safe-to-stop")
+
+        command(second, *RESERVE)
+        self.assertIn("not back", command(old, "defrag", "--yes", code=1).err)
+        rolling = ("restart", "--rolling")
+        self.spawn(first, *first.program, *rolling, "--yes", "-c", str(first.config))
+        until("the order is written", lambda: second.status()["restart"], scaled(60))
+        cluster.await_looks(5, *nodes)
+        self.assertEqual(old.status()["restart"]["restarted"], [])
+        command(old, *rolling, "--cancel")
+        self.assertNotIn("boot_id", old.etcdctl("get", "/.e2d/restart").out)
+        cluster.await_looks(5, *nodes)
+        self.assertEqual(first.status()["reserved_by"], second.name)
+        install(old)
+        self.assertIn("older", command(old, *RESERVE, code=1).err)

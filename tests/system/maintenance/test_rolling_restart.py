@@ -1,0 +1,189 @@
+"""``e2d restart --rolling`` on real clusters."""
+
+from __future__ import annotations
+
+import subprocess
+import threading
+from collections import deque
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+from tests.harness.clients.load import Gateway, GatewayError
+from tests.harness.nodes.cluster_node import Node
+from tests.harness.nodes.clusters import FORMING, POLL, ClusterTestCase
+from tests.harness.nodes.daemon import E2D, Outcome
+from tests.harness.nodes.maintenance import hold_restart, let_go
+from tests.harness.snapshots.restores import RestoreTestCase
+from tests.harness.watching import until
+from tests.options import long
+
+
+def command(node: Node) -> list[str]:
+    """The command line for a node."""
+    return [*E2D, "restart", "--rolling", "--yes", "-c", str(node.config)]
+
+
+def roll(node: Node) -> Outcome:
+    """Run the command to its end."""
+    return node.run(*command(node), seconds=2 * FORMING)
+
+
+def set_flag(node: Node, value: object) -> None:
+    """Change a flag of etcd in the configuration file."""
+    node.configure(etcd={**node.keys["etcd"], "extraArgs": {"max-txn-ops": value}})
+
+
+def flags(nodes: Sequence[Node]) -> list[str | None]:
+    """That flag of each etcd that runs."""
+    return [node.etcd_arguments().get("max-txn-ops") for node in nodes]
+
+
+def restarting(node: Node) -> str | None:
+    """The member that has the lock, as a node sees it."""
+    return ((node.view() or {}).get("restart") or {}).get("restarting")
+
+
+def answers(gateway: Gateway) -> bool:
+    """Whether an endpoint is up: gRPC clients send nothing to one that is not."""
+    try:
+        gateway.call("/v3/maintenance/status")
+    except GatewayError:
+        return False
+    return True
+
+
+def write(nodes: Sequence[Node], first: int, stop: threading.Event) -> dict[str, str]:
+    """Write until told to stop, with one retry at the next endpoint that is up."""
+    gateways = deque(Gateway(node.client) for node in nodes)
+    gateways.rotate(first)
+    written: dict[str, str] = {}
+    try:
+        while not stop.wait(0.03):
+            key = f"scene/{first}/{len(written)}"
+            try:
+                gateways[0].put(key, "value")
+            except GatewayError:
+                for each in gateways:  # idle ones may be older than a restart
+                    each.close()
+                gateways.rotate()
+                if not answers(gateways[0]):
+                    gateways.rotate()
+                gateways[0].put(key, "value")
+            written[key] = "value"
+    finally:
+        for each in gateways:
+            each.close()
+    return written
+
+
+class LoadTests(ClusterTestCase):
+    """Clients go on meanwhile."""
+
+    def test_under_load(self) -> None:
+        """All get the new configuration, and no request needs a second retry."""
+        cluster = self.cluster()
+        nodes = cluster.found()
+        for node in nodes:
+            set_flag(node, 256)
+        stop = threading.Event()
+        with ThreadPoolExecutor(3) as pool:
+            clients = [pool.submit(write, nodes, each, stop) for each in range(3)]
+            try:
+                done = roll(nodes[0])
+            finally:
+                stop.set()
+        self.assertEqual(
+            (done.code, done.out), (0, "all members were restarted\n"), done
+        )
+        self.assertEqual(flags(nodes), ["256"] * 3)
+        for each in clients:
+            cluster.written.update(each.result())
+        cluster.check(*nodes)
+
+
+class RefusalTests(ClusterTestCase):
+    """Etcd would not start again."""
+
+    def test_bad_flag(self) -> None:
+        """Then it is not stopped."""
+        (node,) = self.cluster(requiredClusterSize=1).found(1)
+        pid = node.etcd_pid()
+        set_flag(node, "many")
+        done = roll(node)
+        self.assertIn('invalid value "many"', done.err)
+        self.assertEqual((done.code, node.etcd_pid()), (1, pid))
+
+
+@long
+class TroubleTests(RestoreTestCase):
+    """Something goes wrong."""
+
+    def test_killed(self) -> None:
+        """The order outlives the command and every e2d."""
+        nodes = self.cluster(evictAfter="1h").found()
+        for node in nodes:
+            set_flag(node, 256)
+            hold_restart(node)
+        with subprocess.Popen(
+            command(nodes[0]), env=nodes[0].environment(), stderr=subprocess.DEVNULL
+        ) as ordering:
+            first = until(
+                "one restarts",
+                lambda: {*map(restarting, nodes)} - {None},
+                FORMING,
+                POLL,
+            )
+            ordering.kill()
+        held = next(node for node in nodes[1:] if node.name not in first)
+        for node in nodes:
+            node.kill()
+            if node is not held:
+                let_go(node)
+            node.start()
+        until(
+            "its turn comes", lambda: restarting(nodes[0]) == held.name, FORMING, POLL
+        )
+        nodes[0].wait_ready()
+        following = self.spawn(nodes[0], *command(nodes[0]))
+        self.assertTrue(any("following" in line for line in following.stdout))
+        let_go(held)
+        said = following.communicate(timeout=2 * FORMING)[0]
+        self.assertEqual((following.returncode, flags(nodes)), (0, ["256"] * 3), said)
+
+    def test_bad_configuration(self) -> None:
+        """An error in another node's file is shown, and its etcd is not stopped."""
+        first, second, _ = self.cluster().found()
+        pid = second.etcd_pid()
+        second.configure(evictAfter="soon")
+        done = roll(first)
+        self.assertRegex(done.err.splitlines()[-1], "n2, .*evictAfter")
+        self.assertEqual((done.code, second.etcd_pid()), (1, pid))
+
+    def test_does_not_come_back(self) -> None:
+        """
+        A value that fails the start costs one member; all follow once it is mended.
+        """
+        cluster = self.cluster(evictAfter="1h")
+        nodes = cluster.found()
+        leader = cluster.leader()
+        for node in nodes:
+            node.configure(
+                etcd={**node.keys["etcd"], "extraArgs": {"auth-token": "unknown"}}
+            )
+        done = roll(leader)
+        broken = cluster[str(restarting(leader))]
+        self.assertEqual(done.code, 1)
+        self.assertIn(broken.name, done.err.splitlines()[-1])
+        blocked = f"blocked: etcd does not start on {broken.name}"
+        until(
+            "the status says so",
+            lambda: blocked in leader.e2d("status").out,
+            FORMING,
+            2.0,
+        )
+        self.assertEqual(flags([n for n in nodes if n is not broken]), [None, None])
+        for node in nodes:
+            set_flag(node, 256)
+        self.assertEqual(broken.e2d("restart", "--yes").code, 0)
+        done = roll(broken)
+        self.assertEqual((done.code, flags(nodes)), (0, ["256"] * 3), done)

@@ -1,0 +1,1 @@
+"""Warnings, hooks, the dashboard and the status page."""

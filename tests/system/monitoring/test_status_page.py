@@ -1,0 +1,273 @@
+"""
+The status page of real clusters, in Chromium.
+
+With ``E2D_PICTURES=DIRECTORY``, each state is saved there as four pictures.
+"""
+
+import contextlib
+import http.client
+import itertools
+import os
+import signal
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+
+from twisted.trial.unittest import SkipTest
+
+from tests.harness.clients.load import GatewayError
+from tests.harness.monitoring.browser import NARROW, WIDE, Browser, browser_missing
+from tests.harness.nodes.cluster_node import Places
+from tests.harness.nodes.clusters import FORMING, RESEATING
+from tests.harness.nodes.full_databases import VALUE, FullTestCase
+from tests.harness.snapshots.restores import command, lose, start
+from tests.harness.stores.s3_proxy import FaultyProxy, forward, hang, only_for, refuse
+from tests.harness.stores.s3_server import CREDENTIALS
+from tests.harness.watching import until
+from tests.options import LONG, long
+
+HOSTILE = "</bdi><script>alert(1)</script>"
+TAB, ENTER = "\ue004", "\ue007"
+LOGGED = {"interval": "1h", "continuous": {"enabled": True}}
+
+
+class PageCase(FullTestCase):
+    """A browser, which is never told to reload."""
+
+    def setUp(self):
+        """Start it."""
+        super().setUp()
+        if reason := browser_missing():
+            raise SkipTest(reason)
+        self.browser = Browser()
+        self.addCleanup(self.browser.close)
+        self.browser.start()
+
+    def look_at(self, node):
+        """Open a node's page."""
+        until("the API listens", node.view)
+        self.browser.open(f"http://127.0.0.1:{node.api}/")
+
+    def sees(self, selector, *words, seconds=FORMING):
+        """Wait until an element has all these words."""
+        try:
+            until(
+                f"{selector} has {words}",
+                lambda: all(each in self.browser.text(selector) for each in words),
+                seconds,
+                0.5,
+            )
+        except AssertionError as error:
+            self.fail(f"{error}; the page has: {self.browser.text('body')}")
+
+    def examine(self, name):
+        """Nothing is wrong with the page as it is now, on any screen."""
+        browser, pictures = self.browser, os.environ.get("E2D_PICTURES")
+        looks = [(NARROW, "dark"), (WIDE, "light")]
+        if LONG:
+            looks = [(NARROW, "light"), (WIDE, "dark"), *looks]
+        for size, scheme in looks:
+            browser.show_as(size, scheme)
+            if pictures:
+                browser.photograph(f"{pictures}/{name}-{size[0]}-{scheme}.png")
+            self.assertEqual(browser.violations(), [])
+            width = browser.run("return document.documentElement.scrollWidth")
+            self.assertLessEqual(width, size[0])
+        self.assertEqual([e for e in browser.console() if "net::ERR_" not in e], [])
+
+
+class FailureTests(PageCase):
+    """Nodes die while the page is open."""
+
+    def test_from_healthy_to_lost(self):
+        """The page follows each loss, and at last says that its own node is gone."""
+        cluster = self.backed_up(snapshot={**self.directory(), **LOGGED})
+        places = [Places() for _ in range(3)]
+        for name, own in zip(("n1", "n2", HOSTILE), places, strict=True):
+            cluster.add(name, *places, places=own).start()
+        cluster.await_voters(*cluster.nodes)
+        leader, viewed, other = cluster.leader_first()
+        cluster.write(leader, 1)
+        self.look_at(viewed)
+        self.sees("#members", HOSTILE, "3 of 3 voters up", "survive one loss", "leader")
+        self.sees("#backups", "you would lose", "written by")
+        self.sees("h1", "The cluster is healthy")
+        self.assertEqual(self.browser.run("return document.scripts.length"), 1)
+        self.examine("hostile")
+
+        leader.crash()
+        self.sees("h1", f"The cluster serves, but {leader.name} is down.")
+        self.sees("#members", "unreachable", "One more loss would stop the cluster.")
+        self.sees("#verdict", f"What to do: check {leader.name}")
+
+        other.crash()
+        self.sees("h1", "no quorum")
+        self.sees("#verdict", "Runbook E2D-W05")
+        self.browser.press(TAB, ENTER)
+        self.sees("#members", "1 of 3 voters reachable by gossip. Quorum needs 2.")
+        self.sees("#remedy details", "E2D-W05", "What e2d does")
+        self.assertEqual(
+            self.browser.run("return document.activeElement.localName"), "summary"
+        )
+        self.examine("runbook")
+
+        viewed.crash()
+        self.sees("#lost", "e2d does not answer.")
+
+
+@long
+class StateTests(PageCase):
+    """Each state that an operator may be woken for."""
+
+    def on_s3(self):
+        """Three nodes with TLS, whose store is behind ``self.proxy``."""
+        snapshot = {**self.bucket(), **LOGGED, "drill": {"delay": "10s"}}
+        self.proxy = FaultyProxy.to(snapshot["s3"]["endpoint"])
+        self.addCleanup(self.proxy.stop)
+        snapshot["s3"]["endpoint"] = self.proxy.endpoint
+        cluster = self.backed_up(tls=self.tls(), snapshot=snapshot, unsafeNoFsync=None)
+        cluster.variables = CREDENTIALS
+        cluster.write(cluster.found()[0])
+        return cluster
+
+    def test_members_lost(self):
+        """Healthy, the leader killed, no quorum, and a daemon that hangs."""
+        cluster = self.on_s3()
+        leader, viewed, other = cluster.leader_first()
+        self.look_at(viewed)
+        self.sees("#backups", "every revision from", "until now", "you would lose")
+        self.sees("#backups", "a trial restore passed")
+        self.sees("#certificates", "CA", other.name, "left")
+        self.sees("h1", "The cluster is healthy")
+        self.examine("healthy")
+        leader.crash()
+        self.sees("h1", f"{leader.name} is down")
+        self.sees("#members", "leader", "unreachable")
+        self.sees("#history", "/s", " ms", "peak")
+        self.examine("leader-killed")
+        other.crash()
+        self.sees("h1", "This node has no quorum")
+        self.sees("#members", "1 of 3 voters")
+        self.sees("#backups", "not known", "every revision from")
+        self.sees("#events", "has lost the quorum")
+        self.examine("no-quorum")
+        viewed.send(signal.SIGSTOP)
+        self.sees("#lost", "e2d does not answer.")
+        self.examine("daemon-lost")
+        viewed.send(signal.SIGCONT)
+        until("the page has its daemon back", lambda: not self.browser.text("#lost"))
+
+    def test_store_failing(self):
+        """The leader does not write the backups, and its page shows why they fail."""
+        cluster = self.on_s3()
+        leader = cluster.leader()
+        self.look_at(leader)
+        self.sees("#backups", "every revision from", "until now")
+        self.proxy.otherwise = refuse(403, "AccessDenied", "Access Denied")
+        cluster.write(leader)
+        self.sees("h1", "the backups need attention")
+        self.sees("#warnings", "E2D-W38", "Access Denied")
+        self.sees("#backups", "nothing has been stored since", "Cannot list the store")
+        self.examine("store-failing")
+        self.proxy.otherwise = forward
+        self.sees("h1", "The cluster is healthy")
+        until(
+            "the hole is closed", lambda: "Hole:" not in self.browser.text("#backups")
+        )
+
+    def test_nearly_full(self):
+        """First nearly full, then full."""
+        _cluster, nodes = self.small(None, 3, snapshot={**self.directory(), **LOGGED})
+        self.look_at(nodes[0])
+        while self.sizes()[1] < 0.85 * 16 * 2**20:
+            self.add_keys("secret-prefix/")
+        self.sees("h1", "the database may run out of room", seconds=RESEATING)
+        self.sees("#warnings", "E2D-W47", "e2d keys top")
+        self.examine("nearly-full")
+        numbers = itertools.count()
+
+        def keys_are_named():
+            with contextlib.suppress(GatewayError):
+                for _ in range(100):
+                    self.gateway.put(f"secret-prefix/{next(numbers)}", VALUE)
+            return any("secret-prefix" in each.e2d("status").out for each in nodes)
+
+        until("the control socket names the keys", keys_are_named, RESEATING, 2)
+        for node in nodes:
+            self.look_at(node)
+            self.sees("h1", "The database is full")
+            source = self.browser.run("return document.documentElement.outerHTML")
+            self.assertNotIn("secret-prefix", source)
+        self.examine("full")
+
+    def test_restoring(self):
+        """Each node shows the restore, and later the hole that the loss has left."""
+        cluster = self.on_s3()
+        nodes = cluster.running()
+        self.look_at(nodes[0])
+        self.sees("#backups", "every revision from", "until now")
+        lose(*nodes)
+        self.proxy.otherwise = only_for(".snap", hang)
+        start(*nodes)
+        for node in nodes:
+            self.look_at(node)
+            self.sees("h1", "being restored", seconds=RESEATING)
+            self.sees("#jobs", "restore")
+        self.examine("restoring")
+        self.proxy.otherwise = forward
+        self.proxy.over.set()
+        self.sees("h1", "The cluster is healthy", seconds=RESEATING)
+        self.sees("#backups", "when the cluster was restored")
+        self.examine("restored")
+
+
+class _SubPath(BaseHTTPRequestHandler):
+    """A reverse proxy that has the page at ``/ops/etcd``, and nothing else."""
+
+    def do_GET(self):
+        self.server.paths.append(self.path)
+        behind = http.client.HTTPConnection("127.0.0.1", self.server.behind)
+        with contextlib.closing(behind):
+            try:
+                behind.request("GET", "/", headers={"Accept": self.headers["Accept"]})
+                answer = behind.getresponse()
+            except OSError:
+                self.send_error(502)
+                return
+            self.send_response(answer.status)
+            for name, value in answer.getheaders():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(answer.read())
+
+    def log_message(self, *_):
+        """Be quiet."""
+
+
+@long
+class SurroundingsTests(PageCase):
+    """Other ways to reach the page."""
+
+    def test_behind_a_proxy(self):
+        """It asks for its own path only, and the proxy's error page is not shown."""
+        _cluster, node = self.alone()
+        proxy = ThreadingHTTPServer(("127.0.0.1", 0), _SubPath)
+        proxy.behind, proxy.paths = node.api, []
+        Thread(target=proxy.serve_forever, daemon=True).start()
+        self.addCleanup(proxy.server_close)
+        self.addCleanup(proxy.shutdown)
+        self.browser.open(f"http://127.0.0.1:{proxy.server_port}/ops/etcd")
+        command(node, "pause")
+        self.sees("#remedy", "Paused")
+        self.examine("single-paused")
+        node.stop()
+        self.sees("#lost", "e2d does not answer.")
+        self.assertEqual(set(proxy.paths), {"/ops/etcd"})
+
+    def test_without_javascript(self):
+        """All sections are there."""
+        _cluster, node = self.alone()
+        self.browser.command("Emulation.setScriptExecutionDisabled", value=True)
+        self.look_at(node)
+        self.sees("body", "The cluster is healthy", "only voter", "Reload it")
+        self.assertRegex(self.browser.text("#backups"), r"\d snapshot")
+        self.assertEqual(self.browser.text("#lost"), "")

@@ -1,0 +1,1 @@
+"""Clusters come back from their backups, or from a survivor."""

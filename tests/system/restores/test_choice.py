@@ -1,0 +1,420 @@
+"""A restore gives the moment and the history that were asked for, or refuses."""
+
+import re
+import shlex
+import shutil
+from datetime import UTC, datetime
+from pathlib import Path
+
+from attrs import evolve
+
+from e2d.archive.manifest import decode_heartbeat, encode_heartbeat
+from e2d.archive.names import ClusterFolder
+from e2d.cluster.codes import Code
+from tests.harness.etcd.histories import rows
+from tests.harness.etcd.lines import newest, on_each_line
+from tests.harness.nodes.cluster_node import Places
+from tests.harness.nodes.clusters import FORMING
+from tests.harness.nodes.daemon import E2D
+from tests.harness.nodes.releases import install
+from tests.harness.snapshots.change_log import LOGGED, PASSWORD
+from tests.harness.snapshots.restores import await_code, command, lose, start
+from tests.harness.snapshots.undoing import UndoCase, numbered
+from tests.harness.stores.s3_server import CREDENTIALS
+from tests.harness.watching import until
+from tests.options import long
+
+LOGIN = {"user": "root", "password": PASSWORD}
+
+
+def now() -> str:
+    """For ``--time``."""
+    return datetime.now(UTC).isoformat()  # noqa: TID251 - for real processes
+
+
+def advised(text, words):
+    """The arguments of the command that a refusal gives for a choice."""
+    return shlex.split(re.search(f"for {words}[^;]*, run `e2d ([^`\n]*)`", text)[1])
+
+
+class ChoiceCase(UndoCase):
+    """What the tests do to a node."""
+
+    def with_users(self, node, *changes):
+        """Run these commands of etcdctl, and wait until a snapshot has them."""
+        for words in changes:
+            node.ctl(*words.split(" ", 2))
+            if words == "auth enable":
+                node.options = (*node.options, f"--user=root:{PASSWORD}")
+        live = self.live_auth(node)
+        until(
+            "a snapshot has them", lambda: self.newest_auth(node) == live, FORMING, 0.5
+        )
+
+    def newest_auth(self, node):
+        """The bucket ``auth`` of the newest state; None while that is refused."""
+        path = str(Path(self.mktemp()).absolute())
+        done = node.e2d("snapshot", "fetch", "--output", path)
+        return None if done.code else rows(path, b"auth")
+
+    def live_auth(self, node):
+        """The same of etcd."""
+        path = str(Path(self.mktemp()).absolute())
+        node.ctl("snapshot", "save", path)
+        return rows(path, b"auth")
+
+    def await_generation(self, node, number):
+        """Wait until the change log of this generation has a new write."""
+
+        def has_begun():
+            spans = self.listing(node).get("changes", [])
+            return any(each["generation"] == number for each in spans)
+
+        until(f"generation {number} has a log", has_begun, FORMING, 0.5)
+
+    def image(self):
+        """Stop the node, copy its disk, and start it again."""
+        self.node.stop()
+        self.gateway.close()
+        copy = Path(self.mktemp()).absolute()
+        shutil.copytree(self.node.data, copy, ignore=shutil.ignore_patterns("*.sock"))
+        self.node.serve()
+        return copy
+
+
+class SetBackTests(ChoiceCase):
+    """A disk image is set back."""
+
+    def test_lost_keys(self) -> None:
+        """Both generations have the revision; the advised commands find the keys."""
+        self.begin(newest())
+        node, image = self.node, self.image()
+        last = [self.write({key: b"old"}) for key in numbered(5)][-1]
+        self.stored(last, node)
+        node.stop()
+        self.gateway.close()
+        shutil.rmtree(node.data)
+        image.rename(node.data)
+        node.serve()
+        self.await_generation(node, 2)
+        self.stored([self.gateway.put("other", "x") for _ in range(9)][-1], node)
+        refused = self.keys(
+            "restore", "--prefix=/k/", f"--revision={last}", "--yes", code=1
+        )
+        self.assertIn("2 generations", refused.err)
+        told = self.keys("history", "--prefix=/k/").out
+        self.assertIn("put /k/00004", told)
+        self.assertIn("5 deleted", self.keys(*self.advised(told, "diff")).out)
+        self.assertEqual(node.e2d(*advised(refused.err, "generation 1")).code, 0)
+        self.assertEqual(self.content(b"/k/"), dict.fromkeys(numbered(5), b"old"))
+
+
+class SharedLogTests(ChoiceCase):
+    """A clone at the same address has marked the heartbeat."""
+
+    def mark(self) -> int:
+        """Stop a cluster, mark its heartbeat, and return its last revision."""
+        self.begin(newest())
+        node = self.node
+        self.stored(self.gateway.put("first", "x"), node)
+        last = self.write(numbered(5))
+        self.stored(last, node)
+        node.stop()
+        self.gateway.close()
+        (path,) = self.store.glob("*/*/head.json")
+        folder = ClusterFolder.parse(str(path.parent.relative_to(self.store)))
+        beat = decode_heartbeat(path.read_bytes(), folder, ())
+        path.write_bytes(encode_heartbeat(evolve(beat, is_shared=True), None))
+        return last
+
+    def test_recover(self) -> None:
+        """The preview of a recovery from that log warns."""
+        self.mark()
+        self.node.lose_volume()
+        self.node.configure(recovery={"mode": "manual"})
+        self.node.start()
+        await_code(self.node, Code.STORE_HOLDS.value)
+        done = command(self.node, "recover", "--now", "--dry-run")
+        self.assertIn("WARNING: a clone", done.out)
+
+    def test_warned(self) -> None:
+        """Each command that reads that log warns, and goes on."""
+        last = self.mark()
+        node, warning = self.node, "WARNING: a clone"
+        node.serve()
+        self.await_generation(node, 3)  # 2 is left to the clone
+        fetch = ("snapshot", "fetch", "--output")
+        for words in (
+            (*fetch, "old.db"),
+            ("snapshot", "restore", "--dry-run"),
+            ("keys", "restore", "--prefix=/k/", "--dry-run"),
+        ):
+            done = command(node, *words, f"--revision={last}", "--generation=1")
+            self.assertIn(warning, done.err)
+        self.assertNotIn(warning, command(node, *fetch, "new.db").err)
+        self.assertIn("never pruned", node.log())
+
+
+@long
+class OtherHistoryTests(ChoiceCase):
+    """Clones, and etcd's own tool."""
+
+    def clone_of(self, image):
+        """A node with that disk, at other addresses."""
+        clone = self.cluster_.add("copy", places=Places(), overrideName="n1")
+        shutil.copytree(image, clone.data)
+        clone.serve()
+        return clone
+
+    def test_clone(self) -> None:
+        """Both say it, nothing is promised or pruned, and a restore asks."""
+        self.begin(newest())
+        node, image = self.node, self.image()
+        last = [self.write({key: b"real"}) for key in numbered(5)][-1]
+        self.stored(last, node)
+        clone = self.clone_of(image)
+        for each in (node, clone):
+            await_code(each, "E2D-H26")
+        clone.stop()
+        refused = command(node, "snapshot", "verify", code=1)
+        self.assertIn(
+            f"revision {last}", node.e2d(*advised(refused.err, "generation 1")).out
+        )
+        self.assertNotIn(
+            "would cost", command(node, "status", code=node.e2d("status").code).out
+        )
+        command(node, "snapshot", "prune", "--yes", code=1)
+
+    def test_clone_of_idle(self) -> None:
+        """It is not behind, and yet its writes stay out of the original's backups."""
+        self.begin(newest())
+        self.stored(self.write({b"/k/a": b"real"}), self.node)
+        clone = self.clone_of(self.image())
+        clone.ctl("put", "/k/a", "cloned")
+        for each in (self.node, clone):
+            await_code(each, "E2D-H26")
+        command(self.node, "snapshot", "verify", code=1)
+        path = Path(self.mktemp()).absolute()
+        command(self.node, "snapshot", "fetch", "--generation=1", f"--output={path}")
+        self.assertIn(b"real", path.read_bytes())
+        self.assertNotIn(b"cloned", path.read_bytes())
+        self.assertNotIn("Backups continue as generation", self.node.log())
+
+    def test_rollback_then_loss(self) -> None:
+        """Only the claim is left of the rollback, which is not undone unasked."""
+        self.begin(newest())
+        node, good = self.node, self.write(numbered(5))
+        self.stored(self.delete(b"/k/"), node)
+        command(node, "snapshot", "restore", f"--revision={good}", "--yes")
+        lose(node)
+        self.gateway.close()
+        for each in self.store.glob("*/000002-*"):
+            shutil.rmtree(each)
+        node.start()
+        remedy = await_code(node, "E2D-H23", "no snapshot yet")["remedy"]
+        remedy = remedy.replace("CONFIG", str(node.config))
+        words = [*advised(remedy, "the same again"), "--yes", "--now"]
+        self.assertEqual(node.run(*E2D, *words, seconds=FORMING).code, 0)
+        self.assertEqual(self.content(b"/k/"), numbered(5))
+
+    def test_bump(self) -> None:
+        """A restore that keeps the cluster ID begins a generation."""
+        etcd = newest()
+        self.begin(etcd)
+        node, before = self.node, self.write(numbered(5))
+        self.stored(before, node)
+        flags, path = node.etcd_arguments(), str(node.root / "by-hand.db")
+        identity = node.identity()
+        node.ctl("snapshot", "save", path)
+        node.stop()
+        self.gateway.close()
+        names = (
+            "name",
+            "initial-advertise-peer-urls",
+            "initial-cluster",
+            "initial-cluster-token",
+        )
+        done = node.run(
+            etcd.binary("etcdutl"),
+            *("snapshot", "restore", path, f"--data-dir={node.root / 'restored'}"),
+            *("--bump-revision=1000", "--mark-compacted"),
+            *(f"--{each}={flags[each]}" for each in names),
+        )
+        self.assertEqual(done.code, 0, (done, flags))
+        shutil.rmtree(node.data / "member")
+        (node.root / "restored/member").rename(node.data / "member")
+        node.serve()
+        self.assertEqual(node.identity(), identity)
+        self.await_generation(node, 2)
+        self.assertEqual(self.fetch(node, f"--revision={before}")[1], before)
+        self.assertGreater(self.fetch(node)[1], 1000)
+
+
+@long
+@on_each_line
+class UserTests(ChoiceCase):
+    """Users, roles and authentication change without a revision."""
+
+    def test_come_back(self, etcd) -> None:
+        """The snapshot after their deletion has the same revision."""
+        self.begin(etcd)
+        node = self.node
+        self.with_users(node, "role add clerk", "user add ann:secret")
+        revision = self.gateway.put("last", "x")
+        self.stored(revision, node)
+        moment = now()
+        self.with_users(node, "user delete ann", "role delete clerk")
+        by_revision = self.fetch(node, f"--revision={revision}")[0]
+        self.assertEqual([key for key, _ in rows(by_revision, b"authUsers")], [b"ann"])
+        command(node, "snapshot", "restore", f"--time={moment}", "--yes")
+        self.assertEqual(node.ctl("user", "list").split(), ["ann"])
+
+    def test_auth(self, etcd) -> None:
+        """A time at which it may have been on is refused, unless a snapshot has it."""
+        self.begin(etcd, auth=LOGIN)
+        node = self.node
+        self.with_users(node, f"user add root:{PASSWORD}")
+        self.stored(self.gateway.put("open", "x"), node)
+        before = now()
+        self.with_users(node, "auth enable")
+        after = now()
+        refused = command(node, "snapshot", "restore", f"--time={before}", code=1)
+        self.assertRegex(
+            refused.err, "between the snapshots [0-9a-f]{8} .* and [0-9a-f]{8}"
+        )
+        open_one = node.e2d(*advised(refused.err, "that revision"), "--dry-run")
+        self.assertIn("OFF", open_one.out + open_one.err)
+        command(node, "snapshot", "restore", f"--time={after}", "--yes")
+        node.options = ()
+        self.assertNotEqual(node.etcdctl("get", "open").code, 0)
+
+
+@long
+class KeyTests(ChoiceCase):
+    """A passphrase is the only key."""
+
+    def passphrase(self):
+        """The keys of the section ``snapshot``."""
+        self.phrase = Path(self.mktemp()).absolute()
+        self.phrase.write_text("the first one\n")
+        return {"encryption": True, "passphraseFile": str(self.phrase)}
+
+    def test_changed(self) -> None:
+        """The new one alone restores what is written right after a snapshot."""
+        self.begin(newest(), snapshot=self.passphrase())
+        self.phrase.write_text("the second one\n")
+        command(self.node, "snapshot", "save")
+        self.stored(self.write(numbered(5)), self.node)
+        self.recover(self.node)
+        self.assertEqual(self.content(b"/k/"), numbered(5))
+
+    def test_history(self) -> None:
+        """It has the changes that the new one opens, and says that it lacks others."""
+        self.begin(newest(), snapshot=self.passphrase())
+        self.stored(self.write({b"/k/before": b"x"}), self.node)
+        self.phrase.write_text("the second one\n")
+        command(self.node, "snapshot", "save")
+        self.stored(self.write({b"/k/after": b"x"}), self.node)
+        self.stored(last := self.gateway.put("other", "x"), self.node)
+        self.node.ctl("compact", str(last))
+        told = self.keys("history", "--prefix=/k/")
+        self.assertIn("/k/after", told.out)
+        self.assertIn("some backups were not read", told.err)
+
+    def test_together(self) -> None:
+        """An undo, a rollback and a total loss, on three nodes with TLS and users."""
+        etcd = newest()
+        cluster = self.backed_up(
+            etcd,
+            self.tls(),
+            etcd={"binary": etcd.binary("etcd"), "auth": LOGIN},
+            snapshot={**self.bucket(), **LOGGED, **self.passphrase()},
+        )
+        cluster.variables = CREDENTIALS
+        nodes = cluster.prepare(3)
+        self.found(cluster, nodes)
+        self.node = first = nodes[0]
+        self.with_users(
+            first, f"user add root:{PASSWORD}", "auth enable", "user add ann:x"
+        )
+        for each in nodes:
+            each.options = first.options
+        self.stored(self.put(cluster, first), *nodes)
+        moment = now()
+        self.phrase.write_text("the second one\n")
+        key = next(iter(cluster.written))
+        first.ctl("del", key)
+        self.with_users(first, "user delete ann")
+        old = Path(self.mktemp()).absolute()
+        old.write_text("the first one\n")
+        self.assertIn(
+            "changing", command(first, "snapshot", "rekey", f"--key={old}").err
+        )
+        self.keys("restore", key, f"--time={moment}", "--yes")
+        cluster.check(*nodes)
+        done = command(first, "snapshot", "restore", f"--time={moment}", "--yes")
+        self.assertIn("ann", done.err)
+        self.assert_restored(cluster, *nodes)
+        self.stored(self.put(cluster, first), *nodes)
+        lose(*nodes)
+        start(*nodes)
+        self.assert_restored(cluster, *nodes)
+        self.assertEqual(first.ctl("user", "list").split(), ["ann", "root"])
+
+
+@long
+class ReleaseTests(ChoiceCase):
+    """Beside e2d 1.0.0."""
+
+    def test_auth_in_old_store(self) -> None:
+        """Its manifests do not tell of authentication, so the snapshots are read."""
+        cluster = self.backed_up(
+            newest(),
+            requiredClusterSize=1,
+            discovery=None,
+            snapshot={**self.directory(), **LOGGED},
+        )
+        node = cluster.add("n1")
+        node.configure(etcd={**node.keys["etcd"], "auth": LOGIN})
+        install(node, "5d52910")
+        node.serve()
+        node.ctl("user", "add", f"root:{PASSWORD}")
+        self.stored(self.put(cluster, node), node)
+        node.ctl("auth", "enable")
+        node.options = (f"--user=root:{PASSWORD}",)
+        unprotected = self.put(cluster, node)
+        self.put(cluster, node)
+        command(node, "snapshot", "save")
+        self.stored(protected := self.put(cluster, node), node)
+        node.stop()
+        install(node)
+        refused = command(
+            node, "snapshot", "verify", f"--revision={unprotected}", code=1
+        )
+        self.assertIn("authentication may have been on", refused.err)
+        self.assertEqual(self.fetch(node, f"--revision={protected}")[1], protected)
+
+    def test_mixed(self) -> None:
+        """Old and new nodes write one log in turns, and either restores all of it."""
+        cluster = self.backed_up(newest(), snapshot={**self.directory(), **LOGGED})
+        nodes = cluster.prepare(3)
+        for each in nodes:
+            install(each, "5d52910")
+        start(*nodes)
+        cluster.await_voters(*cluster.nodes)
+        points = []
+        for each in nodes:
+            points.append(self.put(cluster, each))
+            self.stored(points[-1], *nodes)
+            for reader in nodes:
+                fetched = [self.fetch(reader, f"--revision={e}")[1] for e in points]
+                self.assertEqual(fetched, points)
+            if each is not nodes[-1]:
+                each.stop()
+                install(each)
+                each.serve(FORMING)
+        [span] = self.listing(nodes[0])["changes"]
+        self.assertEqual(span["generation"], 1)
+        lose(*nodes)
+        start(*nodes)
+        self.assert_restored(cluster, *nodes)

@@ -1,0 +1,1 @@
+"""Certificates, TLS, secrets, and the other users of a machine."""

@@ -1,0 +1,135 @@
+"""Clusters on certificates that e2d has made."""
+
+from __future__ import annotations
+
+import shutil
+import time
+
+from e2d.pki.keys import KEY_TYPES
+from tests.harness.etcd.lines import lines
+from tests.harness.nodes.cluster_node import Node
+from tests.harness.nodes.clusters import Cluster, ClusterTestCase
+from tests.harness.nodes.daemon import E2D
+from tests.options import long
+
+
+def certs(node: Node, *words: str) -> None:
+    """Run ``e2d certs`` on a node's own directory ``pki``."""
+    done = node.run(*E2D, "certs", *words, "--cert-dir", str(node.root / "pki"))
+    assert done.code == 0, done
+
+
+def give_ca(nodes: list[Node], *options: str) -> None:
+    """Make a CA, and put it on each node in the place of all its files."""
+    for node in nodes:
+        pki = node.root / "pki"
+        shutil.rmtree(pki, ignore_errors=True)
+        if node is nodes[0]:
+            certs(node, "init", *options)
+        else:
+            shutil.copytree(nodes[0].root / "pki", pki)
+        node.configure(
+            caCert=f"{pki}/ca.crt", caKey=f"{pki}/ca.key", gossip={"profile": "local"}
+        )
+        node.options = (
+            f"--cacert={pki}/ca.crt",
+            f"--cert={pki}/client.crt",
+            f"--key={pki}/client.key",
+        )
+
+
+def start(cluster: Cluster) -> None:
+    """Start all nodes, and wait until they serve."""
+    for node in cluster.nodes.values():
+        node.start()
+    cluster.await_voters(*cluster.nodes)
+
+
+def verify(node: Node) -> None:
+    """OpenSSL accepts each file for its purposes."""
+    for purpose, kind in (("sslserver", "server"), ("sslclient", "client")):
+        done = node.run(
+            *("openssl", "verify", "-x509_strict", "-CAfile", "pki/ca.crt"),
+            *("-purpose", purpose, f"pki/{kind}.crt", "pki/peer.crt"),
+        )
+        assert done.code == 0, done
+
+
+class IssuedTests(ClusterTestCase):
+    """Each node has the CA."""
+
+    def test_issued_again_while_running(self) -> None:
+        """One node gets its files from the command, the others issue their own."""
+        cluster = self.cluster()
+        nodes = first, second, _ = cluster.prepare(3)
+        give_ca(nodes)
+        certs(first, "generate", "all")
+        self.assertEqual(second.e2d("config", "check").code, 0)
+        start(cluster)
+        cluster.write(second)
+        verify(second)
+        self.assertNotIn("Issued", first.log())
+        etcd = first.etcd_pid()
+        certs(first, "generate", "all", "--days", "50")
+        shown = first.run(
+            "sh", "-c", f"openssl s_client -connect localhost:{first.client} </dev/null"
+        )
+        self.assertIn((first.root / "pki/server.crt").read_text(), shown.out)
+        cluster.check(*nodes)
+        first.wait_status(
+            "the new end", lambda status: status["certificates"][1]["days_left"] < 50
+        )
+        self.assertIn("server, peer, client: 49 days left", first.e2d("status").out)
+        self.assertIn('expiry_timestamp_seconds{kind="ca"}', first.get("/metrics")[1])
+        self.assertEqual(first.etcd_pid(), etcd)
+
+    @long
+    def test_server_restart_cert_renewal(self) -> None:
+        """The original's ServerRestartCertRenewal: all files are new, all restart."""
+        cluster = self.cluster(evictAfter="5m")
+        nodes = cluster.prepare(3)
+        give_ca(nodes)
+        start(cluster)
+        cluster.write(nodes[0])
+        give_ca(nodes)
+        for node in nodes:
+            certs(node, "generate", "all")
+        for node in nodes:
+            self.assertEqual(node.stop(), 0)
+        start(cluster)
+        cluster.check(*nodes)
+
+    @long
+    def test_every_key_on_every_line(self) -> None:
+        """Members, etcdctl, e2d and OpenSSL accept them, and nothing is logged."""
+        for line in lines():
+            for key_type in KEY_TYPES:
+                cluster = self.cluster(line)
+                nodes = cluster.prepare(3)
+                give_ca(nodes, "--key-type", key_type)
+                certs(nodes[0], "generate", "all", "--key-type", key_type)
+                verify(nodes[0])
+                start(cluster)
+                cluster.write(nodes[0], 1)
+                self.assertNotIn("key usage", nodes[0].log())
+                for node in nodes:
+                    node.crash()
+
+    @long
+    def test_certificates_of_thirty_seconds(self) -> None:
+        """For ten minutes each new connection is accepted, also between members."""
+        cluster = self.cluster(evictAfter="5m", certs={"lifetime": "30s"})
+        nodes = cluster.prepare(3)
+        give_ca(nodes)
+        start(cluster)
+        end = time.perf_counter() + 600
+        while time.perf_counter() < end:
+            for node in nodes:
+                cluster.write(node, 1)
+            cluster.await_looks(1, nodes[0])
+        self.assertEqual([each.status()["etcd"]["starts"] for each in nodes], [1] * 3)
+        self.assertEqual(nodes[0].e2d("restart", "--yes").code, 0)
+        cluster.check(*nodes)
+        for node in nodes:
+            self.assertNotIn("E2D-W30", node.log())
+            self.assertGreater(node.log().count("peer.crt, valid until"), 20)

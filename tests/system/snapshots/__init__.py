@@ -1,0 +1,1 @@
+"""Snapshots, the change log, drills and their stores."""

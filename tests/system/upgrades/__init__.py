@@ -1,0 +1,1 @@
+"""Upgrades of e2d and of etcd, and the way back."""
