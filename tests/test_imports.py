@@ -1,6 +1,7 @@
-"""The modules of e2d and of its simulation: no circles, and no crowded folders."""
+"""The project's modules: no circles, no crowded folders, and no imports of tests."""
 
 import ast
+import re
 from collections import Counter
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -13,6 +14,9 @@ from e2d import model
 
 ROOT = Path(e2d.__file__).parents[1]
 SOURCES = [*ROOT.glob("e2d/**/*.py"), *ROOT.glob("simulation/**/*.py")]
+
+IMPORT = re.compile(r"^ *(?:from \S+ )?import (?:\([^)]*|.*)", re.MULTILINE)
+"""An import statement. Parsing all tests would take seconds."""
 
 
 def imported(path: Path) -> set[str]:
@@ -39,6 +43,17 @@ class ImportTests(SynchronousTestCase):
         graph = {name: imported(path) & set(modules) for name, path in modules.items()}
         self.assertIn("e2d.cluster.situation", graph["e2d.cluster.planning"])
         self.assertEqual(set(TopologicalSorter(graph).static_order()), set(modules))
+
+    def test_no_import_of_tests(self) -> None:
+        """What tests share is in modules that are not named ``test_*``."""
+        root = Path(__file__).parents[1]
+        found = [
+            f"{path}: {statement}"
+            for path in (*root.glob("tests/**/*.py"), *root.glob("benchmarks/**/*.py"))
+            for statement in IMPORT.findall(path.read_text())
+            if re.search(r"\btest_", statement)
+        ]
+        self.assertEqual(found, [])
 
     def test_names_of_the_model(self) -> None:
         """Each is loaded from the module that type checkers are told, and no others."""

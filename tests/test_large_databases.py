@@ -31,12 +31,12 @@ from e2d.status.json_form import to_json
 from e2d.support.jobs import JobRunner
 from simulation.etcd.client import FakeEtcdClient
 from simulation.network.reactor import MemoryDaemonReactor
-from tests.cli.test_rolling_restart import status
+from tests.cli.daemons import status
 from tests.cluster import builders, removals
 from tests.convergence import members
-from tests.etcd.client.test_connection import AtOnce, Header, SilentChannel
-from tests.snapshots.restoring.drill import test_service as drills
-from tests.snapshots.writing import test_scheduler
+from tests.etcd.client.channels import AtOnce, Header, SilentChannel
+from tests.snapshots.restoring.drill.cases import DrillCase
+from tests.snapshots.writing.cases import SavingCase
 
 LARGE = 8_000_000_000
 
@@ -143,7 +143,7 @@ def slow_down_hashes(case, clock, seconds) -> None:
     case.patch(FakeEtcdClient, "hash_kv", slowly)
 
 
-class HashedSnapshotTests(test_scheduler.SavingCase):
+class HashedSnapshotTests(SavingCase):
     """A snapshot for a drill."""
 
     def test_slow_hash(self) -> None:
@@ -176,7 +176,7 @@ class ComparisonTests(members.MembersCase):
         self.assertEqual(results, [None, None, ()])
 
 
-class DrillTests(drills.DrillCase):
+class DrillTests(DrillCase):
     """A member does not answer while it hashes, so the next node gets its duties."""
 
     seen = builders.cluster(3)

@@ -30,7 +30,7 @@ from e2d.api.http_server import BoundedChannel
 from e2d.cli.backups.output import progress_bar
 from e2d.support import connections
 from e2d.tap.footprint import import_without
-from tests.api import test_http_server
+from tests.api.channels import MALFORMED, ChannelTestCase
 from tests.api.exchange import Connection
 from tests.options import thorough
 from tests.packaging.tree import ROOT
@@ -147,14 +147,14 @@ class SearchTests(SynchronousTestCase):
         self.assertEqual(found, {"_a", "_b", "_c", "_d", "_e", "_f"})
 
 
-class BadRequestTests(test_http_server.ChannelTestCase):
+class BadRequestTests(ChannelTestCase):
     """The method with which Twisted answers a malformed request."""
 
     name = "_respondToBadRequestAndDisconnect"
 
     def test_present(self) -> None:
         """Twisted calls e2d's override."""
-        self.assertEqual(self.send(b"GET /\r\n").document, test_http_server.MALFORMED)
+        self.assertEqual(self.send(b"GET /\r\n").document, MALFORMED)
 
     def test_gone(self) -> None:
         """Without the override, Twisted refuses the request itself."""

@@ -15,7 +15,7 @@ from e2d.archive.names import SnapshotName
 from e2d.model import ClusterID
 from e2d.snapshots.reading.contents import answer, contents_of
 from simulation.snapshot_store import MemorySnapshotStore
-from tests.archive.test_retention import FOLDER, taken
+from tests.archive.snapshot_names import FOLDER, taken
 from tests.snapshots.writing.changes.logged import result
 
 RESTORED = evolve(FOLDER, generation=2, cluster_id=ClusterID(2))

@@ -34,8 +34,7 @@ from e2d.model.changes import Change
 from e2d.snapshots.reading.change_log import LogBroken, LogReader, name_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from simulation.snapshot_store import MemorySnapshotStore
-from tests.archive.bbolt.test_page_check import checked
-from tests.archive.bbolt.test_writer import appended, rows_of
+from tests.archive.bbolt.databases import appended, checked, rows_of
 from tests.archive.samples import DATABASE, REVISION
 from tests.options import examples
 from tests.snapshots.writing.changes.logged import result

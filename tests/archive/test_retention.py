@@ -2,30 +2,17 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.catalogue import Catalogue, StoredSnapshot, catalogue_of
-from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
-from e2d.model import ClusterID, Revision
+from tests.archive.snapshot_names import FOLDER, START, taken
 
-FOLDER = ClusterFolder(lineage="a" * 16, generation=1, cluster_id=ClusterID(1))
-START = datetime(2026, 1, 1, tzinfo=UTC)
 NOTHING = RetentionPolicy(last=0, hourly=0, daily=0, weekly=0)
-
-
-def taken(minutes: int, folder: ClusterFolder = FOLDER) -> SnapshotName:
-    """The name of a snapshot that was taken so many minutes after the first."""
-    return SnapshotName(
-        folder=folder,
-        revision=Revision(minutes + 1),
-        taken_at=START + timedelta(minutes=minutes),
-        version=f"{minutes:08x}",
-    )
 
 
 def every_ten_minutes(days: int) -> Catalogue:

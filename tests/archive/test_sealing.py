@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
     NoEncryption,
     PrivateFormat,
-    PublicFormat,
 )
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -22,23 +21,11 @@ from e2d.archive.recipients import (
     unwrap_key,
 )
 from e2d.archive.sealing import CHUNK_BYTES, ByteReader, Sealer, unseal
+from tests.archive.private_keys import CURVE, RSA, pem
 from tests.archive.samples import pieces
 
 KEY = bytes(range(32))
 SECRET = parse_key(b"%064x" % 1234)
-
-
-def pem(key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> tuple[bytes, bytes]:
-    """The private and the public key in PEM."""
-    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    public = key.public_key().public_bytes(
-        Encoding.PEM, PublicFormat.SubjectPublicKeyInfo
-    )
-    return private, public
-
-
-RSA = pem(rsa.generate_private_key(65537, 2048))
-CURVE = pem(ec.generate_private_key(ec.SECP384R1()))
 
 
 def sealed(content: bytes, *keys: Key) -> bytes:

@@ -19,15 +19,8 @@ from e2d.cli.rolling_restart import (
     order_and_follow,
     upgrade_progress,
 )
-from e2d.status.document import Status, status_of
-from tests.cli.daemon.test_following import ShowingDaemon
-from tests.status.test_document import full_report
-
-
-def status(state: str, **fields: object) -> Status:
-    """Of a node that serves, during the second order."""
-    usual = status_of(full_report())
-    return evolve(usual, restart=evolve(usual.restart, state=state, **fields))
+from e2d.status.document import Status
+from tests.cli.daemons import ShowingDaemon, status
 
 
 class UpgradeProgressTests(SynchronousTestCase):

@@ -2,25 +2,29 @@
 
 from __future__ import annotations
 
-import json
-import platform
-import shutil
-from functools import cache
-
 from e2d import __version__
-from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, package, package_of
+from tests.debian.bundles import (
+    AGENT,
+    BIN,
+    CONFIG,
+    GET,
+    GLIBC_SPEC,
+    NEXT_BUILD,
+    BundleTestCase,
+    add_store,
+    deb,
+    next_build,
+    processes,
+    program,
+    rpm,
+    start,
+)
+from tests.debian.hosts import APT, SHARED, Host, package, package_of
 from tests.debian.manual import commands, configuration
-from tests.harness.packaging.bundle import HOST, bundle_folder, dist_file
-from tests.harness.packaging.environments import must, run, workshop
 from tests.options import long, scaled
-from tests.packaging.tree import ROOT
 
 RELEASE_1_1_0 = "254e059"
-CONFIG = "/etc/e2d/e2d.yaml"
-BIN = "/opt/e2d/current/bin"
-GET = f"{BIN}/etcdctl get kept --print-value-only"
 KEEP = "-o Dpkg::Options::=--force-confold"
-NEXT_BUILD = f"{__version__}.1-next"
 PROGRAMS = "find /opt /usr -name '*e2d' -o -name 'e2d*' -o -lname '/opt/e2d/*'"
 OLD_CODE = "find /usr/lib/python3 -name 'e2d*'"
 METRICS = r"""python3 -c '
@@ -30,7 +34,6 @@ daemon.connect("/run/e2d/e2d.sock")
 daemon.sendall(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")
 print(daemon.makefile().read())
 '"""
-AGENT = "systemctl show --value -p InvocationID e2d-agent"
 WRITER = f"""
 count=0
 while etcdctl --command-timeout={scaled(60):g}s put $1/$((count += 1)) x; do
@@ -46,94 +49,6 @@ User=e2d
 RuntimeDirectory=e2d
 StateDirectory=e2d e2d-host
 """
-GLIBC_SPEC = """\
-Name: glibc
-Version: 2.28
-Release: 1
-Summary: Tells rpm of Debian's glibc
-License: none
-%description
-%files
-"""
-
-
-@cache
-def shared(pattern: str) -> str:
-    """A file of ``make dist``, where hosts see it."""
-    file = dist_file(pattern)
-    shutil.copy(file, workshop())
-    return f"{SHARED}/{file.name}"
-
-
-def deb(name: str = "e2d") -> str:
-    """A self-contained deb."""
-    return shared(f"{name}_*_{HOST}.deb")
-
-
-def rpm(name: str = "e2d") -> str:
-    """An rpm."""
-    return shared(f"{name}-[0-9]*.{platform.machine()}.rpm")
-
-
-@cache
-def next_build(kind: str) -> str:
-    """A package such as ``e2d.deb`` of another build, with a higher version."""
-    folder = workshop() / "next"
-    if not folder.exists():
-        shutil.copytree(bundle_folder(), folder, symlinks=True)
-        (folder / "BUILD").write_text(f"{NEXT_BUILD}\n")
-    built = must(run(ROOT / "scripts/build-packages", folder, HOST, workshop(), kind))
-    return built.out.strip().replace(str(workshop()), SHARED)
-
-
-def add_store(host: Host, store: str = "/srv/backups", **drill: int) -> None:
-    """Configure backups, and drills with these further settings."""
-    drills = json.dumps({"delay": "1s", **drill})
-    setting = f'snapshot: {{file: "file://{store}/", drill: {drills}}}'
-    host.sh(f"install -d -o e2d {store}; printf '\\n%s\\n' '{setting}' >>{CONFIG}")
-
-
-def start(*hosts: Host) -> None:
-    """Start a cluster as the manual says."""
-    for host in hosts:
-        host.sh("\n".join(commands("Start")))
-    for host in hosts:
-        host.wait_serving()
-
-
-def processes(host: Host) -> list[str]:
-    """The ids of the daemon and of the member's etcd, which is older than a drill's."""
-    return [host.unit("MainPID"), host.sh("pgrep --oldest -x etcd")]
-
-
-def program(host: Host, pid: str) -> str:
-    """The file that a process runs."""
-    return host.sh(f"readlink /proc/{pid}/exe")
-
-
-class BundleTestCase(DebianTestCase):
-    """Steps of several tests."""
-
-    def start_alone(self, host: Host) -> None:
-        """The installation has started nothing; start a cluster of one."""
-        self.assertEqual(host.unit("UnitFileState"), "disabled")
-        self.assertEqual(host.unit("ActiveState"), "inactive")
-        host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
-        start(host)
-        host.sh(f"{BIN}/etcdctl put kept yes; systemctl reload e2d")
-        host.wait("journalctl -t e2d | grep Reloaded")
-
-    def replace(self, host: Host, command: str, directory: str) -> str:
-        """After a command the daemon runs from a directory, and no pid has changed."""
-        kept = f"cat {CONFIG}; systemctl is-enabled e2d"
-        before = (processes(host), host.sh(kept))
-        said = host.sh(command)
-        self.assertIn("has taken over", said)
-        host.wait_serving()
-        self.assertEqual((processes(host), host.sh(kept)), before)
-        self.assertIn(directory, program(host, host.unit("MainPID")))
-        self.assertNotIn("Traceback", host.journal())
-        return said
 
 
 @long

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from tests.debian.hosts import SHARED, Host
-from tests.debian.test_bundle import (
+from tests.debian.bundles import (
     AGENT,
     CONFIG,
     GLIBC_SPEC,
@@ -15,6 +14,7 @@ from tests.debian.test_bundle import (
     rpm,
     shared,
 )
+from tests.debian.hosts import SHARED, Host
 from tests.harness.manual.installing import script
 from tests.harness.packaging.environments import workshop
 from tests.harness.packaging.installer import SCRIPT, next_tarball, real_tarball

@@ -6,7 +6,7 @@ import tempfile
 from functools import cache
 from pathlib import Path
 
-from tests.debian import test_bundle
+from tests.debian.bundles import GET, BundleTestCase
 from tests.debian.hosts import SHARED
 from tests.harness.packaging.environments import must, run, workshop
 from tests.options import long, scaled
@@ -25,7 +25,7 @@ def made(options: str = "") -> str:
 
 
 @long
-class PackageTests(test_bundle.BundleTestCase):
+class PackageTests(BundleTestCase):
     """It is built on Debian."""
 
     def test_deb(self) -> None:
@@ -43,7 +43,7 @@ class PackageTests(test_bundle.BundleTestCase):
         host.sh(f"mkdir {ETCDS}/3.6 {ETCDS.replace('current', 'package')}/3.6")
         self.assertIn('make package ETCD="3.6 3.7"', host.attempt(install).out)
         host.sh(f"test -d {ETCDS}/3.6; dpkg -s e2d | grep 'ok installed'")
-        self.assertEqual(host.sh(test_bundle.GET), "yes")
+        self.assertEqual(host.sh(GET), "yes")
 
     def test_over_debians_package(self) -> None:
         """That runs etcd 3.5, and stays."""

@@ -6,7 +6,7 @@ import re
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.api.test_documented_names import all_metrics
+from tests.api.all_metrics import all_metrics
 from tests.docs.pages import DOCS
 
 RULES = (DOCS / "alerts.yml").read_text()

@@ -13,7 +13,7 @@ from e2d.etcd.largest_prefixes import REST_SECONDS, LargestPrefixes
 from e2d.interfaces import IEtcdClient, ILoop, Page
 from e2d.model import Revision
 from tests.cluster.builders import THREE, cluster
-from tests.etcd.test_key_scan import Index
+from tests.etcd.key_index import Index
 
 KEYS = [b"/registry/events/1", b"/registry/events/2", b"/registry/\x1b pods/1"]
 

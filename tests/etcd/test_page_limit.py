@@ -9,9 +9,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.etcd.key_scan import PAGE_KEYS, RETRY_SECONDS, KeyScan
 from e2d.etcd.page_limit import MOST_KEYS, PageLimit
 from e2d.interfaces import EtcdRefused
-from tests.archive.bbolt.test_writer import appended, rows_after, rows_of
+from tests.archive.bbolt.databases import appended, rows_after, rows_of
 from tests.archive.samples import DATABASE
-from tests.etcd.test_key_scan import Index
+from tests.etcd.key_index import Index
 
 
 class Member(Index):

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from simulation.network.hosts import MemoryNetwork
 from simulation.network.processes import MOST_PACKETS, Process
 from simulation.swim.network import Quality
-from tests.fakes.test_network import ONE, PORT, TWO, Accepting, DatagramNotes, Notes
+from tests.fakes.protocols import ONE, PORT, TWO, Accepting, DatagramNotes, Notes
 
 
 class ProcessTestCase(SynchronousTestCase):

@@ -21,7 +21,7 @@ from e2d.swim.effects import (
     Refuted,
 )
 from e2d.swim.messages import MemberState
-from tests.gossip.test_member_table import peer
+from tests.gossip.peers import peer
 
 
 class LogEventTests(SynchronousTestCase):

@@ -34,27 +34,10 @@ from e2d.swim.effects import (
     Refuted,
     StateMerged,
 )
-from e2d.swim.messages import MemberState, Versions
+from e2d.swim.messages import MemberState
+from tests.gossip.peers import AT, METADATA, peer
 from tests.gossip.rings import where
 from tests.gossip.samples import META, REPORT
-
-AT = where("10.0.0.1")
-METADATA = encode_meta(META)
-
-
-def peer(name: bytes = b"n1", **changes: object) -> Peer:
-    """A peer that is alive."""
-    made = Peer(
-        name=name,
-        address=AT,
-        meta=METADATA,
-        incarnation=3,
-        state=MemberState.ALIVE,
-        versions=Versions(protocol_min=1, protocol_max=5, protocol=2),
-        since=5.0,
-    )
-    changed: Peer = evolve(made, **changes)
-    return changed
 
 
 def original(status: OriginalStatus, name: str = "o1", incarnation: int = 1) -> Peer:

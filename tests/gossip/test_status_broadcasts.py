@@ -4,36 +4,18 @@ from __future__ import annotations
 
 import os
 
-from attrs import frozen
-
 from e2d.config.sections.gossip import GossipCompatibility
-from e2d.gossip.original.messages import OriginalStatus, StatusMessage, decode_status
+from e2d.gossip.original.messages import OriginalStatus, StatusMessage
 from e2d.model import NodeStatus
 from e2d.swim.messages import UserMessage
-from e2d.swim.packets import Framing, pack, unpack
+from e2d.swim.packets import pack
 from e2d.swim.wire import encode
 from simulation.contracts.membership import announcement
-from simulation.network.reactor import MemoryDatagramPort
 from simulation.swim.network import Quality
+from tests.gossip.peers import FRAMING, Listening
 from tests.gossip.rings import PORT, Node, RingTestCase
 
-FRAMING = Framing(label=b"e2d")
 COMPAT = GossipCompatibility.ORIGINAL
-
-
-@frozen
-class Listening:
-    """Receives the packets for a port."""
-
-    port: MemoryDatagramPort
-    heard: list[StatusMessage]
-
-    def arrive(self, packet: bytes, source: tuple[str, int]) -> None:
-        """Pass it on."""
-        for message in unpack(packet, FRAMING).messages:
-            if isinstance(message, UserMessage):
-                self.heard.append(decode_status(message.payload))
-        self.port.arrive(packet, source)
 
 
 class StatusBroadcastTests(RingTestCase):

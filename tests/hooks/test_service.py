@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from random import Random
 
 from twisted.internet.defer import Deferred
@@ -16,15 +15,10 @@ from e2d.hooks.delivery import HookFailed
 from e2d.hooks.service import HookService
 from e2d.model.events import EventKind
 from e2d.status.events import Event
+from tests.hooks.samples import AT, news
 
 ONE = Hook(command=("one", "--token=s3cret"))
 TWO = Hook(url=Secret("https://chat.example.org/s3cret"))
-AT = datetime(2026, 1, 1, tzinfo=UTC)
-
-
-def news(text: object) -> Event:
-    """An event that may be dropped."""
-    return Event(at=AT, event="leader-changed", text=str(text))
 
 
 def endpoints(text: str) -> Event:

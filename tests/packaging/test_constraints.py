@@ -2,16 +2,10 @@
 
 from __future__ import annotations
 
-import re
-
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.packaging.requirements import name_of
 from tests.packaging.tree import ROOT, lines, setup_cfg
-
-
-def name_of(requirement: str) -> str:
-    """The name of a distribution, as pip compares it."""
-    return re.sub(r"[._]", "-", re.split(r"[^\w.-]", requirement)[0]).lower()
 
 
 class ConstraintsTests(SynchronousTestCase):

@@ -8,7 +8,7 @@ from packaging.requirements import Requirement
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.packaging.test_constraints import name_of
+from tests.packaging.requirements import name_of
 from tests.packaging.tree import ROOT, lines, setup_cfg
 
 LOCKS = ROOT / "packaging/bundle/locks"

@@ -11,7 +11,7 @@ from e2d.archive.names import ClusterFolder
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import HOURLY, RecoveryScenario
 from tests.options import thorough
-from tests.simulation.test_identity import Damaged
+from tests.simulation.damaged import Damaged
 from tests.simulation.trying import some_seeds
 
 ANSWER_SECONDS = 45.0

@@ -2,39 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.policy import Policy
 from e2d.model import InstanceState, MemberID
 from simulation.cluster.cloud import Cloud
 from simulation.cluster.daemon import Host
 from simulation.cluster.gossip_ring import gossip_ring
-from simulation.cluster.simulation import PATIENCE
 from simulation.recovery.faults import KILLS
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import STORED, SURVIVOR, RecoveryScenario
 from simulation.swim.simulation import PropertyViolated
 from tests.options import LONG, long, thorough
 from tests.simulation.changed import Edit
+from tests.simulation.cloud_stories import _tell, in_cloud, terminate
 from tests.simulation.recovery_mutants import changed_parts
 from tests.simulation.trying import failing_seeds
 
 SOON = 30.0
 """Seconds from a termination until another node votes."""
-
-Story = Callable[[RecoveryRun, Cloud], None]
-
-
-def terminate(run: RecoveryRun, cloud: Cloud, hosts: Sequence[Host]) -> None:
-    """End instances. Their disks stay."""
-    run.switch_off(hosts)
-    for host in hosts:
-        cloud.say(host, InstanceState.GONE)
 
 
 def move_disks(run: RecoveryRun, cloud: Cloud, hosts: Sequence[Host]) -> None:
@@ -281,17 +271,6 @@ def no_third_node(run: RecoveryRun, cloud: Cloud) -> None:
     if not run.within(SOON, lambda: run.checks.opened[1:]):
         run.checks.violated("slow", "the restored cluster stays closed")
     run.switch_on(run.add(1))
-
-
-def _tell(story: Story, run: RecoveryRun) -> None:
-    cloud = run.simulation.cloud = Cloud()
-    story(run, cloud)
-
-
-def in_cloud(story: Story, policy: Policy = PATIENCE) -> RecoveryScenario:
-    """A scenario in which ``evictAfter`` and ``keepSeat`` never end."""
-    tell = partial(_tell, story)
-    return RecoveryScenario(tell, evolve(policy, evict_after=9e3, keep_seat=9e3))
 
 
 NO_STORE = evolve(SURVIVOR, store=None)

@@ -17,7 +17,7 @@ from tests.simulation import maintenance_stories as stories
 from tests.simulation.changed import Edit, load_changed
 from tests.simulation.cluster_mutants import COPIED
 from tests.simulation.maintenance_stories import STORIES, Story, tell
-from tests.simulation.test_restarts import ALL_WANT, NO_LOCK
+from tests.simulation.rolling import ALL_WANT, NO_LOCK
 from tests.simulation.trying import sample
 
 CHANGES = "cluster.membership.changes"

@@ -25,7 +25,7 @@ from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.swim.simulation import PropertyViolated
 from tests.options import LONG, examples, thorough
 from tests.simulation.changed import Edit
-from tests.simulation.test_restarts import FAULTS, NO_LOCK, Roll, changed, daemon
+from tests.simulation.rolling import FAULTS, NO_LOCK, Roll, changed, daemon
 
 _T = TypeVar("_T")
 

@@ -16,15 +16,15 @@ from simulation.recovery.scenarios import HOURLY_SURVIVOR
 from simulation.recovery.stories import expect_backup
 from simulation.swim.simulation import PropertyViolated
 from tests.options import long, thorough
-from tests.simulation.recovery_mutants import changed_parts
-from tests.simulation.test_gone import terminate
-from tests.simulation.test_watch import (
+from tests.simulation.cloud_stories import (
     SHORT,
     expect_commit,
     form,
     logged,
     start_at_once,
+    terminate,
 )
+from tests.simulation.recovery_mutants import changed_parts
 from tests.simulation.trying import failing_seeds
 
 

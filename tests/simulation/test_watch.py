@@ -16,36 +16,21 @@ from e2d.model import InstanceState
 from e2d.snapshots.writing import heartbeats
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.stores import StoreFault
-from simulation.recovery.scenarios import HOURLY, HOURLY_SURVIVOR
+from simulation.recovery.scenarios import HOURLY_SURVIVOR
 from simulation.swim.simulation import PropertyViolated
 from tests.options import LONG, long, thorough
+from tests.simulation.cloud_stories import (
+    SHORT,
+    SINGLE,
+    THREE_MINUTES,
+    expect_commit,
+    form,
+    logged,
+    start_at_once,
+    terminate,
+)
 from tests.simulation.recovery_mutants import changed_parts
-from tests.simulation.test_gone import in_cloud, terminate
 from tests.simulation.trying import failing_seeds, sample
-
-SHORT, SINGLE, THREE_MINUTES = (30, 35), (38, 42), (180, 185)
-"""Seconds from the start of the new nodes to the commit."""
-
-
-def start_at_once(run, hosts):
-    """Without the random delay of a machine."""
-    for host in hosts:
-        host.gone = False
-        run.simulation.start(host)
-
-
-def expect_commit(run, earliest, latest):
-    """The restore is committed within these seconds."""
-    run.expect_no_restore(earliest - 2)
-    if not run.within(latest - earliest + 2, lambda: run.checks.committed, 0.5):
-        run.checks.violated("slow", f"no restore after {latest} s")
-
-
-def form(run):
-    """A cluster whose heartbeat tells of its change log."""
-    hosts = run.form()
-    run.simulation.run(15.0)
-    return hosts
 
 
 def fleet(bounds, run, cloud):
@@ -190,12 +175,6 @@ def later_outage(run, old):
         run.store.set_fault(StoreFault.OUTAGE)
         run.simulation.after(5.0, partial(run.store.set_fault, None))
     run.simulation.after(50.0, run.store.cut_off.clear)
-
-
-def logged(story, *arguments, policy=HOURLY, **changes):
-    """A scenario with a change log."""
-    scenario = in_cloud(partial(story, *arguments), policy)
-    return evolve(scenario, **{"logs": True, **changes})
 
 
 SCENARIOS = {

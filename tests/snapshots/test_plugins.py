@@ -16,7 +16,7 @@ from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.plugins import has_plugin, open_plugin
 from e2d.snapshots.stores.wrappers import LazyStore
 from simulation.snapshot_store import MemorySnapshotStore
-from tests.snapshots.stores.test_directory import at_once
+from tests.snapshots.saved import at_once
 
 
 class PluginTests(SynchronousTestCase):

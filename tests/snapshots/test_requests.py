@@ -21,8 +21,8 @@ from e2d.snapshots.stores.remembering import (
 from e2d.snapshots.stores.wrappers import LazyStore
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.snapshots.saved import at_once
+from tests.snapshots.writing.changes.cases import PointCase
 from tests.snapshots.writing.changes.logged import result
-from tests.snapshots.writing.changes.test_point_in_time import PointCase
 
 
 class RequestCase(PointCase):

@@ -16,9 +16,8 @@ from e2d.cli.backups.options import point_lines
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing import generations
 from tests.snapshots.saved import at_once
+from tests.snapshots.writing.changes.cases import AWAY, PointCase
 from tests.snapshots.writing.changes.logged import result
-from tests.snapshots.writing.changes.test_point_in_time import PointCase
-from tests.snapshots.writing.changes.test_service import AWAY
 
 
 class AuthenticationTests(PointCase):

@@ -19,7 +19,7 @@ from e2d.snapshots.writing import heartbeats
 from e2d.snapshots.writing import scheduler as service
 from tests.harness.monitoring.trends import Sample, growth, table
 from tests.options import LONG
-from tests.snapshots.restoring.drill.test_service import PLENTY, DrillCase
+from tests.snapshots.restoring.drill.cases import PLENTY, DrillCase
 from tests.snapshots.saved import Saving
 
 DAYS = 400 if LONG else 4

@@ -43,7 +43,7 @@ from tests.cluster.builders import (
 )
 from tests.cluster.restores import ordered
 from tests.docs.pages import DOCS
-from tests.tap.backups.test_parts import parts
+from tests.tap.backups.samples import parts
 
 WELL = cluster()
 BLIND = evolve(WELL, members=None, keys=None, alarms=None)

@@ -6,39 +6,13 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.membership.members import MemberReport
-from e2d.model import EtcdRole, MemberID
 from e2d.model.warning_codes import WarningCode
 from e2d.status.document import status_of
 from e2d.status.headline import headline
 from e2d.status.report import Report
 from e2d.status.warnings import coded
-from simulation.fake_daemon import MEMBER, serving_report
-
-
-def three(*standings: str, **changes: object) -> Report:
-    """Of n1, with a target size of 3. n2, which leads, and n3 have the standings."""
-    report = serving_report()
-    others = {
-        evolve(
-            MEMBER,
-            member_id=MemberID(number),
-            name=f"n{number}",
-            role=EtcdRole.LEARNER if standing == "learner" else EtcdRole.VOTER,
-        ): standing
-        for number, standing in enumerate(standings, 2)
-    }
-    cluster = evolve(
-        report.cluster,
-        size=3,
-        status=evolve(report.cluster.status, leader=MemberID(2)),
-        members=(MEMBER, *others),
-        member_reports=tuple(
-            MemberReport(member_id=member.member_id, health=standing)
-            for member, standing in others.items()
-        ),
-    )
-    return evolve(report, cluster=evolve(cluster, **changes))
+from simulation.fake_daemon import serving_report
+from tests.status.samples import three
 
 
 def line(report: Report) -> str:

@@ -15,15 +15,9 @@ from e2d.status.json_form import from_json
 from e2d.status.node_status import cluster_report
 from e2d.status.space_status import room_warnings, space_report, space_warning
 from simulation.fake_daemon import serving_report
-from tests.cluster.builders import THREE, member_id
-from tests.cluster.maintenance.test_no_space import (
-    holder,
-    member_ref,
-    says,
-    seen_by,
-    with_node,
-)
-from tests.status.test_document import sent
+from tests.cluster.builders import THREE, holder, member_id, member_ref, says, with_node
+from tests.cluster.maintenance.filled import seen_by
+from tests.status.samples import sent
 
 MB = 1_000_000
 SPACE = Space(

@@ -20,10 +20,10 @@ from e2d.status.timeline import Timeline
 from e2d.status.verdict import verdict_of
 from e2d.status.warnings import coded
 from simulation.fake_daemon import FakeDaemon
+from tests.api.page.samples import HEALTHY
 from tests.api.page.shown import Shown, beside
-from tests.api.page.test_layout_verdict import HEALTHY
 from tests.cluster.builders import NOON
-from tests.tap.backups.test_parts import parts
+from tests.tap.backups.samples import parts
 
 
 def printed(report) -> str:

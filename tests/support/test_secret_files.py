@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config import HostFacts, load
 from e2d.support.secret_files import misread_file_warnings, secret_file_warnings
-from tests.archive.test_sealing import CURVE
+from tests.archive.private_keys import CURVE
 
 PASSPHRASE = "snapshot: {passphraseFile: FILE}"
 

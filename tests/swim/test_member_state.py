@@ -6,15 +6,8 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.swim.effects import (
-    Ignored,
-    IgnoredReason,
-    NameConflict,
-    PeerLeft,
-    PeerUpdated,
-)
+from e2d.swim.effects import Ignored, IgnoredReason, NameConflict, PeerLeft, PeerUpdated
 from e2d.swim.messages import Alive, MemberState, PeerAddress, Versions
-from e2d.swim.settings import LAN
 from tests.swim.rings import (
     OLD,
     QUIET,
@@ -27,8 +20,7 @@ from tests.swim.rings import (
     sent,
     suspect,
 )
-
-_GOSSIPING = evolve(LAN, probe_interval=1000.0)
+from tests.swim.samples import GOSSIPING
 
 _FULL = evolve(QUIET, max_peers=2)
 
@@ -51,7 +43,7 @@ class AliveTests(SynchronousTestCase):
         """It is passed on unchanged, whatever form the address has."""
         mapped = PeerAddress(bytes(10) + b"\xff\xff\x0a\x00\x00\x02", 7)
         message = evolve(alive(b"b", versions=OLD, meta=b"m"), address=mapped)
-        a = Driven(_GOSSIPING)
+        a = Driven(GOSSIPING)
         a.hear(message)
         self.assertIn(message, sent(a.wait(0.2), Alive))
 

@@ -6,22 +6,10 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.swim.effects import (
-    Ignored,
-    IgnoredReason,
-    Refuted,
-)
+from e2d.swim.effects import Ignored, IgnoredReason, Refuted
 from e2d.swim.messages import Alive, Dead, MemberState, Suspect
-from tests.swim.rings import (
-    OLD,
-    SELF,
-    Driven,
-    alive,
-    dead,
-    sent,
-    suspect,
-)
-from tests.swim.test_member_state import _GOSSIPING
+from tests.swim.rings import OLD, SELF, Driven, alive, dead, sent, suspect
+from tests.swim.samples import GOSSIPING
 
 
 class RefutationTests(SynchronousTestCase):
@@ -29,7 +17,7 @@ class RefutationTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         """A ring of two."""
-        self.a = Driven(_GOSSIPING, meta=b"ours")
+        self.a = Driven(GOSSIPING, meta=b"ours")
         self.a.hear(alive(b"b"))
         self.a.wait(3.0)
 

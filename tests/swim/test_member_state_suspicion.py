@@ -6,23 +6,11 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.swim.effects import (
-    PeerLeft,
-    PeerSuspected,
-)
+from e2d.swim.effects import PeerLeft, PeerSuspected
 from e2d.swim.messages import Dead, MemberState, Suspect
 from e2d.swim.settings import LAN
-from tests.swim.rings import (
-    QUIET,
-    Driven,
-    alive,
-    dead,
-    kinds,
-    of,
-    sent,
-    suspect,
-)
-from tests.swim.test_member_state import _GOSSIPING
+from tests.swim.rings import QUIET, Driven, alive, dead, kinds, of, sent, suspect
+from tests.swim.samples import GOSSIPING
 
 
 class SuspectTests(SynchronousTestCase):
@@ -56,7 +44,7 @@ class SuspectTests(SynchronousTestCase):
 
     def test_said_twice(self) -> None:
         """A repeated message is neither counted nor passed on."""
-        a = Driven(_GOSSIPING)
+        a = Driven(GOSSIPING)
         a.hear(alive(b"b"), suspect(b"b"))
         a.wait(3.0)
         self.assertEqual(a.hear(suspect(b"b")), [])
@@ -107,7 +95,7 @@ class DeadTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         """A ring of two."""
-        self.a = Driven(_GOSSIPING)
+        self.a = Driven(GOSSIPING)
         self.a.hear(alive(b"b", incarnation=10))
         self.a.wait(2.0)
 

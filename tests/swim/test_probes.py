@@ -13,32 +13,12 @@ from e2d.swim.effects import (
     ReachedByStream,
     SendPacket,
 )
-from e2d.swim.messages import (
-    Ack,
-    IndirectPing,
-    MemberState,
-    Nack,
-    Ping,
-    Source,
-    Suspect,
-)
+from e2d.swim.messages import Ack, IndirectPing, MemberState, Nack, Ping, Suspect
 from e2d.swim.probes import SequenceNumbers
-from e2d.swim.settings import LAN
-from tests.swim.rings import (
-    OLD,
-    SELF,
-    Driven,
-    address,
-    alive,
-    kinds,
-    of,
-    sent,
-    suspect,
-)
+from tests.swim.rings import OLD, Driven, address, alive, kinds, of, sent, suspect
+from tests.swim.samples import OURS, PROBING
 
-_PROBING = evolve(LAN, gossip_interval=1000.0)
-_BY_PACKETS = evolve(_PROBING, stream_pings=False)
-_OURS = Source(address=SELF, name=b"a")
+_BY_PACKETS = evolve(PROBING, stream_pings=False)
 
 
 def _pinging(a: Driven) -> Ping:
@@ -55,13 +35,13 @@ class ProbeTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         """A ring of two, in which the other is probed."""
-        self.a = Driven(_PROBING)
+        self.a = Driven(PROBING)
         self.a.hear(alive(b"b"))
         self.ping = _pinging(self.a)
 
     def test_pings(self) -> None:
         """A ping contains the target's name and our address."""
-        self.assertEqual(self.ping, Ping(sequence=1, node=b"b", source=_OURS))
+        self.assertEqual(self.ping, Ping(sequence=1, node=b"b", source=OURS))
 
     def test_answered(self) -> None:
         """An ack in time causes an event, and the peer stays alive."""
@@ -122,7 +102,7 @@ class ProbeTests(SynchronousTestCase):
         self.assertEqual(
             sent(list(packets[:1]), Ping) + sent(list(packets[:1]), Suspect),
             [
-                Ping(sequence=2, node=b"b", source=_OURS),
+                Ping(sequence=2, node=b"b", source=OURS),
                 suspect(b"b", by=b"a"),
             ],
         )
@@ -148,7 +128,7 @@ class ProbeTests(SynchronousTestCase):
 
     def test_impatient(self) -> None:
         """Where the probe ends before its patience, others are asked at its end."""
-        a = Driven(evolve(_PROBING, probe_interval=0.25, probe_timeout=0.5))
+        a = Driven(evolve(PROBING, probe_interval=0.25, probe_timeout=0.5))
         a.hear(alive(b"b"), alive(b"c", 3))
         ping = sent(a.wait(0.25) or a.wait(0.25), Ping)[0]
         effects = a.wait(0.25)
@@ -163,7 +143,7 @@ class ProbeTests(SynchronousTestCase):
 
     def test_without_streams(self) -> None:
         """An old peer is not pinged by TCP."""
-        a = Driven(_PROBING)
+        a = Driven(PROBING)
         a.hear(alive(b"b", versions=OLD))
         _pinging(a)
         self.assertEqual(kinds(a.wait(1.0)), ["PeerSuspected"])
@@ -201,7 +181,7 @@ class IndirectPingTests(SynchronousTestCase):
                     node=b"5",
                     target=address(5),
                     nack=True,
-                    source=_OURS,
+                    source=OURS,
                 )
             ]
             * 3,
@@ -275,7 +255,7 @@ class HealthTests(SynchronousTestCase):
 
     def test_better_with_an_answer_by_stream(self) -> None:
         """An answer by TCP counts as well."""
-        a = Driven(_PROBING)
+        a = Driven(PROBING)
         a.hear(alive(b"b"), suspect(b"a"), suspect(b"a", incarnation=2))
         sequence = _pinging(a).sequence
         a.swim.handle_stream_ack(sequence, a.now)
@@ -284,7 +264,7 @@ class HealthTests(SynchronousTestCase):
 
     def test_better_with_each_answer(self) -> None:
         """Each answer makes us better by one."""
-        a = Driven(_PROBING)
+        a = Driven(PROBING)
         a.hear(alive(b"b"), suspect(b"a"), suspect(b"a", incarnation=2))
         a.hear(Ack(sequence=_pinging(a).sequence))
         self.assertEqual(a.swim.health_score, 1)

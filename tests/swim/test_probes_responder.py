@@ -6,12 +6,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.swim.effects import (
-    Effect,
-    Ignored,
-    IgnoredReason,
-    SendPacket,
-)
+from e2d.swim.effects import Effect, Ignored, IgnoredReason, SendPacket
 from e2d.swim.messages import (
     Ack,
     IndirectPing,
@@ -22,16 +17,8 @@ from e2d.swim.messages import (
     UserMessage,
 )
 from e2d.swim.settings import LAN
-from tests.swim.rings import (
-    OLD,
-    QUIET,
-    Driven,
-    address,
-    alive,
-    of,
-    sent,
-)
-from tests.swim.test_probes import _OURS, _PROBING
+from tests.swim.rings import OLD, QUIET, Driven, address, alive, of, sent
+from tests.swim.samples import OURS, PROBING
 
 
 class AnswerTests(SynchronousTestCase):
@@ -120,7 +107,7 @@ class IndirectPingTests(SynchronousTestCase):
         """We ping under a sequence of our own."""
         self.assertEqual(
             sent(self.effects, Ping, to=address(2)),
-            [Ping(sequence=1, node=b"b", source=_OURS)],
+            [Ping(sequence=1, node=b"b", source=OURS)],
         )
 
     def test_answered(self) -> None:
@@ -161,7 +148,7 @@ class ChecksumTests(SynchronousTestCase):
     def test_pings(self) -> None:
         """A ping with broadcasts has one, if the peer understands it."""
         for versions, expected in ((alive(b"b").versions, True), (OLD, False)):
-            a = Driven(_PROBING)
+            a = Driven(PROBING)
             a.hear(alive(b"b", versions=versions))
             packets = of(a.wait(2.0), SendPacket)
             self.assertEqual(packets[0].checksum, expected)

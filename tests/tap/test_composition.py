@@ -15,8 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d import tap
 from e2d.cluster.policy import Policy
-from e2d.config import HostFacts, load
-from e2d.config.configuration import Configuration
+from e2d.config import load
 from e2d.interfaces import ConfigurationRefused
 from e2d.model import NodeKeys, name_key
 from e2d.model.maintenance import DefragMode
@@ -28,16 +27,10 @@ from e2d.tap.configuration import (
     with_seeds,
 )
 from simulation.network.reactor import MemoryDaemonReactor
-
-HOST = HostFacts(host_ip="10.0.0.9")
+from tests.tap.samples import HOST, configured
 
 LOOPBACK = "clientAddr: 127.0.0.1:2379\npeerAddr: 127.0.0.1:2380\n"
 """For files that are loaded on the real host, which may have no other address."""
-
-
-def configured(text: str) -> Configuration:
-    """A checked configuration."""
-    return load(text, source="test", host=HOST).configuration
 
 
 def sealed(*keys: bytes) -> str:

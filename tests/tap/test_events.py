@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.config.sections.hooks import Hook
 from e2d.hooks.delivery import HookFailed
 from e2d.tap.events import sender_for
-from tests.hooks.test_service import news
+from tests.hooks.samples import news
 
 
 class SenderTests(SynchronousTestCase):

@@ -14,7 +14,7 @@ from e2d.model import Address
 from e2d.swim.settings import LAN, WAN
 from e2d.tap.ring import _gossip_logger, _read_keys, ring_parts, ring_settings
 from simulation.network.reactor import MemoryDaemonReactor, MemoryNames
-from tests.tap.test_composition import configured
+from tests.tap.samples import configured
 
 BETA = "apiVersion: e2d.crit.sh/v1beta1\n"
 KEY = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="

@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.undo.clusters import Cluster, incidents, report, selected
 from tests.undo.samples import at
-from tests.undo.test_incident_commands import OTHER, PRICES, SHOP, WEB, ShopCase
+from tests.undo.shop import OTHER, PRICES, SHOP, WEB, ShopCase
 
 POD = "pods/shop/web-0"
 NODE = "minions/a"

@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.rows import Selection
 from e2d.undo.sources import ServingCluster
-from tests.etcd.test_key_scan import Index
+from tests.etcd.key_index import Index
 
 
 class OrderTests(SynchronousTestCase):

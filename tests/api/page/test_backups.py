@@ -4,39 +4,13 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
+from e2d.cluster.etcd_keys import DrillRecord
 from e2d.model.warning_codes import WarningCode
-from e2d.status.report import (
-    ChangeLogReport,
-    DrillReport,
-    RecoveryReport,
-    SnapshotReport,
-)
+from e2d.status.report import ChangeLogReport, DrillReport
 from e2d.status.timeline import RestorableSpan, StoredPoint, Timeline
 from e2d.status.warnings import coded
+from tests.api.page.samples import HEALTHY, backed_up
 from tests.api.page.shown import NOW, Shown, before
-from tests.api.page.test_layout_verdict import HEALTHY
-
-
-def backed_up(generation=1, **changes):
-    """A cluster whose change log n2 writes."""
-    own = SnapshotReport(
-        store="file:///b/",
-        interval=3600,
-        changes=ChangeLogReport(writer="n2"),
-        loss_seconds=0.4,
-        restore_seconds=40,
-        drill=DrillReport(),
-    )
-    last = LastSnapshot(
-        name="a-0badf00d", revision=7, taken_at=before(600), stored_bytes=1, state=""
-    )
-    return evolve(
-        HEALTHY,
-        snapshots=evolve(own, **changes),
-        last_snapshot=last,
-        recovery=RecoveryReport(generation=generation),
-    )
 
 
 def span(first, last, revisions, generation=1):

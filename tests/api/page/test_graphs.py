@@ -5,8 +5,8 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.status.performance import Sample
+from tests.api.page.samples import HEALTHY
 from tests.api.page.shown import Shown, before
-from tests.api.page.test_layout_verdict import HEALTHY
 
 
 def page(writes):

@@ -15,9 +15,9 @@ from e2d.status.events import Event
 from e2d.status.json_form import from_json, to_json
 from e2d.status.report import AgentReport, MemberSpace, SpaceReport
 from simulation.fake_daemon import MEMBER, gossiping_report, ring_member, serving_report
+from tests.api.page.samples import HEALTHY, waiting
 from tests.api.page.shown import NOW, Shown, before, beside
-from tests.api.page.test_layout_verdict import HEALTHY, waiting
-from tests.status.test_headline import three
+from tests.status.samples import three
 
 
 def printed(report):

@@ -9,31 +9,14 @@ from e2d.advice.recovery import restore_command
 from e2d.model import Voter
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning
 from e2d.model.warning_codes import WarningCode
-from e2d.status.report import (
-    ClusterReport,
-    OtherNode,
-    RecoveryReport,
-    RestartReport,
-    SnapshotReport,
-)
+from e2d.status.report import OtherNode, RecoveryReport, RestartReport
 from e2d.status.warnings import StatusWarning
-from simulation.fake_daemon import failed_report, serving_report, starting_report
+from simulation.fake_daemon import failed_report, starting_report
+from tests.api.page.samples import HEALTHY, waiting
 from tests.api.page.shown import Shown, beside
-from tests.status.test_headline import three
+from tests.status.samples import three
 
-HEALTHY = evolve(
-    three("well", "well"),
-    snapshots=SnapshotReport(store="", interval=1, loss_seconds=1),
-)
 BACKUP = "E2D-W38: no snapshot was taken: the disk is full"
-
-
-def waiting(code, kind="wait", remedy=None):
-    """A node whose etcd runs without quorum, with this plan."""
-    report = serving_report()
-    plan = evolve(report.plan, kind=kind, code=code, reason="a reason", remedy=remedy)
-    cluster = ClusterReport(status=report.cluster.status, members=None, alarms=None)
-    return evolve(report, plan=plan, cluster=cluster)
 
 
 class SentenceTests(SynchronousTestCase):

@@ -12,18 +12,11 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.bbolt.layout import MAGIC, META, NO_FREELIST, PAGE
-from e2d.archive.bbolt.page_check import PageCheck
 from e2d.archive.errors import ArchiveError
+from tests.archive.bbolt.databases import checked
 from tests.archive.samples import DATABASE
 
 SIZE = 512
-
-
-def checked(content: bytes) -> PageCheck:
-    """Check a whole file."""
-    check = PageCheck.of(lambda offset, size: content[offset : offset + size])
-    list(check.pages())
-    return check
 
 
 def leaf(number: int, keys: bytes, value_bytes: int = 0) -> bytes:

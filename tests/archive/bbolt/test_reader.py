@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -11,14 +10,10 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.bbolt.reader import BboltError, open_database
+from tests.archive.bbolt.databases import reading
 from tests.etcd import original
 
 DATABASE = original.database()
-
-
-def reading(content: bytes) -> Callable[[int, int], bytes]:
-    """A function that reads bytes like a file."""
-    return lambda offset, size: content[offset : offset + size]
 
 
 def fnv1a(content: bytes) -> int:

@@ -1,38 +1,12 @@
 """Tests of `e2d.archive.bbolt.writer`."""
 
-import struct
-from io import BytesIO
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.bbolt.layout import BRANCH_PAGE, PAGE
-from e2d.archive.bbolt.reader import open_database
-from e2d.archive.bbolt.writer import open_for_writing
-from tests.archive.bbolt.test_page_check import checked
-from tests.archive.bbolt.test_reader import reading
+from tests.archive.bbolt.databases import appended, checked, rows_after, rows_of
 from tests.archive.samples import DATABASE
-
-
-def appended(content, rows):
-    """The database with these rows at the end of its history."""
-    data = BytesIO(content)
-    file = open_for_writing(data)
-    file.append_to(b"key").add(rows)
-    data.truncate(file.commit())
-    return data.getvalue()
-
-
-def rows_of(content, bucket=b"key"):
-    """The rows of a bucket."""
-    return list(open_database(reading(content), whole=True).pairs(bucket))
-
-
-def rows_after(old, count, size):
-    """Rows of the next revisions."""
-    first = int.from_bytes(old[-1][0][:8]) + 1
-    keys = (struct.pack(">QcQ", first + each, b"_", 0) for each in range(count))
-    return [(key, key[:8] * (size() // 8)) for key in keys]
 
 
 class WriterTests(SynchronousTestCase):

@@ -15,7 +15,7 @@ from e2d.cli.terminal import Failed
 from e2d.status.document import status_of
 from e2d.status.report import RecoveryReport
 from simulation.fake_daemon import serving_report
-from tests.cli.daemon.test_following import ShowingDaemon
+from tests.cli.daemons import ShowingDaemon
 
 TAKEN = RecoveryAnswer(
     action="recover",

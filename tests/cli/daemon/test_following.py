@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import click
-from attrs import define, field
 
 from twisted.internet.defer import Deferred
-from twisted.internet.task import Clock
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -18,28 +16,14 @@ from e2d.cli.daemon.following import (
     poll_status,
 )
 from e2d.cli.terminal import Unreachable
-from e2d.status.document import Status, status_of
+from e2d.status.document import status_of
 from simulation.fake_daemon import serving_report
+from tests.cli.daemons import ShowingDaemon
 
 
 async def sent(request: Deferred[str]) -> str:
     """The answer to a request."""
     return await request
-
-
-@define
-class ShowingDaemon:
-    """A client whose daemon has this status; None: it does not answer."""
-
-    reactor: Clock = field(factory=Clock)
-    shown: Status | None = None
-    disk_seconds: int = 0
-
-    async def status(self) -> Status:
-        """Return `shown`."""
-        if self.shown is None:
-            raise Unreachable("no daemon")
-        return self.shown
 
 
 class PollStatusTests(SynchronousTestCase):

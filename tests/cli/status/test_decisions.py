@@ -14,7 +14,7 @@ from e2d.convergence.act import NOTHING_TO_DO
 from e2d.status.document import status_of
 from e2d.status.report import Decision, PlanReport
 from simulation.fake_daemon import gossiping_report, ring_member, starting_report
-from tests.status.test_headline import three
+from tests.status.samples import three
 
 
 class DecisionTests(SynchronousTestCase):

@@ -26,20 +26,10 @@ from simulation.fake_daemon import (
     serving_report,
     starting_report,
 )
-from tests.api.page.test_layout_verdict import HEALTHY
+from tests.api.page.samples import HEALTHY
+from tests.cli.status.shown import received, shown
 from tests.cluster.builders import THREE, cluster, holder, member_ref, says, with_node
-from tests.status.test_document import full_report, sent
-from tests.status.test_headline import three
-
-
-def received(report: Report) -> Status:
-    """A status as a command receives it."""
-    return from_json(Status, sent(report))
-
-
-def shown(report: Report) -> str:
-    """The status as it is printed."""
-    return "\n".join(line.text for line in status_lines(received(report))) + "\n"
+from tests.status.samples import full_report, three
 
 
 def first(report: Report) -> str:

@@ -11,12 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cli.status.rendering import status_lines
 from e2d.cli.text import Line, Tone
 from e2d.status.report import PlanReport, Report
-from simulation.fake_daemon import (
-    failed_report,
-    serving_report,
-    starting_report,
-)
-from tests.cli.status.test_rendering import received, shown
+from simulation.fake_daemon import failed_report, serving_report, starting_report
+from tests.cli.status.shown import received, shown
 
 
 class TroubleTests(SynchronousTestCase):

@@ -29,7 +29,16 @@ from e2d.model import (
 from e2d.model.summary import LossCost
 from e2d.snapshots.restoring.drill.service import _time_percent
 from tests.cluster import restores
-from tests.cluster.backups.test_snapshots import saved_before, with_stores
+from tests.cluster.backups.builders import (
+    OLD,
+    RARE,
+    READY,
+    WELL,
+    WRITES,
+    doubting,
+    saved_before,
+    seeing,
+)
 from tests.cluster.builders import (
     HOLDS,
     LINEAGE,
@@ -39,22 +48,6 @@ from tests.cluster.builders import (
     cluster,
     with_gossip_state,
 )
-
-WELL = cluster()
-RARE = evolve(THREE, rare_snapshots=True)
-READY, WRITES = ChangeLogState(), ChangeLogState(2)
-
-
-def seeing(observation, own, second=READY, third=READY, policy=RARE):
-    """With what the three nodes say of the log."""
-    observation = with_stores(observation)
-    reports = [
-        evolve(each, state=evolve(each.state, change_log=said))
-        for each, said in zip(observation.reports, (second, third), strict=True)
-    ]
-    return Situation(
-        evolve(observation, change_log=own, reports=tuple(reports)), policy
-    )
 
 
 class IntervalTests(SynchronousTestCase):
@@ -123,7 +116,6 @@ class WriterTests(SynchronousTestCase):
         )
 
 
-OLD = saved_before(WELL, 1800)
 NOT_RESTORED = "a total loss would not be restored automatically: "
 
 
@@ -131,12 +123,6 @@ def cost(situation, later=0, **own):
     """What it says so many seconds after the turn."""
     now_at = NOON + timedelta(seconds=later)
     return total_loss(situation, LossCost(**own), now_at=now_at, tick=1.0)
-
-
-def doubting(observation, age=0, **more):
-    """With a look at the store that is so old, and found nothing to restore."""
-    answer = StoreAnswer(StoreState.HOLDS, doubt="why", asked_at=NOW - age, **more)
-    return seeing(evolve(observation, store=answer), READY, WRITES)
 
 
 class LossTests(SynchronousTestCase):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -13,13 +11,11 @@ from e2d.cluster.backups.snapshots import (
     should_take_snapshots,
     snapshots_are_late,
 )
-from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Situation
 from e2d.model import Absent, DataKind, GossipState, Serving
+from tests.cluster.backups.builders import saved_before, with_stores
 from tests.cluster.builders import (
-    LINEAGE,
-    NOON,
     NOW,
     PAUSE,
     THREE,
@@ -46,31 +42,6 @@ def behind(observation: Observation, number: int) -> Observation:
     answers[member_id(number)] = status(number)
     own = evolve(status(1, leader=3), raft_applied_index=5000, raft_index=5000)
     return evolve(observation, answers=answers, status=own)
-
-
-def with_stores(observation: Observation) -> Observation:
-    """All others say that they have one."""
-    reports = [
-        evolve(each, state=each.state and evolve(each.state, store="5d1f0a7b"))
-        for each in observation.reports
-    ]
-    return evolve(observation, reports=tuple(reports))
-
-
-def saved_before(
-    observation: Observation, age: float, revision: int = 5, seconds: int = 0
-) -> Observation:
-    """With a newest snapshot that is so old; etcd is at revision 12."""
-    assert observation.keys is not None
-    last = LastSnapshot(
-        name=f"{LINEAGE}/000001-{status(1).cluster_id:016x}/c-d",
-        revision=revision,
-        taken_at=NOON - timedelta(seconds=age),
-        stored_bytes=1,
-        state="",
-        seconds=seconds,
-    )
-    return evolve(observation, keys=evolve(observation.keys, snapshot=last))
 
 
 class TurnTests(SynchronousTestCase):

@@ -23,8 +23,8 @@ from e2d.cluster.restarts.steps import (
     StartDefrag,
 )
 from e2d.cluster.situation import Situation
-from e2d.model import Absent, DataKind, EtcdRole, GossipState, Job, JobKind, JobProgress
-from e2d.model.maintenance import DefragMode, DefragRequest, MaintenanceReport, Space
+from e2d.model import Absent, EtcdRole, GossipState, Job, JobKind, JobProgress
+from e2d.model.maintenance import DefragMode, DefragRequest
 from e2d.model.trust import CAFile, TrustReport
 from e2d.status.order_status import restart_report
 from tests.cluster.builders import (
@@ -33,55 +33,19 @@ from tests.cluster.builders import (
     PAUSE,
     SERVING,
     THREE,
-    cluster,
     code,
     dead,
     done,
-    holder,
     lasting,
     member_id,
     member_ids,
-    member_ref,
-    says,
     step,
     voter_list,
     with_gossip_state,
-    with_node,
 )
+from tests.cluster.maintenance.fragmented import MB, fragmented, reporting, with_record
 
-MB = 1_000_000
-QUOTA = 2000 * MB
 ORDER = RestartRecord(order=1, task=Task.DEFRAG, pending=member_ids(1, 2, 3))
-
-
-def fragmented(size=500, used=250, *, voters=3, leader=2, **space):
-    """A cluster whose members all have these megabytes, as node 1 sees it."""
-    seen = cluster(voters, leader=leader)
-    sizes = {"db_size_bytes": size * MB, "db_size_in_use_bytes": used * MB}
-    for number in range(2, voters + 1):
-        seen = reporting(seen, number, ready=True)
-    return evolve(
-        seen,
-        status=evolve(seen.status, **sizes),
-        answers={who: evolve(each, **sizes) for who, each in seen.answers.items()},
-        space=Space(**{"quota_bytes": QUOTA, "free_bytes": 9000 * MB, **space}),
-    )
-
-
-def reporting(seen, number, **report):
-    """Let another node say this of its maintenance; without words it is an old one."""
-    said = MaintenanceReport(quota_bytes=QUOTA, **report) if report else None
-    state = evolve(
-        says(DataKind.HOLDS, member_ref(number)),
-        follows_restarts=True,
-        maintenance=said,
-    )
-    return with_node(seen, holder(number), state)
-
-
-def with_record(seen, record):
-    """Set the restart record."""
-    return evolve(seen, keys=evolve(seen.keys, restart=record))
 
 
 def with_job(seen, *, ago=0.0, rest=300.0, order=None, kind=JobKind.DEFRAG, **job):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -40,6 +38,7 @@ from tests.cluster.builders import (
     step,
     with_node,
 )
+from tests.cluster.recovery.two_clusters import OTHER, OWN, beside, newer, of_generation
 from tests.cluster.restores import (
     HEALTHY,
     NEW_CLUSTER,
@@ -56,37 +55,10 @@ from tests.cluster.restores import (
     with_holder,
 )
 
-(OWN,) = store(1, 2, 3, last_write_at=NOON - timedelta(seconds=5)).clusters
-OTHER = evolve(
-    OWN,
-    cluster_id=NEW_CLUSTER,
-    generation=2,
-    voters=tuple(map(member, (4, 5, 6))),
-    revision=1_000_000_020,
-    last_write_at=NOON - timedelta(minutes=3),
-)
 FAILED = StoreAnswer(StoreState.UNCLEAR, "503")
 UNVERIFIED = RestoreClaim.of(PROPOSAL)
 
-
-def beside(*clusters, claims=(), seen=HEALTHY):
-    """A node whose etcd has served for an hour, and whose store has these."""
-    answer = evolve(HEALTHY.store, clusters=clusters, claims=claims)
-    return evolve(seen, store=answer, child=Serving(pid=77, since=NOW - 3600))
-
-
 OLDER = beside(OWN, OTHER, claims=(UNVERIFIED,))
-
-
-def of_generation(number):
-    """A healthy node, whose etcd has recorded this."""
-    return evolve(HEALTHY, keys=evolve(HEALTHY.keys, generation=number))
-
-
-def newer(alive_after):
-    """This node's cluster is the later one, and the other's heartbeat has changed."""
-    other = evolve(OTHER, generation=1, alive_after=alive_after)
-    return beside(other, evolve(OWN, generation=2), seen=of_generation(2))
 
 
 class ReplacedTests(SynchronousTestCase):

@@ -9,7 +9,7 @@ from e2d.cluster.restarts.reported import ReportedRecord
 from e2d.cluster.situation import Situation
 from e2d.model.maintenance import ReportedRestart
 from tests.cluster.builders import THREE, member_id, member_ids
-from tests.cluster.maintenance.test_defrag import fragmented, reporting, with_record
+from tests.cluster.maintenance.fragmented import fragmented, reporting, with_record
 
 ORDERED = RestartRecord(order=1, pending=member_ids(1, 2, 3))
 

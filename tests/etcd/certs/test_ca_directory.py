@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from attrs import evolve
@@ -13,37 +12,15 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.recipients import unwrap_key
-from e2d.config import HostFacts, load
 from e2d.etcd.certs.ca_directory import CADirectory, first_defect
-from e2d.etcd.certs.leaves import leaves_of
 from e2d.etcd.certs.pem_files import CertificateError
 from e2d.etcd.certs.rotator import CARotator
 from e2d.model.trust import RotationOrder, Stage
-from e2d.pki.issuing import certificate_pem, make_authority
-from e2d.pki.keys import KEY_TYPES, key_pem
 from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.support.loop_state import LoopState
 from tests.cluster.builders import SERVING
+from tests.etcd.certs.samples import NOW, RELEASED, make_files
 from tests.etcd.on_disk import at_once
-
-NOW = datetime(2026, 3, 1, 12, tzinfo=UTC)
-RELEASED = Path(__file__).parents[2] / "fixtures/released/rotation-1.json"
-
-
-def make_files(pki: Path) -> CADirectory:
-    """A new CA with the leaves of a node."""
-    pki.mkdir(exist_ok=True)
-    ca = make_authority(KEY_TYPES["p256"](), timedelta(1000), NOW)
-    (pki / "ca.crt").write_bytes(certificate_pem(ca.certificate))
-    (pki / "ca.key").write_bytes(key_pem(ca.key))
-    text = f"caCert: {pki}/ca.crt\ncaKey: {pki}/ca.key\n"
-    text += f"snapshot: {{file: 'file://{pki}/store/', encryption: true}}"
-    configuration = load(
-        text, source="test", host=HostFacts(host_ip="127.0.0.1")
-    ).configuration
-    for leaf in leaves_of(configuration, None):
-        leaf.issue(ca, NOW)
-    return CADirectory(configuration)
 
 
 class DirectoryTests(SynchronousTestCase):

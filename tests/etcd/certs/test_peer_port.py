@@ -44,7 +44,7 @@ from tests.cluster.builders import (
     status,
     with_node,
 )
-from tests.etcd.certs.test_ca_directory import NOW, RELEASED, make_files
+from tests.etcd.certs.samples import NOW, RELEASED, make_files
 from tests.etcd.on_disk import at_once
 
 NAMED = TrustReport(named=True)

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any, cast
 
-from attrs import define, field, frozen
+from attrs import frozen
 
 from twisted.internet.defer import Deferred
 from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.secret import Secret
-from e2d.etcd.client.connection import Connection, Timeouts
+from e2d.etcd.client.connection import Timeouts
 from e2d.etcd.client.session import (
     SHARED_TOKEN_SECONDS,
     TOKEN_REQUEST_SECONDS,
@@ -22,48 +21,8 @@ from e2d.etcd.client.session import (
 from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.model import Address
 from e2d.rpc import methods
-from e2d.rpc.channel import GrpcChannel, OnReply
 from simulation.network.reactor import MemoryDaemonReactor
-
-
-@define(eq=False)
-class SilentChannel:
-    """A fake of `GrpcChannel` that answers when the test does."""
-
-    calls: list[tuple[float, OnReply]] = field(factory=list)
-    metadata: list[object] = field(factory=list)
-    cancelled: int = 0
-    is_lost: bool = False
-
-    def has_lost_connection(self) -> bool:
-        """As the test says."""
-        return self.is_lost
-
-    def call(
-        self,
-        _method: object,
-        _fields: object,
-        seconds: float,
-        metadata: object,
-        settled: OnReply,
-    ) -> Callable[[], None]:
-        """Record the call."""
-        self.calls.append((seconds, settled))
-        self.metadata.append(metadata)
-
-        def cancel() -> None:
-            self.cancelled += 1
-            settled("CANCELLED", "cancelled", None)
-
-        return cancel
-
-
-@frozen
-class Header:
-    """Says which cluster answers."""
-
-    cluster_id: int
-    member_id: int = 1
+from tests.etcd.client.channels import AtOnce, Header, SilentChannel, SilentConnection
 
 
 @frozen
@@ -72,25 +31,6 @@ class Reply:
 
     token: str
     header: Header
-
-
-class AtOnce:
-    """A thread pool without threads."""
-
-    def callInThreadWithCallback(
-        self, done: Callable[[bool, Any], None], function: Callable[[], Any]
-    ) -> None:
-        """Call the function at once."""
-        done(True, function())
-
-
-class SilentConnection(Connection):
-    """A connection with a fake channel."""
-
-    channel: SilentChannel
-
-    def _make_channel(self, *_target: object) -> GrpcChannel:
-        return cast("GrpcChannel", self.channel)
 
 
 class CallTests(SynchronousTestCase):

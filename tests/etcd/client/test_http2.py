@@ -31,7 +31,7 @@ from e2d.rpc import methods
 from e2d.rpc.messages import message_class
 from e2d.support.deadlines import TimedOut
 from simulation.network.reactor import MemoryDaemonReactor
-from tests.etcd.client.test_connection import AtOnce, SilentChannel, SilentConnection
+from tests.etcd.client.channels import AtOnce, SilentChannel, SilentConnection
 
 ADDRESS = Address("127.0.0.1", 2379)
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any, cast
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -19,6 +19,7 @@ from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdUnavailable, IEtcdPeers
 from e2d.model import Address, MemberID
 from simulation.network.reactor import MemoryDaemonReactor
+from tests.etcd.client.responses import AtOnce, response
 
 METRICS = b"""\
 etcd_network_peer_received_bytes_total{From="7"} 2166
@@ -27,37 +28,11 @@ etcd_server_has_leader 1
 URLS = ["http://10.0.0.1:2379"]
 
 
-class AtOnce:
-    """A thread pool without threads."""
-
-    def callInThreadWithCallback(
-        self,
-        done: Callable[[bool, Any], None],
-        function: Callable[..., Any],
-        *args: object,
-    ) -> None:
-        """Call the function at once."""
-        try:
-            result = function(*args)
-        except OSError:
-            done(False, Failure())
-        else:
-            done(True, result)
-
-
 class Busy:
     """A thread pool without a free thread."""
 
     def callInThreadWithCallback(self, *_: object) -> None:
         """Never call the function."""
-
-
-def response(
-    body: bytes, *, status: str = "200 OK", length: int | None = None
-) -> bytes:
-    """An HTTP response."""
-    size = len(body) if length is None else length
-    return f"HTTP/1.1 {status}\r\nContent-Length: {size}\r\n\r\n".encode() + body
 
 
 class PeersCase(SynchronousTestCase):

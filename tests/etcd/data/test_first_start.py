@@ -5,15 +5,11 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve
 
-from twisted.internet.defer import Deferred
-
-from e2d.interfaces import DataDirectoryError
 from e2d.model import (
-    DataState,
     Empty,
     HoldsMember,
     InitialMember,
@@ -24,62 +20,23 @@ from e2d.model import (
 )
 from simulation.contracts.data_directory import FOUNDING, JOINING, STARTED, lost
 from tests.etcd import original
+from tests.etcd.data.first_starts import FirstStartCase
 from tests.etcd.on_disk import (
     HEAD_ONLY,
     ORIGINAL,
-    OnDisk,
     locked_database,
     write_database,
     write_log,
     write_snapshot,
 )
 
-T = TypeVar("T")
-
 OWN_JOINING = evolve(
     JOINING, member_id=ORIGINAL.member_id, cluster_id=ORIGINAL.cluster_id
 )
 """The joining of the member whose log the tests write."""
 
-
 A_TERM = bytes.fromhex("0c00000000000084 0803 1001 1a06 080210001800 00000000")
 """A record of etcd's log: term 2, no vote, nothing committed."""
-
-
-class FirstStartCase(OnDisk):
-    """Test cases with a data directory and one e2d."""
-
-    def setUp(self) -> None:
-        """Given both."""
-        super().setUp()
-        self.directory = self.make()
-
-    def now(self, work: Coroutine[Any, Any, T]) -> T:
-        """The result of a call."""
-        result: T = self.successResultOf(Deferred.fromCoroutine(work))
-        return result
-
-    def refused(self, work: Coroutine[Any, Any, T]) -> str:
-        """The error of a call."""
-        failure = self.failureResultOf(Deferred.fromCoroutine(work), DataDirectoryError)
-        message = str(failure.value)
-        self.assertNotIn("\n", message)
-        return message
-
-    def seen(self) -> DataState:
-        """The state of the directory for the e2d that runs."""
-        return self.now(self.directory.examine(10.0))
-
-    def vanish(self) -> None:
-        """Delete everything, e2d's own records too."""
-        shutil.rmtree(self.path / "member")
-        shutil.rmtree(self.path / "e2d")
-
-    def aside(self) -> list[str]:
-        """The reasons in the names of the directories that are set aside."""
-        there = self.path / "e2d/aside"
-        names = os.listdir(there) if there.exists() else []
-        return sorted(name.split("-", 1)[1] for name in names)
 
 
 class JoinCutShortTests(FirstStartCase):

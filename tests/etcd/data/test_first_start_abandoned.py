@@ -16,10 +16,8 @@ from e2d.model import (
     Swapping,
 )
 from simulation.contracts.data_directory import FOUNDING, JOINING, STARTED, lost
-from tests.etcd.data.test_first_start import FirstStartCase
-from tests.etcd.on_disk import (
-    ORIGINAL,
-)
+from tests.etcd.data.first_starts import FirstStartCase
+from tests.etcd.on_disk import ORIGINAL
 
 WITHDRAWN = BootstrapRecord(withdrawn=(FOUNDING.proposal_id,))
 

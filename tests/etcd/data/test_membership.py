@@ -16,10 +16,9 @@ from e2d.etcd.data.stage_check import skipped_stage
 from e2d.interfaces import DataDirectoryError
 from e2d.model import EtcdMember, EtcdRole
 from e2d.model.tls_stage import TLSStage
+from tests.etcd.data.samples import FIXTURE
 from tests.etcd.written_logs import FILE_BYTES, WrittenLog
 from tests.tarballs import extract
-
-FIXTURE = Path(__file__).parents[2] / "fixtures" / "etcd-data" / "promoted.tar.xz"
 
 
 class FixtureTests(SynchronousTestCase):

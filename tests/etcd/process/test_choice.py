@@ -18,7 +18,7 @@ from e2d.etcd.process.upgrades import PeerEtcd, next_line
 from e2d.etcd.process.versions import LINES
 from e2d.model import EtcdVersion, InitialState
 from e2d.model.etcd import line_text
-from tests.etcd.data.test_membership import FIXTURE
+from tests.etcd.data.samples import FIXTURE
 from tests.etcd.on_disk import at_once
 from tests.etcd.samples import START, options, settings
 from tests.tarballs import extract

@@ -10,8 +10,8 @@ from twisted.logger import capturedLogs, formatEvent
 
 from e2d.etcd.data import membership
 from e2d.model import Starting
-from tests.etcd.data.test_membership import FIXTURE
-from tests.etcd.process.test_supervisor import SupervisorTests
+from tests.etcd.data.samples import FIXTURE
+from tests.etcd.process.supervised import SupervisorTests
 from tests.tarballs import extract
 
 

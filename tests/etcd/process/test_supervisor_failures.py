@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import os
 
-from e2d.model import (
-    ProblemKind,
-)
-from tests.etcd.process.test_supervisor import DENIED, SupervisorTests
+from e2d.model import ProblemKind
+from tests.etcd.process.supervised import DENIED, SupervisorTests
 from tests.etcd.samples import status
 
 

@@ -26,7 +26,7 @@ from e2d.model import (
     Starting,
     Stopping,
 )
-from tests.etcd.process.test_supervisor import _VERSION, SupervisorTests
+from tests.etcd.process.supervised import VERSION, SupervisorTests
 from tests.etcd.samples import START, status
 
 T = TypeVar("T")
@@ -119,7 +119,7 @@ class OverlapTests(SupervisorTests):
         """The pid of an etcd that has ended is not recorded afterwards."""
         starting = self._start(None)
         self.reactor.spawnProcess = self._hold_after(self.reactor.spawnProcess)
-        self.reactor.processes[-1].prints(_VERSION)
+        self.reactor.processes[-1].prints(VERSION)
         self.assertNoResult(starting)
         stopping = self._stop()
         self.reactor.processes[-1].end(signal=15)
@@ -184,7 +184,7 @@ class ForeignAnswerTests(SupervisorTests):
         """An adoption does not wait for a binary that hangs."""
         second = self._adopted(E2D_LAUNCH="feed")
         self.assertTrue(self.reactor.processes[-1].running)
-        self.reactor.processes[-1].prints(_VERSION)
+        self.reactor.processes[-1].prints(VERSION)
         self.assertEqual(str(second.version()), "3.5.26")
 
     def test_binary_that_hangs_is_ended(self) -> None:
@@ -226,7 +226,7 @@ class ForeignAnswerTests(SupervisorTests):
         adopting = Deferred.fromCoroutine(second.adopt())
         self.assertTrue(self.successResultOf(adopting))
         self.addCleanup(second._process.child.stop_watching)
-        self.reactor.processes[-1].prints(_VERSION)
+        self.reactor.processes[-1].prints(VERSION)
         (warning,) = second.warnings()
         self.assertIn("with settings", warning)
 
@@ -236,7 +236,7 @@ class DiskTests(SupervisorTests):
 
     def _start_existing(self) -> None:
         starting = Deferred.fromCoroutine(self.supervisor.start(_EXISTING))
-        self.reactor.processes[-1].prints(_VERSION)
+        self.reactor.processes[-1].prints(VERSION)
         self.successResultOf(starting)
 
     def test_full_disk(self) -> None:
@@ -289,7 +289,7 @@ class DiskTests(SupervisorTests):
             self._refusing(number)
             starting = Deferred.fromCoroutine(self.supervisor.start(START))
             if self.reactor.processes[-1].running:
-                self.reactor.processes[-1].prints(_VERSION)
+                self.reactor.processes[-1].prints(VERSION)
             self.successResultOf(starting)
             self.assertIsInstance(self.supervisor.state(), Starting | ChildFailed)
             if isinstance(self.supervisor.state(), ChildFailed):

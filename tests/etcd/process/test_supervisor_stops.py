@@ -12,14 +12,8 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from e2d.etcd.process.supervisor import EtcdSupervisor
-from e2d.model import (
-    Absent,
-    ProblemKind,
-    Serving,
-    Starting,
-    Stopping,
-)
-from tests.etcd.process.test_supervisor import _VERSION, SupervisorTests
+from e2d.model import Absent, ProblemKind, Serving, Starting, Stopping
+from tests.etcd.process.supervised import VERSION, SupervisorTests
 from tests.etcd.samples import START, options, status
 
 
@@ -32,7 +26,7 @@ class QuarantineTests(SupervisorTests):
         self.answer = status()
         start = evolve(START, quarantined=True)
         starting = Deferred.fromCoroutine(self.supervisor.start(start))
-        self.reactor.processes[-1].prints(_VERSION)
+        self.reactor.processes[-1].prints(VERSION)
         self.successResultOf(starting)
         self.reactor.advance(0)
         self.etcd = self.reactor.processes[-1]
@@ -154,7 +148,7 @@ class StopTests(SupervisorTests):
         starting = self._start(None)
         stopping = self._stop()
         self.assertNoResult(stopping)
-        self.reactor.processes[0].prints(_VERSION)
+        self.reactor.processes[0].prints(VERSION)
         self.successResultOf(starting)
         self.successResultOf(stopping)
         self.assertEqual(len(self.reactor.processes), 1)
@@ -182,7 +176,7 @@ class AdoptionTests(SupervisorTests):
         adopting = Deferred.fromCoroutine(supervisor.adopt())
         last = self.reactor.processes[-1] if self.reactor.processes else None
         if last is not None and "--version" in last.command and last.running:
-            last.prints(_VERSION)
+            last.prints(VERSION)
         return self.successResultOf(adopting)
 
     def test_nothing(self) -> None:
@@ -198,7 +192,7 @@ class AdoptionTests(SupervisorTests):
         (asked,) = self.reactor.processes
         starting = self._start(None)
         self.assertNoResult(starting)
-        asked.prints(_VERSION)
+        asked.prints(VERSION)
         self.successResultOf(starting)
         self.assertEqual(len(self.reactor.processes), 2)
 
@@ -281,7 +275,7 @@ class AdoptionTests(SupervisorTests):
     def _started_and_recorded(self) -> None:
         starting = Deferred.fromCoroutine(self.supervisor.start(START))
         os.rename(os.path.join(self.proc, "4002"), os.path.join(self.proc, "hidden"))
-        self.reactor.processes[-1].prints(_VERSION)
+        self.reactor.processes[-1].prints(VERSION)
         os.rename(os.path.join(self.proc, "hidden"), os.path.join(self.proc, "4002"))
         self.successResultOf(starting)
 

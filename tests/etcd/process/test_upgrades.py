@@ -12,24 +12,12 @@ from e2d.etcd.data.database import DataFormat, read_data_format
 from e2d.etcd.data.membership import V2Content
 from e2d.etcd.process.upgrades import PeerEtcd, upgrade_problem
 from e2d.model import EtcdVersion, NodeName
-from tests.etcd.data.test_membership import FIXTURE
+from tests.etcd.data.samples import FIXTURE
 from tests.etcd.on_disk import locked_database
+from tests.etcd.process.data_formats import ALONE, three
 from tests.tarballs import extract
 
-ALONE = DataFormat(
-    cluster_version=(3, 5),
-    storage_version=None,
-    member_count=1,
-    learner_count=0,
-    promoted_count=0,
-    v2=V2Content(),
-)
 MEMBERS = V2Content(member_requests=True)
-
-
-def three(minor: int, **changes: object) -> DataFormat:
-    """The data format of a cluster of three."""
-    return evolve(ALONE, cluster_version=(3, minor), member_count=3, **changes)
 
 
 def db2(minor: int) -> PeerEtcd:

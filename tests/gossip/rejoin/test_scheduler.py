@@ -9,8 +9,6 @@ from attrs import astuple, evolve
 from hypothesis import given
 from hypothesis import strategies as st
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from e2d.gossip.rejoin.peer_cache import PeerCache
 from e2d.gossip.rejoin.resolver import Resolution, ResolvedName, UnresolvedName
 from e2d.gossip.rejoin.scheduler import (
@@ -21,20 +19,16 @@ from e2d.gossip.rejoin.scheduler import (
 )
 from e2d.gossip.rejoin.seeds import SeedChange
 from e2d.model import Address, GossipState
-
-OWN = Address("10.0.0.1", 7980)
-N2 = Address("10.0.0.2", 7980)
-N3 = Address("10.0.0.3", 7980)
-NAMED = Address("n.example", 7980)
-REFUSED = "refused the connection"
-
-
-class NoJitter(Random):
-    """Makes all intervals as long as they can be."""
-
-    def random(self) -> float:
-        """Shorten nothing."""
-        return 0.0
+from tests.gossip.rejoin.scheduled import (
+    N2,
+    N3,
+    NAMED,
+    OWN,
+    REFUSED,
+    NoJitter,
+    SchedulerTestCase,
+    known,
+)
 
 
 def literal(address: Address) -> Resolution:
@@ -42,41 +36,9 @@ def literal(address: Address) -> Resolution:
     return ResolvedName(address, (address,))
 
 
-def known(
-    *,
-    ring: dict[Address, GossipState] | None = None,
-    seeds: tuple[Resolution, ...] = (),
-    discovered: tuple[Resolution, ...] = (),
-    remembered: tuple[Address, ...] = (),
-) -> KnownAddresses:
-    """The known addresses; this node itself is always in the ring."""
-    members = {OWN: GossipState.ALIVE, **(ring or {})}
-    return KnownAddresses(
-        ring=tuple(members.items()),
-        seeds=seeds,
-        discovered=discovered,
-        remembered=remembered,
-    )
-
-
 def numbered(count: int) -> tuple[Address, ...]:
     """That many addresses."""
     return tuple(Address("10.0.1.1", number + 1) for number in range(count))
-
-
-class SchedulerTestCase(SynchronousTestCase):
-    """Given a node that has contacted no address so far."""
-
-    def setUp(self) -> None:
-        """A scheduler without jitter."""
-        self.scheduler = RejoinScheduler(RejoinSettings(), OWN, NoJitter())
-
-    def asked(self, now: float, where: KnownAddresses) -> set[Address]:
-        """The addresses that a round contacts; none of them answers."""
-        addresses = self.scheduler.plan_round(now, where).addresses
-        for address in addresses:
-            self.scheduler.exchange_failed(address, REFUSED)
-        return set(addresses)
 
 
 class CandidateTests(SchedulerTestCase):

@@ -8,7 +8,7 @@ from e2d.gossip.rejoin.resolver import ResolvedName, UnresolvedName
 from e2d.gossip.rejoin.scheduler import RejoinScheduler, RejoinSettings
 from e2d.gossip.rejoin.seeds import NamedAddress, SeedChange
 from e2d.model import Address, GossipState
-from tests.gossip.rejoin.test_scheduler import (
+from tests.gossip.rejoin.scheduled import (
     N2,
     N3,
     NAMED,

@@ -24,8 +24,8 @@ from e2d.model import Address, GossipState
 from e2d.swim.settings import LAN
 from simulation.contracts.membership import announcement
 from simulation.network.reactor import MemoryNames
+from tests.gossip.peers import Listening
 from tests.gossip.rings import PORT, Node, Pool, RingTestCase, where
-from tests.gossip.test_status_broadcasts import Listening
 
 
 def seed(number: int) -> Address:

@@ -9,8 +9,8 @@ import threading
 
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.nodes.daemon import E2D
+from tests.harness.nodes.slow_daemon import ORDER, SlowDaemon
 from tests.harness.watching import PATIENCE
-from tests.integration.daemon.test_interrupts import ORDER, SlowDaemon
 
 
 def run(line: str, path: str, answer: object) -> subprocess.CompletedProcess[str]:

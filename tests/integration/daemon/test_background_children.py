@@ -23,8 +23,8 @@ from e2d.snapshots.stores.s3.session import open_session
 from e2d.support.programs import Outcome, run_program
 from tests.config.loading import loaded
 from tests.harness.cases import TestCase
+from tests.harness.waiting import eventually
 from tests.harness.watching import is_running
-from tests.integration.discovery.test_providers import eventually
 
 VERSION = "echo etcd Version: 3.6.1"
 KEYS = json.dumps({"Version": 1, "AccessKeyId": "id", "SecretAccessKey": "secret"})

@@ -17,9 +17,9 @@ from tests.harness.machines.network import Machine
 from tests.harness.nodes.cluster_node import Node, Places
 from tests.harness.nodes.clusters import ClusterTestCase
 from tests.harness.nodes.daemon import E2D, Outcome
+from tests.harness.nodes.slow_daemon import SlowDaemon
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
-from tests.integration.daemon.test_interrupts import SlowDaemon
 from tests.options import long, scaled
 
 

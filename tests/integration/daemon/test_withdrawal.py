@@ -9,12 +9,10 @@ import yaml
 from tests.docs.pages import blocks
 from tests.harness.etcd.lines import lines
 from tests.harness.manual.pages import Reader, shell_of
+from tests.harness.nodes.certificates import admits, await_warning, certs, give_ca
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.snapshots.restores import RestoreTestCase, command
 from tests.options import long
-from tests.system.security.test_ca_rotation import await_warning
-from tests.system.security.test_issued_certificates import certs, give_ca
-from tests.system.security.test_peer_port import admits
 
 PAGE = "withdrawing-a-certificate"
 

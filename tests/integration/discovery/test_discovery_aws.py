@@ -28,7 +28,7 @@ from e2d.model import Address, Instance
 from e2d.support import aws_sessions
 from e2d.support.services import Backoff
 from simulation.certificates import TestAuthority
-from tests.discovery.aws.test_answers import PAGE
+from tests.discovery.aws.samples import PAGE
 from tests.harness.cases import TestCase
 from tests.harness.clouds.aws import (
     POLICY,

@@ -7,9 +7,8 @@ import os
 import re
 from pathlib import Path
 
-from twisted.internet import reactor  # noqa: TID251 - real sockets
 from twisted.internet.defer import Deferred
-from twisted.internet.task import Clock, deferLater
+from twisted.internet.task import Clock
 from twisted.names import dns
 
 from e2d.discovery.http import Web
@@ -28,15 +27,10 @@ from tests.harness.clouds.discovery_sources import (
     context_of,
     response,
 )
+from tests.harness.waiting import eventually
 from tests.harness.watching import is_running
 
 TAGGED = {"type": "digitalocean/tags", "matches": {"etcd": ""}}
-
-
-async def eventually(condition) -> None:
-    """Run the reactor until something is so."""
-    while not condition():
-        await deferLater(reactor, 0.01)
 
 
 class ProviderTestCase(TestCase):

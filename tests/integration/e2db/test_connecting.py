@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
-import contextlib
 import gc
 import shutil
 import socket
 import threading
-from pathlib import Path
 
 from e2d import e2db
 from e2d.rpc import methods
 from e2d.rpc.channel import open_channel
 from e2d.rpc.errors import CallError
 from e2d.rpc.methods import Method
+from tests.harness.e2db.connecting import (
+    PASSWORD,
+    UserTestCase,
+    failure_of,
+    read_once,
+    sockets_to,
+)
 from tests.harness.e2db.database_users import LONG_TTL, ConcurrentTestCase, in_thread
 from tests.harness.e2db.databases import PATIENCE, QUICK, RawEtcd, User
 from tests.harness.etcd.etcds import Etcds, Security
@@ -21,8 +26,6 @@ from tests.harness.etcd.lines import newest, on_each_line, on_newest_line
 from tests.harness.nodes.daemon import DaemonTestCase
 from tests.harness.watching import until
 from tests.options import long
-
-PASSWORD = "secret"
 
 
 def use_everything(db: e2db.Database) -> None:
@@ -34,15 +37,6 @@ def use_everything(db: e2db.Database) -> None:
         renewal = db._client.call(methods.LEASE_KEEP_ALIVE, {"ID": lease.id})
         assert db._client.runtime.run(renewal).TTL > 0
     assert users.count() == 0
-
-
-def failure_of(db: e2db.Database) -> str:
-    """Why etcd can't be reached; empty if it can."""
-    try:
-        db.counter("a").get()
-    except e2db.Unavailable as error:
-        return str(error)
-    return ""
 
 
 class EndpointTests(ConcurrentTestCase):
@@ -71,28 +65,6 @@ class EndpointTests(ConcurrentTestCase):
         self.socket.listen()
         db = self.connect_to([self.dead, self.etcd.endpoint], timeout=1)
         until("an answer", lambda: not failure_of(db), PATIENCE)
-
-
-def sockets_to(port: int) -> int:
-    """How many TCP connections this process has to a port."""
-    own = set()
-    for each in Path("/proc/self/fd").iterdir():
-        with contextlib.suppress(FileNotFoundError):  # closed meanwhile
-            own.add(each.readlink().name)
-    rows = [
-        line.split()
-        for table in Path("/proc/self/net").glob("tcp*")
-        for line in table.read_text().splitlines()[1:]
-    ]
-    return sum(
-        row[2].endswith(f":{port:04X}") and f"socket:[{row[9]}]" in own for row in rows
-    )
-
-
-def read_once(db: e2db.Database, timeout: float):
-    """Make a single attempt at a read."""
-    call = db._client.call_once(methods.RANGE, {"key": b"a"}, timeout)
-    return db._client.runtime.run(call)
 
 
 class SocketTests(ConcurrentTestCase):
@@ -198,35 +170,6 @@ class TlsTests(ConcurrentTestCase):
         flags = {"client-cert-auth": "false", "trusted-ca-file": ""}
         endpoint, own = self.serve(line, flags)
         use_everything(self.connect_to(f"https://{endpoint}", ca_cert=own.authority.ca))
-
-
-class UserTestCase(ConcurrentTestCase):
-    """Has users whose rights end with the namespace."""
-
-    def serve(self, line, flags=None) -> None:
-        """Start a member that checks passwords quickly."""
-        self.own_etcd(line, {"bcrypt-cost": "4", **(flags or {})})
-
-    def enable_users(self) -> None:
-        """Add a writer and a reader, and require a login."""
-
-        def call(method: str, **fields) -> None:
-            self.etcd.call(Method("Auth", method, f"Auth{method}"), **fields)
-
-        keys = {"key": self.prefix, "range_end": self.prefix[:-1] + b"0"}
-        rights = {"root": "READ", "writer": "READWRITE", "reader": "READ"}
-        for name, right in rights.items():
-            call("UserAdd", name=name, password=PASSWORD)
-            call("RoleAdd", name=name)
-            call("RoleGrantPermission", name=name, perm={"permType": right, **keys})
-            call("UserGrantRole", user=name, role=name)
-        self.etcd.call(Method("Auth", "AuthEnable"))
-
-    def log_in(self, user, password=PASSWORD, **options) -> e2db.Database:
-        """A connection of a user."""
-        return self.connect_to(
-            self.etcd.endpoint, user=user, password=password, **options
-        )
 
 
 @on_each_line

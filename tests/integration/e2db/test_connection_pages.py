@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.etcd.lines import on_newest_line
-from tests.integration.e2db.test_manual import run_page
+from tests.harness.manual.python_blocks import run_page
 
 
 @on_newest_line

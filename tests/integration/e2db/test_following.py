@@ -19,6 +19,13 @@ from e2d.model import Address
 from e2d.rpc import methods
 from e2d.rpc.channel import open_channel
 from e2d.rpc.errors import CallError
+from tests.harness.e2db.connecting import (
+    PASSWORD,
+    UserTestCase,
+    failure_of,
+    read_once,
+    sockets_to,
+)
 from tests.harness.e2db.database_users import in_thread
 from tests.harness.e2db.databases import PATIENCE, QUICK, RawEtcd, User
 from tests.harness.etcd.etcds import Etcds, Node
@@ -26,13 +33,6 @@ from tests.harness.etcd.lines import newest, on_each_line
 from tests.harness.machines.tunnels import Tunnel
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
-from tests.integration.e2db import test_connecting
-from tests.integration.e2db.test_connecting import (
-    PASSWORD,
-    failure_of,
-    read_once,
-    sockets_to,
-)
 from tests.options import long
 
 LENIENT = {"strict-reconfig-check": "false", "bcrypt-cost": "4"}
@@ -92,7 +92,7 @@ def advertise(node: Node, *others: Address) -> None:
     restart(node, {"advertise-client-urls": urls})
 
 
-class FollowingTestCase(test_connecting.UserTestCase):
+class FollowingTestCase(UserTestCase):
     """Has a cluster of its own."""
 
     def found(self, size: int, line=None, *, secure=False) -> list[Node]:

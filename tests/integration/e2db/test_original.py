@@ -11,7 +11,7 @@ from e2d import e2db
 from tests.e2db.original_fixture import FIELD_SECRET, TABLE_SECRETS, original_keys
 from tests.harness.e2db.databases import DatabaseTestCase, User, etcd_of
 from tests.harness.etcd.lines import on_each_line, on_newest_line
-from tests.integration.e2db.test_manual import run_page
+from tests.harness.manual.python_blocks import run_page
 
 
 @cache

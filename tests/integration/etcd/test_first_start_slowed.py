@@ -16,9 +16,9 @@ from e2d.model import HoldsMember, NeverWritten
 from simulation.contracts.data_directory import STARTED
 from tests.harness.children import dying_with_parent
 from tests.harness.etcd.etcds import EtcdLine, Etcds
+from tests.harness.etcd.learners import SNAPSHOTS, Learner
 from tests.harness.etcd.lines import on_newest_line
 from tests.harness.watching import PATIENCE, is_running, until
-from tests.integration.etcd.test_first_start import SNAPSHOTS, Learner
 from tests.options import LONG
 
 STEPS = (

@@ -5,19 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import chain
 
-from tests.harness.gossip.commanded import CALM, PATIENT, CommandedPeer
+from tests.harness.gossip.commanded import PATIENT, CommandedPeer
 from tests.harness.gossip.gopeers import PeerLine, on_each_peer
+from tests.harness.gossip.messages import OFTEN, hears
 from tests.harness.gossip.peering import PeerTestCase, see_each_other
 
-OFTEN = {**CALM, "retransmit_mult": 10, "gossip_nodes": 4}
-"""A broadcast of a user goes one hop, to peers by chance: often enough for all."""
-
 MOST_OF_OURS = 512 * 1024
-
-
-async def hears(peer: CommandedPeer, data: bytes) -> None:
-    """Until a peer has got a message."""
-    await peer.event("user", where=lambda event: event["data"] == data)
 
 
 @on_each_peer

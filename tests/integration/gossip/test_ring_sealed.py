@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from tests.harness.gossip.commanded import PATIENT, CommandedPeer, PeerRefused
 from tests.harness.gossip.gopeers import PeerLine, newest_peer, on_each_peer
+from tests.harness.gossip.messages import OFTEN, hears
 from tests.harness.gossip.peering import PeerTestCase, see_each_other
 from tests.harness.gossip.spans import passes
 from tests.harness.ports import free_ports
-from tests.integration.gossip.test_ring_messages import OFTEN, hears
 from tests.options import scaled
 
 KEY_16, KEY_24, KEY_32 = (bytes(range(size)) for size in (16, 24, 32))

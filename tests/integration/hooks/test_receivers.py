@@ -27,8 +27,8 @@ from tests.docs.pages import blocks
 from tests.etcd.on_disk import at_once
 from tests.harness.cases import TestCase
 from tests.harness.monitoring.hooks import SECRET, Webhook, appending_to, events_in
+from tests.harness.waiting import eventually
 from tests.harness.watching import is_running
-from tests.integration.discovery.test_providers import eventually
 
 EVENT = Event(
     at=datetime(2026, 1, 1, tzinfo=UTC),

@@ -24,7 +24,7 @@ from e2d.config import HostFacts, load
 from e2d.model.warning_codes import WarningCode
 from e2d.status.warnings import coded
 from simulation.fake_daemon import starting_report
-from tests.api.page.test_backups import backed_up
+from tests.api.page.samples import backed_up
 from tests.api.reads import ReadsCase
 from tests.docs.pages import blocks
 from tests.harness.cases import SynchronousTestCase

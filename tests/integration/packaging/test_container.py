@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import shutil
-from functools import cache
-
 from tests.harness.manual.installing import script
-from tests.harness.packaging.environments import source_copy
-from tests.harness.packaging.installer import publish, real_tarball
-from tests.harness.packaging.podman import PodmanTestCase, build
+from tests.harness.packaging.image import build_image
+from tests.harness.packaging.podman import PodmanTestCase
 from tests.harness.watching import until
 from tests.options import long
 
@@ -23,16 +19,6 @@ requiredClusterSize: 3
 discovery: {{initialPeers: ["127.0.0.2:7980", "127.0.0.3:7980"]}}
 """
 PID = "$(cat data/e2d/lock)"
-
-
-@cache
-def build_image() -> None:
-    """Build the image, once."""
-    source = source_copy("image-source")
-    (dist := source / "build/dist").mkdir(parents=True)
-    shutil.copy(real_tarball(), dist)
-    publish(dist)
-    build(script("build-image"), source)
 
 
 @long

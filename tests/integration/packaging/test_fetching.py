@@ -19,8 +19,8 @@ from e2d.model import EtcdVersion
 from tests.harness.etcd.etcds import Etcds
 from tests.harness.etcd.lines import line_at_hand
 from tests.harness.packaging.environments import TIMEOUT, Outcome, run
+from tests.harness.packaging.scripts import ScriptTestCase
 from tests.harness.watching import until
-from tests.integration.packaging import test_project
 from tests.integration.packaging.etcd_releases import NEWEST, RELEASES, publish
 from tests.packaging.tree import ROOT
 
@@ -63,7 +63,7 @@ class Server(ThreadingHTTPServer):
         self.server_close()
 
 
-class SystemTestCase(test_project.ScriptTestCase):
+class SystemTestCase(ScriptTestCase):
     """Copies of the scripts, with their own /etc and a PATH without apt or curl."""
 
     def setUp(self) -> None:
@@ -347,7 +347,7 @@ class ChoiceTests(SystemTestCase):
         self.assertIn("missing.yaml", done.err)
 
 
-class BuildTests(test_project.ScriptTestCase):
+class BuildTests(ScriptTestCase):
     """``scripts/fetch-etcd --build``."""
 
     def build(self, *lines: str) -> Outcome:

@@ -8,10 +8,9 @@ import yaml
 
 from tests.harness.kubernetes.control_plane import Kubernetes, kubernetes_missing
 from tests.harness.nodes.agents import AgentTestCase
+from tests.harness.packaging.image import POD
 from tests.options import long
-from tests.packaging.tree import ROOT
 
-POD = (ROOT / "packaging/agent/static-pod.yaml").read_text()
 CREATE = ("create", "--validate=strict", "--warnings-as-errors", "-o", "json", "-f-")
 
 

@@ -22,6 +22,7 @@ from tests.harness.clients.load import Gateway, Load
 from tests.harness.etcd.etcds import EtcdLine, Etcds
 from tests.harness.etcd.lines import line_at_hand, newest, on_newest_line
 from tests.harness.nodes.daemon import Daemon, DaemonTestCase
+from tests.harness.snapshots.drills import ONCE, passed
 from tests.harness.stores.s3_proxy import FaultyProxy, forward, refuse
 from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import get, until
@@ -30,7 +31,6 @@ from tests.snapshots.released import unpack
 
 KILLS = 20 if LONG else 2
 
-ONCE = {"delay": "1s"}
 NO_LOG = {"enabled": False}
 AGAIN_AND_AGAIN = {"delay": "1s", "interval": "1s"}
 
@@ -41,19 +41,6 @@ def with_store(node: Daemon, drill: dict[str, Any], **more: object) -> Path:
     store.mkdir(exist_ok=True)
     node.configure(snapshot={"file": f"file://{store}/", "drill": drill, **more})
     return store
-
-
-def passed(node: Daemon, count: int = 1) -> dict[str, Any]:
-    """Wait until so many drills have passed since the start; none may fail."""
-
-    def enough(status: dict[str, Any]) -> bool:
-        drill = status["snapshots"]["drill"]
-        assert drill["problem"] is None, drill
-        return drill["passed"] >= count
-
-    return node.wait_status("a drill has passed", enough, scaled(180))["snapshots"][
-        "drill"
-    ]
 
 
 @on_newest_line

@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SkipTest
 
-from tests.archive.test_retention import FOLDER
+from tests.archive.snapshot_names import FOLDER
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.stores.azurite import container_token, shared_azurite
 from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, shared_s3

@@ -7,7 +7,7 @@ import sys
 
 from tests.harness.cases import TestCase
 from tests.options import scaled
-from tests.snapshots.reading.test_protection import StoreCase
+from tests.snapshots.reading.protected import StoreCase
 
 
 class UnsignedTests(TestCase, StoreCase):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
@@ -13,6 +12,7 @@ from tests.harness.manual.advice import follow
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING
 from tests.harness.nodes.daemon import E2D
+from tests.harness.snapshots.held_tool import hold_tool
 from tests.harness.snapshots.restores import (
     RestoreTestCase,
     await_code,
@@ -27,26 +27,6 @@ from tests.harness.watching import until
 from tests.options import long
 
 NOBODY = 65534
-
-HELD_TOOL = """#!/bin/sh
-case "$*" in *restoring*)
-    while [ -e {hold} ]; do touch {hold}.reached; sleep 0.1; done ;;
-esac
-exec {tool} "$@"
-"""
-
-
-def hold_tool(node: Node) -> Path:
-    """From the next start on, ``etcdutl`` waits while the returned file exists."""
-    tools, hold = node.root / "tools", node.root / "hold"
-    tools.mkdir()
-    hold.touch()
-    (tools / "etcd").symlink_to(node.etcd.binary("etcd"))
-    tool = tools / "etcdutl"
-    tool.write_text(HELD_TOOL.format(hold=hold, tool=node.etcd.binary("etcdutl")))
-    tool.chmod(0o755)
-    node.configure(etcd={"binary": str(tools / "etcd")})
-    return hold
 
 
 def restoring(node: Node) -> tuple[str, ...]:

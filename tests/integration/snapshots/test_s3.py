@@ -7,68 +7,16 @@ from typing import Any
 
 from attrs import evolve
 
-from twisted.internet import reactor  # noqa: TID251 - real sockets need a real one
-from twisted.internet.defer import Deferred
-from twisted.trial.unittest import SkipTest
-
-from e2d.config import HostFacts, load
 from e2d.interfaces import ORIGINAL, ISnapshotStore, StoredObject, StoreError
 from e2d.snapshots.reading import outline
 from e2d.snapshots.stores import listing
-from e2d.snapshots.stores.s3.client import S3Timeouts
-from e2d.snapshots.stores.s3.store import open_s3_store
-from e2d.tap.threads import SnapshotThreads
 from simulation.contracts.driving import driven
-from tests.archive.test_retention import FOLDER
-from tests.harness.cases import TestCase
+from tests.archive.snapshot_names import FOLDER
 from tests.harness.stores.radosgw import radosgw_missing, shared_radosgw
-from tests.harness.stores.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
+from tests.harness.stores.s3_cases import S3TestCase
+from tests.harness.stores.s3_server import CREDENTIALS, ROLE
 from tests.snapshots.crowded import old_backup
 from tests.snapshots.stores.contract import StoreContract
-
-
-class S3TestCase(TestCase):
-    """
-    A bucket of its own, and a pool of threads.
-
-    :cvar missing: why there is no server.
-    :cvar shared: starts it, or finds it running.
-    """
-
-    timeout = 120
-    missing = staticmethod(s3_missing)
-    shared = staticmethod(shared_s3)
-
-    def setUp(self) -> None:
-        """Start the pool, and the server if it is the first."""
-        if why := self.missing():
-            raise SkipTest(why)
-        self.server = self.shared()
-        self.bucket = self.server.bucket()
-        self.patch(os, "environ", {**os.environ, **CREDENTIALS})
-        self.pool = SnapshotThreads(reactor)
-        self.pool.threads.start()
-        self.addCleanup(self.pool.threads.stop)
-
-    def drive(self, done: Deferred[None]) -> object:
-        """Trial waits for it."""
-        return done
-
-    def open(
-        self,
-        path: str,
-        timeouts: S3Timeouts = S3Timeouts(),  # noqa: B008 - it is frozen
-        **options: Any,  # noqa: ANN401 - YAML
-    ) -> ISnapshotStore:
-        """A store in the bucket."""
-        url = f"s3://{self.bucket}{path}"
-        text = repr(
-            {"snapshot": {"file": url, "s3": {**self.server.keys(), **options}}}
-        )
-        host = HostFacts(host_ip="127.0.0.1")
-        made = load(text.replace("True", "true"), source="test", host=host)
-        snapshots = made.configuration.snapshot
-        return open_s3_store(url, snapshots, self.pool.run, timeouts)
 
 
 class S3StoreTests(S3TestCase, StoreContract):

@@ -13,7 +13,6 @@ from typing import Any
 
 from botocore.config import Config
 
-from twisted.logger import formatEvent, globalLogPublisher
 from twisted.trial.unittest import SkipTest
 
 from e2d.interfaces import StoreError
@@ -26,8 +25,8 @@ from tests.harness.cases import SynchronousTestCase
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_newest_line
 from tests.harness.nodes.daemon import DaemonTestCase
+from tests.harness.stores.s3_cases import KINDS, ProxiedTestCase, S3TestCase, refusal
 from tests.harness.stores.s3_proxy import (
-    Fault,
     FaultyProxy,
     demand_encryption,
     forward,
@@ -37,14 +36,12 @@ from tests.harness.stores.s3_proxy import (
 )
 from tests.harness.stores.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
 from tests.harness.watching import until
-from tests.integration.snapshots.test_s3 import S3TestCase
 from tests.snapshots.stores.contract import StoreContract
 
 KEY_ID = CREDENTIALS["AWS_ACCESS_KEY_ID"]
 SECRET = CREDENTIALS["AWS_SECRET_ACCESS_KEY"]
 NO_KEYS = {"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": ""}
 KMS_KEY = "arn:aws:kms:eu-west-1:111122223333:key/1234abcd"
-KINDS = ["begin", "part", "complete", "abort", "list", "size", "write", "read"]
 
 
 def write_keys(path: Path, key_id: str, secret: str = SECRET) -> None:
@@ -52,15 +49,6 @@ def write_keys(path: Path, key_id: str, secret: str = SECRET) -> None:
     path.write_text(
         f"[default]\naws_access_key_id={key_id}\naws_secret_access_key={secret}\n"
     )
-
-
-async def refusal(doing: Any) -> str:  # noqa: ANN401 - a coroutine of any kind
-    """The message with which it fails."""
-    try:
-        await doing
-    except StoreError as error:
-        return str(error)
-    raise AssertionError("it was not refused")
 
 
 class Instance:
@@ -228,33 +216,6 @@ class CredentialTests(S3TestCase):
         }
         self.patch(os, "environ", {**os.environ, **NO_KEYS, **more})
         self.assertIn("No such file", await refusal(self.open("/").objects()))
-
-
-class ProxiedTestCase(S3TestCase):
-    """
-    A bucket behind the proxy.
-
-    :ivar logged: the lines of the log that name the bucket.
-    """
-
-    def setUp(self) -> None:
-        """Start the proxy."""
-        super().setUp()
-        self.proxy = FaultyProxy.to(self.server.endpoint)
-        self.addCleanup(self.proxy.stop)
-        self.store = self.open("/etcd/", endpoint=self.proxy.endpoint)
-        self.logged: list[str] = []
-        globalLogPublisher.addObserver(self.observe)
-        self.addCleanup(globalLogPublisher.removeObserver, self.observe)
-
-    def observe(self, event: Any) -> None:  # noqa: ANN401 - an event of the log
-        """Keep a line."""
-        if self.bucket in (line := formatEvent(event)):
-            self.logged.append(line)
-
-    def always(self, fault: Fault) -> None:
-        """For requests of all kinds."""
-        self.proxy.faults = {kind: repeat(fault) for kind in [*KINDS, "remove"]}
 
 
 class KmsTests(ProxiedTestCase, StoreContract):

@@ -12,6 +12,7 @@ from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.stores.objects import completing
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from simulation.contracts.driving import driven
+from tests.harness.stores.s3_cases import S3TestCase
 from tests.harness.stores.s3_proxy import (
     FaultyProxy,
     answer,
@@ -22,7 +23,6 @@ from tests.harness.stores.s3_proxy import (
     refuse,
     spoil,
 )
-from tests.integration.snapshots.test_s3 import S3TestCase
 from tests.snapshots.stores.contract import whole
 
 FOLDER = ClusterFolder(lineage="11ea9e0000000000", generation=1, cluster_id=1)

@@ -17,9 +17,9 @@ from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.lost import deleted_after, look_elsewhere
 from e2d.snapshots.stores.as_of import store_as_of_time
-from tests.integration.snapshots.test_s3_listing import Bucket, BucketCase
+from tests.harness.stores.s3_in_memory import Bucket, BucketCase
 from tests.snapshots.saved import NOON
-from tests.snapshots.stores import test_listing
+from tests.snapshots.stores.listings import CrowdedCase
 
 WAY_BACK = "`gcloud storage ls --all-versions 'gs://b/**'`"
 
@@ -58,7 +58,7 @@ class GoogleBucket(Bucket):
         return f"<ListBucketResult><Name>b</Name>{body}</ListBucketResult>".encode()
 
 
-class GoogleTests(BucketCase, test_listing.CrowdedCase):
+class GoogleTests(BucketCase, CrowdedCase):
     """A cluster has its backups in a versioned bucket, which lists short pages."""
 
     def setUp(self) -> None:

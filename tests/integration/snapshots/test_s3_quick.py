@@ -21,10 +21,10 @@ from e2d.tap.clock import wall_clock
 from simulation.certificates import TestAuthority
 from simulation.contracts.driving import driven
 from tests.harness.cases import SynchronousTestCase
+from tests.harness.stores.s3_cases import ProxiedTestCase, refusal
+from tests.harness.stores.s3_in_memory import BucketCase
 from tests.harness.stores.s3_proxy import answer, cut, forward, lose_answer, refuse
 from tests.harness.stores.s3_server import CREDENTIALS, ROLE
-from tests.integration.snapshots.test_s3_clouds import ProxiedTestCase, refusal
-from tests.integration.snapshots.test_s3_listing import BucketCase
 from tests.snapshots.crowded import CrowdedStore
 
 ODD = "a b/+%2F~é&=?#"

@@ -10,6 +10,7 @@ from e2d.interfaces import StoreError
 from e2d.snapshots.stores.objects import exists, pieces_of
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from simulation.contracts.driving import driven
+from tests.harness.stores.s3_cases import S3TestCase
 from tests.harness.stores.s3_proxy import (
     FaultyProxy,
     answer,
@@ -19,7 +20,6 @@ from tests.harness.stores.s3_proxy import (
     spoil,
 )
 from tests.harness.watching import until
-from tests.integration.snapshots.test_s3 import S3TestCase
 from tests.options import scaled
 
 CONTENT = Random(0).randbytes(9_000_000)

@@ -7,6 +7,7 @@ from e2d.snapshots.stores.remembering import RememberingStore
 from e2d.snapshots.stores.s3 import batches
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from simulation.contracts.driving import driven
+from tests.harness.stores.s3_cases import ProxiedTestCase, S3TestCase, refusal
 from tests.harness.stores.s3_proxy import (
     FaultyProxy,
     answer,
@@ -14,8 +15,6 @@ from tests.harness.stores.s3_proxy import (
     lose_answer,
     refuse,
 )
-from tests.integration.snapshots.test_s3 import S3TestCase
-from tests.integration.snapshots.test_s3_clouds import ProxiedTestCase, refusal
 from tests.snapshots.saved import at_once
 
 

@@ -26,10 +26,10 @@ from e2d.snapshots.stores.as_of import store_as_of_time
 from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.stores.s3 import versions as s3_versions
 from simulation.contracts.driving import driven
-from tests.archive.test_retention import FOLDER
+from tests.archive.snapshot_names import FOLDER
 from tests.harness.stores.radosgw import radosgw_missing, shared_radosgw
+from tests.harness.stores.s3_cases import ProxiedTestCase, refusal
 from tests.harness.stores.s3_proxy import answer, refuse
-from tests.integration.snapshots.test_s3_clouds import ProxiedTestCase, refusal
 from tests.snapshots.crowded import old_backup
 from tests.snapshots.saved import NOON, Saving
 

@@ -23,13 +23,13 @@ from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.writing.claiming import StoreClaims
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.cluster.builders import LINEAGE
-from tests.cluster.recovery.test_two_clusters import POLICY, newer
-from tests.cluster.restores import PROPOSAL
+from tests.cluster.recovery.two_clusters import newer
+from tests.cluster.restores import POLICY, PROPOSAL
+from tests.snapshots.reading.samples import CLAIM
 from tests.snapshots.saved import INTERVAL, Saving
 
 RELEASED = Path(__file__).parents[2] / "fixtures/released"
 KEYS = SnapshotKeys(signing_keys=(b"k",), trusted_keys=(b"k",))
-CLAIM = RestoreClaim.of(evolve(PROPOSAL, assumed=True))
 CLAIM_NAME = f"{LINEAGE}/000002.json"
 FIRST = FoundingClaim(number=1, proposal_id=PROPOSAL.proposal_id)
 

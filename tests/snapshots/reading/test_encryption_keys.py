@@ -18,7 +18,7 @@ from e2d.archive.recipients import Passphrase, parse_key
 from e2d.config import HostFacts, load
 from e2d.interfaces import StoreError
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
-from tests.archive.test_sealing import CURVE, RSA
+from tests.archive.private_keys import CURVE, RSA
 from tests.pki.samples import ca_key
 
 

@@ -27,7 +27,7 @@ from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.writing.rekeying import Rekeyer
 from tests.archive.samples import DATABASE, SNAPSHOT
 from tests.snapshots.released import REVISIONS, unpack
-from tests.snapshots.stores.test_directory import at_once
+from tests.snapshots.saved import at_once
 
 T = TypeVar("T")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.internet.defer import Deferred
 
-from tests.snapshots.writing.test_scheduler import SavingCase
+from tests.snapshots.writing.cases import SavingCase
 
 
 class StoredHashTests(SavingCase):

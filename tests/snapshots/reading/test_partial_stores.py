@@ -27,10 +27,10 @@ from e2d.snapshots.writing.claiming import StoreClaims, mark_as_used
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.key_history import KeyHistory
 from e2d.undo.sources import Backups
-from tests.snapshots.reading.test_before_start import CLAIM
+from tests.snapshots.reading.samples import CLAIM
 from tests.snapshots.saved import Saving
+from tests.snapshots.writing.changes.cases import PointCase
 from tests.snapshots.writing.changes.logged import Logging, result
-from tests.snapshots.writing.changes.test_point_in_time import PointCase
 
 
 class SavedByHandTests(SynchronousTestCase):

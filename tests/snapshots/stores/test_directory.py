@@ -11,7 +11,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Barrier
-from typing import TypeVar
 
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
@@ -21,15 +20,8 @@ from e2d.model import StoreState
 from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.directory import DirectoryStore
-from tests.snapshots.saved import Saving
+from tests.snapshots.saved import Saving, at_once
 from tests.snapshots.stores.contract import StoreContract
-
-T = TypeVar("T")
-
-
-async def at_once(function: Callable[[], T]) -> T:
-    """Run a function without a pool."""
-    return function()
 
 
 def small_disk(directory: Path) -> bool:

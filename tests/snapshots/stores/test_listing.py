@@ -18,9 +18,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.manifest import decode_manifest, heartbeat_path
-from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.names import SnapshotName
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
-from e2d.interfaces import RemovalDenied
 from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.choosing import find_manifest
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
@@ -29,53 +28,17 @@ from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.stores.listing import all_catalogues
 from e2d.snapshots.writing.pruning import Pruner
-from simulation.snapshot_store import MemorySnapshotStore
-from tests.archive.test_retention import FOLDER
+from tests.archive.snapshot_names import FOLDER
 from tests.options import examples, long, thorough
 from tests.snapshots.crowded import CrowdedStore, old_backup
 from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
-
-MILLION = 500_000
-"""Backups, of two objects each."""
-
-
-def advance(saving: Saving) -> ClusterFolder:
-    """Give a cluster a revision above those of all old backups; returns its folder."""
-    saving.founded()
-    (cluster,) = saving.world.clusters.values()
-    (node,) = cluster.nodes.values()
-    node.replica.store.revision = saving.etcd.skipped = 3 * MILLION
-    return evolve(FOLDER, lineage=OURS, generation=1, cluster_id=cluster.cluster_id)
-
-
-def cluster_after(backups: int, store: CrowdedStore) -> Saving:
-    """A cluster that has taken so many, which the store has not let it remove."""
-    saving = Saving(store=store)
-    store.crowds[advance(saving)] = backups
-    store.refused = {"remove": RemovalDenied("403")}
-    return saving
-
-
-class CrowdedCase(SynchronousTestCase):
-    """A cluster runs, with a store that is never pruned."""
-
-    def run_after(self, backups: int) -> CrowdedStore:
-        """Let it take two more snapshots."""
-        store = CrowdedStore()
-        saving = self.saving = cluster_after(backups, store)
-        for each in (saving.heartbeats, saving.service):
-            each.startService()
-            self.addCleanup(each.stopService)
-        saving.pass_seconds(1)
-        self.tick()
-        self.assertEqual(saving.service.report().taken, 2)
-        self.newest = saving.names()[-1]
-        return store
-
-    def tick(self) -> None:
-        """Write, and wait for the snapshot."""
-        self.saving.put()
-        self.saving.pass_seconds(INTERVAL)
+from tests.snapshots.stores.listings import (
+    MILLION,
+    CrowdedCase,
+    ShortPages,
+    advance,
+    cluster_after,
+)
 
 
 @thorough
@@ -179,16 +142,6 @@ class SearchTests(CrowdedCase):
         saving.put(LINEAGE, encode_lineage(OURS))
         state = self.successResultOf(saving.taker.read_state())
         self.assertEqual(state.folder, evolve(self.newest.folder, generation=2))
-
-
-class ShortPages(MemorySnapshotStore):
-    """Lists few objects at once."""
-
-    size = 4
-
-    async def objects_after(self, name, limit):
-        """See `ISnapshotStore.objects_after`."""
-        return await super().objects_after(name, min(limit, self.size))
 
 
 class PageTests(SynchronousTestCase):

@@ -9,7 +9,7 @@ from e2d.interfaces import StoreError
 from e2d.snapshots.stores.mounts import missing_mount
 from e2d.tap.backups.stores import make_store
 from tests.config.loading import loaded
-from tests.snapshots.stores.test_directory import at_once
+from tests.snapshots.saved import at_once
 
 NFS = "nas:/b @/mnt nfs defaults 0 0"
 

@@ -16,7 +16,7 @@ from e2d.snapshots.stores.s3.client import MultipartUpload
 from e2d.snapshots.stores.stalls import StallWatch, WatchedUpload
 from tests.options import thorough
 from tests.snapshots.saved import INTERVAL
-from tests.snapshots.writing.test_scheduler import DAY, SavingCase
+from tests.snapshots.writing.cases import DAY, SavingCase
 
 HANGS = "memory:// hangs.* 5 s"
 

@@ -17,8 +17,8 @@ from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.stores.wrappers import LazyStore, RateLimitedUpload
 from e2d.tap.backups.stores import make_store
 from simulation.snapshot_store import MemorySnapshotStore
+from tests.snapshots.saved import at_once
 from tests.snapshots.stores.contract import StoreContract
-from tests.snapshots.stores.test_directory import at_once
 
 
 class LazyStoreTests(StoreContract, SynchronousTestCase):

@@ -16,7 +16,7 @@ from e2d.cluster.etcd_keys import (
 )
 from e2d.interfaces import StoreError
 from tests.snapshots.saved import INTERVAL, NOON, OURS
-from tests.snapshots.writing.test_scheduler import SavingCase
+from tests.snapshots.writing.cases import SavingCase
 
 
 class HeartbeatTests(SavingCase):

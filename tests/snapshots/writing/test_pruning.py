@@ -11,44 +11,15 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.manifest import heartbeat_path
 from e2d.archive.retention import RetentionPolicy, expired_snapshots
-from e2d.interfaces import ObjectPage, RemovalDenied, StoreError
+from e2d.interfaces import RemovalDenied
 from e2d.snapshots.writing.pruning import Pruner
-from tests.archive.test_retention import FOLDER
+from tests.archive.snapshot_names import FOLDER
 from tests.options import examples
 from tests.snapshots.crowded import CrowdedStore, old_backup
-from tests.snapshots.stores.test_listing import ShortPages
+from tests.snapshots.stores.listings import ShortPages
+from tests.snapshots.writing.troubled import Troubled, objects_of
 
 TWO = RetentionPolicy(last=2, hourly=0, daily=0, weekly=0)
-
-
-class Troubled(ShortPages):
-    """Some objects cannot be removed, read or listed."""
-
-    size = 1000
-    locked = unreadable = unlisted = frozenset()
-
-    async def remove(self, name):
-        """See `ISnapshotStore.remove`."""
-        if name in self.locked:
-            raise RemovalDenied("locked")
-        await super().remove(name)
-
-    async def read(self, name, consume):
-        """See `ISnapshotStore.read`."""
-        if name in self.unreadable:
-            raise StoreError("unreadable")
-        return await super().read(name, consume)
-
-    async def objects_after(self, name, limit):
-        """See `ISnapshotStore.objects_after`."""
-        page = await super().objects_after(name, limit)
-        listed = (each for each in page.objects if each.name not in self.unlisted)
-        return ObjectPage(tuple(listed), page.more)
-
-
-def objects_of(names):
-    """The objects of backups."""
-    return {each: b"" for name in names for each in (name.snapshot, name.manifest)}
 
 
 def kept_of(objects, policy):

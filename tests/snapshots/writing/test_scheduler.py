@@ -5,63 +5,18 @@ from __future__ import annotations
 from attrs import evolve
 
 from twisted.internet.defer import Deferred
-from twisted.logger import LogLevel, globalLogPublisher
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.logger import LogLevel
 from zope.interface.verify import verifyObject
 
 from e2d.cluster.backups.scheduling import Pace, Reason
 from e2d.cluster.etcd_keys import PREFIX, RANGE_END, LastSnapshot, read_keys
-from e2d.interfaces import (
-    ISnapshotControl,
-    ObjectPage,
-    SnapshotFailed,
-    StoreError,
-)
+from e2d.interfaces import ISnapshotControl, ObjectPage, SnapshotFailed, StoreError
 from e2d.model import EtcdVersion
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.writing.scheduler import WATCH_SECONDS
 from tests.options import thorough
 from tests.snapshots.saved import INTERVAL, OURS, Saving
-
-DAY = 24 * 3600.0
-
-
-class SavingCase(SynchronousTestCase):
-    """An etcd, and the service that takes its snapshots."""
-
-    def setUp(self) -> None:
-        """Found a cluster. The service is not started yet."""
-        self.saving = self.make_saving()
-        self.saving.founded()
-        self.store, self.service = self.saving.store, self.saving.service
-        self.events: list[dict[str, object]] = []
-        globalLogPublisher.addObserver(self.events.append)
-        self.addCleanup(globalLogPublisher.removeObserver, self.events.append)
-
-    def make_saving(self) -> Saving:
-        """The etcd and its services."""
-        return Saving()
-
-    def start(self) -> None:
-        """Start the service, and stop it at the end of the test."""
-        self.service.startService()
-        self.addCleanup(self.stop)
-        self.saving.pass_seconds(0)
-
-    def stop(self) -> None:
-        """Stop the service, and check that it leaves no delayed calls."""
-        if self.service.running:
-            self.successResultOf(self.service.stopService())
-        self.saving.pass_seconds(10 * INTERVAL)
-        self.assertEqual(self.saving.clock.getDelayedCalls(), [])
-
-    def said(self, level: LogLevel) -> list[str]:
-        """The logged messages of a level."""
-        return [
-            str(each["log_format"]).format(**each)
-            for each in self.events
-            if each["log_level"] is level
-        ]
+from tests.snapshots.writing.cases import DAY, SavingCase
 
 
 class ScheduleTests(SavingCase):

@@ -12,47 +12,9 @@ from e2d.interfaces import ObjectMissing, RemovalDenied, StoreError
 from e2d.model.warning_codes import WarningCode
 from e2d.tap.backups.parts import BackupParts
 from tests.convergence.one_node import OneNode
-from tests.snapshots.saved import INTERVAL, Saving
-from tests.snapshots.writing.test_pruning import Troubled, objects_of
-from tests.snapshots.writing.test_scheduler import DAY, SavingCase
-
-FULL = StoreError("the disk is full")
-
-
-class Small(Troubled):
-    """It takes no further snapshot once it holds `room` of them."""
-
-    room = 1000
-
-    async def upload(self, name, expected_bytes):
-        """See `ISnapshotStore.upload`."""
-        if sum(each.endswith(".snap") for each in self.content) >= self.room:
-            raise FULL
-        return await super().upload(name, expected_bytes)
-
-
-class PruningCase(SavingCase):
-    """The two newest snapshots are to be kept."""
-
-    def make_saving(self) -> Saving:
-        """With a store that can be full."""
-        return Saving(store=Small())
-
-    def take(self, count: int) -> None:
-        """Take so many snapshots."""
-        for _ in range(count):
-            self.saving.put()
-            self.saving.pass_seconds(INTERVAL)
-
-    def logged_problems(self) -> list[str]:
-        """The reasons that the warnings in the log give."""
-        return [each.partition(": ")[2] for each in self.said(LogLevel.warn)]
-
-    def pile_up(self, count: int) -> None:
-        """Start during a pause, and take so many snapshots."""
-        self.saving.may_prune = False
-        self.start()
-        self.take(count - 1)
+from tests.snapshots.saved import INTERVAL
+from tests.snapshots.writing.cases import DAY, FULL, PruningCase
+from tests.snapshots.writing.troubled import objects_of
 
 
 class PruningTests(PruningCase):

@@ -3,8 +3,8 @@
 from types import SimpleNamespace
 
 from e2d.tap.backups import parts
-from tests.cluster.backups.test_change_log import OLD, doubting
-from tests.snapshots.writing.test_scheduler_pruning import PruningCase
+from tests.cluster.backups.builders import OLD, doubting
+from tests.snapshots.writing.cases import PruningCase
 
 
 class RetryTests(PruningCase):

@@ -7,7 +7,7 @@ from e2d.interfaces import EtcdDenied, EtcdUnavailable, StoreError
 from e2d.snapshots.reading.backup_store import BackupStore
 from simulation.backups.stores import keys_of
 from tests.snapshots.saved import SavedEtcd
-from tests.snapshots.writing.test_scheduler import SavingCase
+from tests.snapshots.writing.cases import SavingCase
 
 
 class FailureTests(SavingCase):

@@ -12,7 +12,7 @@ from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.writing.unlogged import UnloggedChanges
 from e2d.snapshots.writing.waiting import BackupChecks
 from simulation.backups.stores import keys_of
-from tests.snapshots.writing.test_scheduler import SavingCase
+from tests.snapshots.writing.cases import SavingCase
 
 
 class BackedUpTests(SavingCase):

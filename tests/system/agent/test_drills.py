@@ -5,7 +5,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from tests.harness.clients.load import Gateway
 from tests.harness.etcd.lines import line_at_hand, on_each_line
 from tests.harness.nodes.agents import AgentTestCase
-from tests.integration.snapshots.test_drill import ONCE, passed
+from tests.harness.snapshots.drills import ONCE, passed
 from tests.options import long, scaled
 
 BY_HAND = ("snapshot", "verify", "--drill")

@@ -11,6 +11,7 @@ from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL
 from tests.harness.nodes.daemon import E2D
 from tests.harness.nodes.maintenance import hold_restart, let_go
+from tests.harness.snapshots.held_tool import hold_tool
 from tests.harness.snapshots.restores import (
     RestoreTestCase,
     await_no_quorum,
@@ -21,7 +22,6 @@ from tests.harness.snapshots.restores import (
     set_aside,
 )
 from tests.harness.watching import until
-from tests.integration.snapshots.test_restore_by_hand import hold_tool
 from tests.options import long
 
 WITHDRAWN = "Interrupted: the order is withdrawn, and nothing was restored"

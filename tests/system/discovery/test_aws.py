@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.harness.clouds.aws import IMAGE, TAGS, Cloud, now
+from tests.harness.machines.case import NetworkTestCase
 from tests.harness.machines.network import namespaces_missing
 from tests.harness.nodes.cluster_node import Node, Places
 from tests.harness.nodes.clusters import KEY, Cluster
 from tests.harness.watching import until
 from tests.options import long, scaled
-from tests.system.discovery.test_networks import NetworkTestCase
 
 
 class CloudTests(NetworkTestCase):

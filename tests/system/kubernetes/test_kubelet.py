@@ -16,10 +16,9 @@ from tests.harness.kubernetes.guest.case import KubeletTestCase
 from tests.harness.kubernetes.guest.machine import SLOWLY
 from tests.harness.kubernetes.guest.shop import GRACE, JOBS, SERVERS, Shop
 from tests.harness.kubernetes.kubeadm import MANIFESTS
+from tests.harness.packaging.image import POD, build_image
 from tests.harness.packaging.podman import save
 from tests.harness.watching import until
-from tests.integration.packaging.test_container import build_image
-from tests.integration.packaging.test_static_pod import POD
 from tests.options import long
 
 SCENES = "overlap,at_once,later,early,statefulset,helm,all,node,static_pod"

@@ -6,12 +6,12 @@ import os
 import signal
 import uuid
 
+from tests.harness.nodes.conditions import WaitTestCase, fails, holds
 from tests.harness.nodes.releases import RELEASE_1_2, install
 from tests.harness.packaging.bundle import unavailable
 from tests.harness.snapshots.restores import command, lose, start
 from tests.harness.watching import until
 from tests.options import long, scaled
-from tests.system.maintenance.test_wait import WaitTestCase, fails, holds
 
 RESERVE = ("wait", "--for", "safe-to-stop", "--reserve")
 

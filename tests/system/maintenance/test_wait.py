@@ -13,45 +13,22 @@ from cryptography.hazmat.primitives.asymmetric.ec import SECP256R1, generate_pri
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from tests.harness.clouds.lifecycle import run_lifecycle
-from tests.harness.etcd.lines import newest
 from tests.harness.monitoring.hooks import appending_to, events_in
 from tests.harness.nodes.agents import AgentTestCase
-from tests.harness.nodes.clusters import Cluster
-from tests.harness.nodes.releases import install
-from tests.harness.snapshots.restores import (
-    RestoreTestCase,
-    command,
-    lose,
-    newest_version,
-    start,
+from tests.harness.nodes.conditions import (
+    WaitTestCase,
+    fails,
+    holds,
+    with_socket,
+    words,
 )
+from tests.harness.nodes.releases import install
+from tests.harness.snapshots.restores import command, lose, newest_version, start
 from tests.harness.snapshots.steady_writes import SteadyWriter, WatchedStore
 from tests.harness.stores.s3_proxy import hang, only_for, refuse
 from tests.harness.stores.s3_server import CREDENTIALS
 from tests.harness.watching import until
 from tests.options import long, scaled
-
-
-def words(node, condition, seconds):
-    """The command line of a wait."""
-    options = ("--timeout", f"{seconds:.0f}s", "-c", str(node.config))
-    return (*node.program, "wait", "--for", condition, *options)
-
-
-def holds(node, condition):
-    """Wait for a condition."""
-    done = node.run(*words(node, condition, scaled(60)), seconds=scaled(90))
-    assert (done.code, done.out) == (0, ""), done
-
-
-def fails(node, condition, word):
-    """A condition never holds, and at last for a reason with this word."""
-    for _ in range(int(scaled(10))):
-        done = node.run(*words(node, condition, 3))
-        assert done.code == 1, done
-        if word in done.err:
-            return
-    raise AssertionError(done)
 
 
 def terminate(node):
@@ -63,30 +40,6 @@ def terminate(node):
     environment = {**node.environment(), "DATA_DIR": str(node.data)}
     run_lifecycle(node.root, functions, environment)
     assert node.stop() == 0
-
-
-def with_socket(node):
-    """Name a node's socket, so that a wait for it tries no other daemon's."""
-    node.configure(api={**node.keys["api"], "socket": str(node.root / "e2d.sock")})
-    return node
-
-
-class NamedSockets(Cluster):
-    """A cluster whose nodes have ``api.socket``."""
-
-    def add(self, *arguments, **keys):
-        """See `Cluster.add`."""
-        return with_socket(super().add(*arguments, **keys))
-
-
-class WaitTestCase(RestoreTestCase):
-    """Makes such clusters."""
-
-    def cluster(self, line=None, tls=None, **keys):
-        """A cluster without nodes."""
-        cluster = NamedSockets(line or newest(), tls, **keys)
-        self.addCleanup(self._end_cluster, cluster)
-        return cluster
 
 
 class SingleNodeTests(WaitTestCase):

@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 
 from tests.harness.manual.pages import Reader, shell_of
+from tests.harness.nodes.certificates import give_ca
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import Cluster
 from tests.harness.snapshots.change_log import LOGGED, LogCase
 from tests.harness.snapshots.restores import await_code, command, lose
 from tests.options import long
-from tests.system.security.test_issued_certificates import give_ca
 
 
 def advised(printed: str) -> str:

@@ -13,12 +13,12 @@ from e2d.etcd.data.database import open_unused_database, read_applied_index
 from e2d.etcd.data.first_index import _set_in_database
 from tests.harness.etcd.lines import line_at_hand, on_each_line
 from tests.harness.machines.disks import mount_disk
+from tests.harness.nodes.agent_commands import CommandCase
 from tests.harness.nodes.agents import SECONDS, keys_of, swap_in, wipe
 from tests.harness.nodes.daemon import E2D
 from tests.harness.nodes.releases import RELEASE_1_2, install
 from tests.harness.watching import until
 from tests.options import long
-from tests.system.agent.test_commands import CommandCase
 
 BUILD = ("snapshot", "restore", "--to-dir", "new dir")
 QUOTA = 1024 * 1024

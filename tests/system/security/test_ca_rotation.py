@@ -15,60 +15,30 @@ from pathlib import Path
 
 from e2d.etcd.certs.pem_files import load_authority
 from e2d.pki.issuing import certificate_pem, extend_authority
+from tests.harness.clients.failover import answers
 from tests.harness.clients.load import Gateway, GatewayError
+from tests.harness.nodes.certificates import (
+    await_warning,
+    certs,
+    give_ca,
+    give_next,
+    join,
+    rotate,
+    run,
+    start,
+    verify,
+)
 from tests.harness.nodes.cluster_node import Node
-from tests.harness.nodes.clusters import FORMING, KEY, POLL, Cluster, ClusterTestCase
-from tests.harness.nodes.daemon import E2D
+from tests.harness.nodes.clusters import FORMING, KEY, ClusterTestCase
 from tests.harness.watching import until
 from tests.options import long
-from tests.system.maintenance.test_rolling_restart import answers
-from tests.system.security.test_issued_certificates import certs, give_ca, start, verify
 
 CLIENTS, RATE = 8, 200
-
-
-def run(node: Node, *words: object) -> str:
-    """Run a command of ``e2d certs`` that has to succeed."""
-    done = node.run(*E2D, "certs", *map(str, words), seconds=2 * FORMING)
-    assert done.code == 0, done
-    return done.out
-
-
-def rotate(node: Node, *words: str) -> str:
-    """Take a step to its end."""
-    return run(node, "rotate", *words, "--yes", "-c", node.config)
-
-
-def give_next(nodes: Sequence[Node]) -> str:
-    """Put a new CA on each node, and return its certificate."""
-    until(
-        "there is room", lambda: not any((n.root / "pki/next").exists() for n in nodes)
-    )
-    made = nodes[0].root / "pki/next"
-    run(nodes[0], "init", "--cert-dir", made)
-    for node in nodes[1:]:
-        shutil.copytree(made, node.root / "pki/next")
-    return (made / "ca.crt").read_text()
 
 
 def trusted(nodes: Sequence[Node]) -> set[str]:
     """The contents of the CA files."""
     return {(node.root / "pki/ca.crt").read_text() for node in nodes}
-
-
-def await_warning(node: Node, text: str) -> None:
-    """Wait until the status warns of something."""
-    until(text, lambda: text in str((node.view() or {}).get("warnings")), FORMING, POLL)
-
-
-def join(cluster: Cluster, name: str, files: Path) -> Node:
-    """Start a new node with a copy of a member's CAs."""
-    node = cluster.add(name)
-    give_ca([node])
-    leaves = shutil.ignore_patterns("peer.*", "server.*", "client.*", "*.json")
-    shutil.copytree(files, node.root / "pki", ignore=leaves, dirs_exist_ok=True)
-    node.start()
-    return node
 
 
 class Load:

@@ -2,57 +2,13 @@
 
 from __future__ import annotations
 
-import shutil
 import time
 
 from e2d.pki.keys import KEY_TYPES
 from tests.harness.etcd.lines import lines
-from tests.harness.nodes.cluster_node import Node
-from tests.harness.nodes.clusters import Cluster, ClusterTestCase
-from tests.harness.nodes.daemon import E2D
+from tests.harness.nodes.certificates import certs, give_ca, start, verify
+from tests.harness.nodes.clusters import ClusterTestCase
 from tests.options import long
-
-
-def certs(node: Node, *words: str) -> None:
-    """Run ``e2d certs`` on a node's own directory ``pki``."""
-    done = node.run(*E2D, "certs", *words, "--cert-dir", str(node.root / "pki"))
-    assert done.code == 0, done
-
-
-def give_ca(nodes: list[Node], *options: str) -> None:
-    """Make a CA, and put it on each node in the place of all its files."""
-    for node in nodes:
-        pki = node.root / "pki"
-        shutil.rmtree(pki, ignore_errors=True)
-        if node is nodes[0]:
-            certs(node, "init", *options)
-        else:
-            shutil.copytree(nodes[0].root / "pki", pki)
-        node.configure(
-            caCert=f"{pki}/ca.crt", caKey=f"{pki}/ca.key", gossip={"profile": "local"}
-        )
-        node.options = (
-            f"--cacert={pki}/ca.crt",
-            f"--cert={pki}/client.crt",
-            f"--key={pki}/client.key",
-        )
-
-
-def start(cluster: Cluster) -> None:
-    """Start all nodes, and wait until they serve."""
-    for node in cluster.nodes.values():
-        node.start()
-    cluster.await_voters(*cluster.nodes)
-
-
-def verify(node: Node) -> None:
-    """OpenSSL accepts each file for its purposes."""
-    for purpose, kind in (("sslserver", "server"), ("sslclient", "client")):
-        done = node.run(
-            *("openssl", "verify", "-x509_strict", "-CAfile", "pki/ca.crt"),
-            *("-purpose", purpose, f"pki/{kind}.crt", "pki/peer.crt"),
-        )
-        assert done.code == 0, done
 
 
 class IssuedTests(ClusterTestCase):

@@ -25,8 +25,8 @@ from tests.harness.machines.other_user import (
 )
 from tests.harness.nodes.daemon import E2D, DaemonTestCase
 from tests.harness.ports import free_ports
+from tests.harness.snapshots.drills import ONCE, passed
 from tests.harness.watching import PATIENCE, is_running, until
-from tests.integration.snapshots.test_drill import ONCE, passed
 from tests.options import long
 
 SECRET = "the-secret-value"

@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-import ssl
-from contextlib import closing
-from http.client import HTTPSConnection
-
 from tests.harness.etcd.lines import lines
+from tests.harness.nodes.certificates import (
+    admits,
+    assert_restricted,
+    await_warning,
+    certs,
+    give_ca,
+    give_next,
+    join,
+    rotate,
+    run,
+    start,
+)
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, KEY, POLL, Cluster
 from tests.harness.nodes.releases import install
@@ -14,40 +22,8 @@ from tests.harness.snapshots.restores import RestoreTestCase, command, lose, sav
 from tests.harness.snapshots.steady_writes import SteadyWriter
 from tests.harness.watching import until
 from tests.options import long
-from tests.system.security.test_ca_rotation import (
-    await_warning,
-    give_next,
-    join,
-    rotate,
-    run,
-)
-from tests.system.security.test_issued_certificates import certs, give_ca, start
 
 RELEASE_1_1 = "254e059"
-
-
-def admits(node: Node, kind: str) -> bool:
-    """Whether the node's peer port answers one of the node's own certificates."""
-    pki = node.root / "pki"
-    tls = ssl.create_default_context(cafile=pki / "ca.crt")
-    tls.load_cert_chain(pki / f"{kind}.crt", pki / f"{kind}.key")
-    port = HTTPSConnection("127.0.0.1", node.places.peer, context=tls, timeout=FORMING)
-    with closing(port):
-        try:
-            port.request("GET", "/members")
-            return port.getresponse().status == 200
-        except (ssl.SSLError, ConnectionError):
-            return False
-
-
-def assert_restricted(*nodes: Node) -> None:
-    """Their peer ports take only peers, and they do not warn of them."""
-    for node in nodes:
-        until("a peer is admitted", lambda n=node: admits(n, "peer"))  # type: ignore[misc]
-        assert not admits(node, "client"), node.name
-        warnings = until("a status", node.view)["warnings"]
-        assert not [line for line in warnings if "peer port" in line], warnings
-        assert "peer-cert" not in str(warnings), warnings
 
 
 def give_foreign(node: Node, pki: str = "pki") -> None:

@@ -16,15 +16,15 @@ from pathlib import Path
 from e2d.cli.certs.tls_migration import migration_document
 from e2d.status.document import Status
 from e2d.status.json_form import from_json
+from tests.harness.clients.failover import answers, write
 from tests.harness.clients.load import Gateway
 from tests.harness.etcd.lines import line_at_hand
+from tests.harness.nodes.certificates import assert_restricted
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, KEY, POLL, Cluster, ClusterTestCase
 from tests.harness.nodes.daemon import E2D
 from tests.harness.watching import until
 from tests.options import long
-from tests.system.maintenance.test_rolling_restart import answers, write
-from tests.system.security.test_peer_port import assert_restricted
 
 NO_KEYS = {"profile": "local"}
 

@@ -5,13 +5,13 @@ from contextlib import suppress as ignoring
 from random import Random
 
 from tests.harness.clients.load import GatewayError
+from tests.harness.etcd.histories import write_history
 from tests.harness.etcd.lines import on_each_line, on_newest_line
 from tests.harness.nodes.clusters import FORMING, POLL
 from tests.harness.snapshots.change_log import PASSWORD, LogCase
 from tests.harness.snapshots.restores import command, newest_version
 from tests.harness.watching import until
 from tests.options import long, scaled
-from tests.system.snapshots.test_change_log import write_history
 
 UNSET = {"interval": None, "continuous": {}}
 OFTEN = {**UNSET, "drill": {"delay": "1s", "interval": "2s"}}

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from e2d.snapshots.restoring.drill.room import free_room
-from tests.archive.bbolt.test_writer import rows_of
+from tests.archive.bbolt.databases import rows_of
 from tests.harness.clients.load import Gateway
 from tests.harness.etcd.lines import on_newest_line
 from tests.harness.machines.disks import small_disk

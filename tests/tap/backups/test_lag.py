@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.tap.backups.lag import READER_SECONDS, WriterLag
-from tests.cluster.backups.test_change_log import OLD, READY, WRITES, seeing
+from tests.cluster.backups.builders import OLD, READY, WRITES, seeing
 
 CLUSTER = OLD.status.cluster_id.to_bytes(8)
 HALF_SECOND = bytes.fromhex("00000000000001f4")

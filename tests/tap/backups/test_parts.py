@@ -1,7 +1,6 @@
 """Tests of `e2d.tap.backups.parts`, with services that only report."""
 
 from datetime import timedelta
-from types import SimpleNamespace
 
 from attrs import evolve
 
@@ -10,37 +9,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.api.metrics import _snapshots
 from e2d.cluster.situation import Situation
 from e2d.model import ChangeLogState, StoreAnswer, StoreState
-from e2d.status.report import ChangeLogReport, CopyReport, SnapshotReport
-from e2d.tap.backups.parts import BackupParts
-from tests.cluster.backups.test_change_log import OLD, READY, seeing
-from tests.cluster.backups.test_snapshots import saved_before
+from e2d.status.report import ChangeLogReport, CopyReport
+from tests.cluster.backups.builders import OLD, READY, saved_before, seeing
 from tests.cluster.builders import lasting
 from tests.cluster.restores import HEALTHY, POLICY, lost, store
-from tests.status.test_document import full_report
-
-
-def parts(log=None, situation=None, copy=None, **own):
-    """Those of a node before its first turn. It has a change log if one is given."""
-    report = evolve(SnapshotReport(store="file:///b/", interval=60), **own)
-    changes = SimpleNamespace(
-        report=lambda: log, state=lambda: ChangeLogState(2), is_writing=False
-    )
-    return BackupParts(
-        (),
-        store_check=None,
-        claims=None,
-        timeline=None,
-        reconnect=None,
-        taker=None,
-        loop=SimpleNamespace(last_situation=lambda: situation),
-        snapshots=SimpleNamespace(report=lambda: report),
-        log_wait=None,
-        checks=None,
-        heartbeats=SimpleNamespace(problem=None),
-        drills=SimpleNamespace(report=lambda: None),
-        changes=log and changes,
-        copy=copy and SimpleNamespace(report=lambda: copy),
-    )
+from tests.status.samples import full_report
+from tests.tap.backups.samples import parts
 
 
 class BackupPartsTests(SynchronousTestCase):

@@ -10,8 +10,8 @@ from e2d.archive.errors import ArchiveError
 from e2d.interfaces import EtcdUnavailable, RemovalDenied, StoreError
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from tests.options import thorough
+from tests.snapshots.writing.changes.cases import AWAY, LogCase, sealing
 from tests.snapshots.writing.changes.logged import result
-from tests.snapshots.writing.changes.test_service import AWAY, LogCase, sealing
 
 
 class BadDayTests(LogCase):

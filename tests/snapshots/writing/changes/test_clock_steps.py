@@ -15,8 +15,8 @@ from e2d.undo.history_reading import HistoryReader
 from e2d.undo.key_history import KeyHistory
 from e2d.undo.sources import Backups
 from tests.options import thorough
+from tests.snapshots.writing.changes.cases import PointCase
 from tests.snapshots.writing.changes.logged import result
-from tests.snapshots.writing.changes.test_point_in_time import PointCase
 
 HOUR = 3600.0
 YEAR = 365 * 24 * HOUR

@@ -19,9 +19,9 @@ from e2d.snapshots.writing.changes import service
 from e2d.snapshots.writing.changes.recording import BacklogLimit
 from e2d.snapshots.writing.rekeying import Rekeyer
 from e2d.support import files
-from tests.archive.test_replay import NOW
+from tests.archive.snapshot_names import START
+from tests.snapshots.writing.changes.cases import AWAY, LogCase, sealing
 from tests.snapshots.writing.changes.logged import result
-from tests.snapshots.writing.changes.test_service import AWAY, LogCase, sealing
 
 MB = 1_000_000
 
@@ -197,7 +197,7 @@ class BacklogLimitTests(SynchronousTestCase):
         last = LastSnapshot(
             name="a",
             revision=1,
-            taken_at=NOW,
+            taken_at=START,
             stored_bytes=1,
             state="",
             in_use_bytes=4000 * MB,

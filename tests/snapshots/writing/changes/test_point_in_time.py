@@ -27,37 +27,14 @@ from e2d.snapshots.writing.pruning import Pruner
 from tests.cluster.restores import PROPOSAL
 from tests.options import thorough
 from tests.snapshots.saved import OURS
+from tests.snapshots.writing.changes.cases import AWAY, PointCase, sealing
 from tests.snapshots.writing.changes.logged import result
-from tests.snapshots.writing.changes.test_service import AWAY, LogCase, sealing
 
 
 def phrase(words):
     """A passphrase as the only key."""
     key = Passphrase(words, bytes(16))
     return SnapshotKeys(recipients=(key,), opening_keys=OpeningKeys(keys=(key,)))
-
-
-class PointCase(LogCase):
-    """Things that happen to the cluster."""
-
-    def gap(self):
-        """Something compacts changes before they are recorded."""
-        self.log.write(2)
-        self.saving.put()
-        self.saving.put()
-        self.saving.forget_history()
-        self.saving.pass_seconds(35)
-
-    def next_generation(self):
-        """The cluster finds that it is not the one in its folder."""
-        folder = result(self.saving.taker.observe()).folder
-        result(self.saving.taker.generations.move(folder))
-        self.log.write(5)
-
-    def chosen(self, wanted, generation=None):
-        """The point that a command would restore."""
-        fetcher = SnapshotFetcher(self.store, self.log.keys)
-        return result(fetcher.choose_point(wanted, generation))[1]
 
 
 class MomentTests(PointCase):

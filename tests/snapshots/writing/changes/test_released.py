@@ -7,10 +7,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.archive.database import SnapshotChecksum
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.directory import DirectoryStore
-from tests.archive.bbolt.test_writer import rows_of
+from tests.archive.bbolt.databases import rows_of
 from tests.snapshots.saved import at_once
+from tests.snapshots.writing.changes.cases import sealing
 from tests.snapshots.writing.changes.logged import result
-from tests.snapshots.writing.changes.test_service import sealing
 from tests.tarballs import extract
 
 FIXTURE = Path(__file__).parents[3] / "fixtures/released/change-log-1.tar.xz"

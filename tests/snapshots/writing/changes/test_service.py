@@ -10,53 +10,16 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice.recovery import restore_command
 from e2d.archive.errors import ArchiveError
-from e2d.archive.packing import OpeningKeys
-from e2d.archive.recipients import Secret
 from e2d.archive.retention import RetentionPolicy
-from e2d.interfaces import RemovalDenied, StoreError
-from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.interfaces import RemovalDenied
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.changes.upkeep import log_bases
 from e2d.snapshots.writing.pruning import Pruner
 from e2d.snapshots.writing.rekeying import Rekeyer
 from tests.options import LONG, examples, thorough
 from tests.simulation.changed import load_changed
+from tests.snapshots.writing.changes.cases import AWAY, LogCase, sealing
 from tests.snapshots.writing.changes.logged import Logging, result
-
-AWAY = StoreError("the store is away")
-
-
-def sealing(byte):
-    """Keys that encrypt and sign."""
-    key = Secret(byte * 32)
-    return SnapshotKeys(
-        recipients=(key,),
-        opening_keys=OpeningKeys(keys=(key,)),
-        signing_keys=(key.signing_key,),
-        trusted_keys=(key.signing_key,),
-    )
-
-
-class LogCase(SynchronousTestCase):
-    """One node logs."""
-
-    def setUp(self) -> None:
-        """Start it."""
-        self.begin()
-
-    def begin(self, **options):
-        """Start another cluster."""
-        self.log = Logging(self.mktemp(), **options)
-        self.saving, self.store = self.log.saving, self.log.store
-
-    @property
-    def revision(self):
-        """The cluster's."""
-        return self.log.history.store.revision
-
-    def lag(self):
-        """As node 0 reports it."""
-        return self.log.nodes[0].report().lag_seconds
 
 
 class RecordingTests(LogCase):

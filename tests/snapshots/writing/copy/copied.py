@@ -11,8 +11,8 @@ from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.copy.run import CopyRun
 from e2d.snapshots.writing.copy.transfers import Transfers
 from simulation.snapshot_store import MemorySnapshotStore
+from tests.snapshots.writing.changes.cases import sealing
 from tests.snapshots.writing.changes.logged import Logging, result
-from tests.snapshots.writing.changes.test_service import sealing
 
 KEYS = sealing(b"\xab")
 NO_THREADS = SimpleNamespace(callFromThread=lambda function: function())

@@ -1,0 +1,70 @@
+"""Fake gRPC channels, and a connection that uses them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, cast
+
+from attrs import define, field, frozen
+
+from e2d.etcd.client.connection import Connection
+from e2d.rpc.channel import GrpcChannel, OnReply
+
+
+@define(eq=False)
+class SilentChannel:
+    """A fake of `GrpcChannel` that answers when the test does."""
+
+    calls: list[tuple[float, OnReply]] = field(factory=list)
+    metadata: list[object] = field(factory=list)
+    cancelled: int = 0
+    is_lost: bool = False
+
+    def has_lost_connection(self) -> bool:
+        """As the test says."""
+        return self.is_lost
+
+    def call(
+        self,
+        _method: object,
+        _fields: object,
+        seconds: float,
+        metadata: object,
+        settled: OnReply,
+    ) -> Callable[[], None]:
+        """Record the call."""
+        self.calls.append((seconds, settled))
+        self.metadata.append(metadata)
+
+        def cancel() -> None:
+            self.cancelled += 1
+            settled("CANCELLED", "cancelled", None)
+
+        return cancel
+
+
+@frozen
+class Header:
+    """Says which cluster answers."""
+
+    cluster_id: int
+    member_id: int = 1
+
+
+class AtOnce:
+    """A thread pool without threads."""
+
+    def callInThreadWithCallback(
+        self, done: Callable[[bool, Any], None], function: Callable[[], Any]
+    ) -> None:
+        """Call the function at once."""
+        done(True, function())
+
+
+class SilentConnection(Connection):
+    """A connection with a fake channel."""
+
+    channel: SilentChannel
+
+    def _make_channel(self, *_target: object) -> GrpcChannel:
+        return cast("GrpcChannel", self.channel)

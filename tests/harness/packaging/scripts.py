@@ -1,0 +1,33 @@
+"""A test case for the project's scripts."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from pathlib import Path
+
+from tests.harness.cases import SynchronousTestCase
+from tests.harness.packaging.environments import Outcome, run
+
+
+class ScriptTestCase(SynchronousTestCase):
+    """A directory whose commands come before all others."""
+
+    def setUp(self) -> None:
+        """An empty directory, and its bin/ on PATH."""
+        scratch = tempfile.TemporaryDirectory(prefix="e2d-scripts-")
+        self.addCleanup(scratch.cleanup)
+        self.directory = Path(scratch.name)
+        (self.directory / "bin").mkdir()
+
+    def command(self, name: str, body: str) -> Path:
+        """A shell script that takes the place of a command."""
+        path = self.directory / "bin" / name
+        path.write_text(f"#!/bin/sh\n{body}\n")
+        path.chmod(0o755)
+        return path
+
+    def run_here(self, *command: str | Path) -> Outcome:
+        """Run a command with those scripts in front."""
+        path = f"{self.directory / 'bin'}:{os.environ['PATH']}"
+        return run(*command, env={"PATH": path})

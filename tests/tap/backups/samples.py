@@ -1,0 +1,33 @@
+"""The parts of a node that make its backups."""
+
+from types import SimpleNamespace
+
+from attrs import evolve
+
+from e2d.model import ChangeLogState
+from e2d.status.report import SnapshotReport
+from e2d.tap.backups.parts import BackupParts
+
+
+def parts(log=None, situation=None, copy=None, **own):
+    """Those of a node before its first turn. It has a change log if one is given."""
+    report = evolve(SnapshotReport(store="file:///b/", interval=60), **own)
+    changes = SimpleNamespace(
+        report=lambda: log, state=lambda: ChangeLogState(2), is_writing=False
+    )
+    return BackupParts(
+        (),
+        store_check=None,
+        claims=None,
+        timeline=None,
+        reconnect=None,
+        taker=None,
+        loop=SimpleNamespace(last_situation=lambda: situation),
+        snapshots=SimpleNamespace(report=lambda: report),
+        log_wait=None,
+        checks=None,
+        heartbeats=SimpleNamespace(problem=None),
+        drills=SimpleNamespace(report=lambda: None),
+        changes=log and changes,
+        copy=copy and SimpleNamespace(report=lambda: copy),
+    )
