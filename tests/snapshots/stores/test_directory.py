@@ -77,6 +77,13 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
         root.write_bytes(b"in the way")
         self.failed(self.store.objects)
 
+    def test_mounted_late(self) -> None:
+        """A directory that appears at the URL may hold the real backups."""
+        root = self.root / "etcd.gz.e2d"
+        self.store = DirectoryStore("file:///x", str(root), str(self.file), at_once)
+        self.file.mkdir()
+        self.assertIn("restart e2d", self.failed(self.store.original))
+
     def test_not_there(self) -> None:
         """A missing directory is an error, and is not made."""
         missing = str(self.root / "missing")

@@ -63,7 +63,7 @@ class UnmountedTests(RestoreTestCase):
         self.assert_restored(cluster, node)
 
     def test_no_directory(self) -> None:
-        """Without a final slash it looks beside the store, also after the mount."""
+        """Without a final slash it waits for the mount to choose the directory."""
         url = self.directory()["file"] + "orders"
         (self.store / "orders").mkdir()
         cluster, node = self.alone(snapshot={"file": url})
@@ -73,10 +73,9 @@ class UnmountedTests(RestoreTestCase):
         node.start()
         await_code(node, "E2D-H07", "not mounted")
         mount(self.store, "real")
-        await_code(node, "E2D-H07", "restart e2d")
-        node.stop()
-        node.start()
         self.assert_restored(cluster, node)
+        command(node, "wait", "--for", "backed-up")
+        self.assertEqual([path.name for path in self.store.iterdir()], ["orders"])
 
     def test_copy(self) -> None:
         """A copy is not taken for empty, and is not made on the node's own disk."""
