@@ -1,4 +1,4 @@
-"""What ``docs/internals/architecture.rst`` names is in the tree."""
+"""What ``architecture.rst`` and ``behaviours.rst`` name is in the tree."""
 
 from __future__ import annotations
 
@@ -8,8 +8,11 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs" / "internals/architecture.rst").read_text()
-LITERALS = frozenset(" ".join(each.split()) for each in re.findall(r"``(.+?)``", PAGE))
+TEXT = "".join(
+    (ROOT / "docs" / "internals" / name).read_text()
+    for name in ("architecture.rst", "behaviours.rst")
+)
+LITERALS = frozenset(" ".join(each.split()) for each in re.findall(r"``(.+?)``", TEXT))
 OURS = re.compile(r"[A-Z]\w+(\.\w+)?|[a-z]+(_[a-z]+)+|_[a-z_]+")
 """Classes, their methods, constants and functions: not keys, such as ``evictAfter``."""
 
@@ -26,6 +29,7 @@ class ArchitecturePageTests(SynchronousTestCase):
         """Every file and directory exists."""
         paths = {each for each in LITERALS if re.fullmatch(r"[\w./-]+/[\w./-]*", each)}
         self.assertIn("cluster/planning.py", paths)
+        self.assertIn("tests/hooks/test_service.py", paths)
         self.assertEqual([], sorted(path for path in paths if not exists(path)))
 
     def test_names(self) -> None:
