@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
 from subprocess import TimeoutExpired
+from threading import Lock
 
 from botocore import credentials
 from botocore.awsrequest import AWSResponse
@@ -119,21 +120,23 @@ def keep_loaded_cas(http_response: AWSResponse, **_: object) -> None:
 
     :param http_response: a download, which still has its connection.
     """
-    with suppress(AttributeError, OSError):  # no TLS, or no connection
+    with suppress(AttributeError):  # no TLS, or no connection
         connection = http_response.raw.connection
         context = connection.ssl_context
         if "load_verify_locations" in vars(context):
             return
         load = context.load_verify_locations
         path = connection.ca_certs
-        loaded = os.stat(path).st_ctime_ns if path else None
+        loaded = None  # the file may have changed since the first connection
+        lock = Lock()
 
         def load_if_changed(*args: object, **kwargs: object) -> None:
             nonlocal loaded
-            changed = os.stat(path).st_ctime_ns
-            if changed != loaded:
-                load(*args, **kwargs)
-                loaded = changed
+            with lock:
+                changed = os.stat(path).st_ctime_ns
+                if changed != loaded:
+                    load(*args, **kwargs)
+                    loaded = changed
 
         context.load_verify_locations = load_if_changed
 

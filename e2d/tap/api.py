@@ -88,7 +88,7 @@ def api_parts(
     service = ApiService(
         reactor, view, commands, address, socket, links, target, refresh=refresh
     )
-    return ApiParts([service, KeptCode(reactor), HeapTrimmer(reactor)], service)
+    return ApiParts([service, KeptCode(reactor), HeapTrimmer(clock=reactor)], service)
 
 
 def _commands_of(

@@ -23,11 +23,8 @@ from threading import get_ident
 
 from attrs import define, field
 
-from twisted.application.service import Service
-from twisted.internet.interfaces import IDelayedCall, IReactorTime
-
 from e2d.config.configuration import Configuration
-from e2d.support.deadlines import cancel_timer
+from e2d.support.services import PeriodicService
 
 TRIM_SECONDS = 15.0
 """The seconds between two returns of freed memory to the system."""
@@ -53,31 +50,18 @@ def share_one_arena() -> None:
         mallopt(_M_ARENA_MAX, 1)
 
 
-@define(eq=False, repr=False)
-class HeapTrimmer(Service):
+@define(eq=False, repr=False, kw_only=True)
+class HeapTrimmer(PeriodicService):
     """
     Returns freed memory to the system, such as the buffers of a snapshot.
 
     By itself, the GNU C library only shortens the heap's end: ``man 3 malloc_trim``.
     """
 
-    _clock: IReactorTime
-    _timer: IDelayedCall | None = field(default=None, init=False)
-
-    def startService(self) -> None:
-        """Trim the heap now and at intervals, if the C library can."""
-        super().startService()
+    async def _turn(self) -> float:
         if hasattr(_C_LIBRARY, "malloc_trim"):
-            self._trim()
-
-    def stopService(self) -> None:
-        """Stop trimming the heap."""
-        super().stopService()
-        cancel_timer(self._timer)
-
-    def _trim(self) -> None:
-        self._timer = self._clock.callLater(TRIM_SECONDS, self._trim)
-        _C_LIBRARY.malloc_trim(ctypes.c_size_t(0))
+            _C_LIBRARY.malloc_trim(ctypes.c_size_t(0))
+        return TRIM_SECONDS
 
 
 def keep_freed_buffers() -> None:

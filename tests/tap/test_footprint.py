@@ -24,7 +24,7 @@ def resident():
     return int(pathlib.Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE
 
 clock = Clock()
-trimmer = HeapTrimmer(clock)
+trimmer = HeapTrimmer(clock=clock)
 trimmer.startService()
 last = [b"x" * 100_000 for _ in range(200)][-1]
 before = resident()

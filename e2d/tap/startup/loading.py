@@ -96,12 +96,12 @@ def load_only(path: str | None, flags: Mapping[str, str]) -> None:
         import_module(name)
     if any(not hook.command for hook in loaded.configuration.hooks):
         import_module("e2d.hooks.url")
-    if loaded.configuration.tls:
+    store = loaded.configuration.snapshot.file
+    if loaded.configuration.tls or store is not None:
         import_module("e2d.etcd.client.http2")
-    if (store := loaded.configuration.snapshot.file) is not None:
+    if store is not None:
         from e2d.tap.backups.stores import is_s3
 
         import_module("e2d.tap.backups.building")
-        import_module("e2d.etcd.client.http2")
         if is_s3(store):
             import_module("e2d.snapshots.stores.s3.store")

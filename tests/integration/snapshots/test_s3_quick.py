@@ -209,7 +209,7 @@ class ConnectionTests(BucketCase):
         return authority.ca
 
     def test_cas(self) -> None:
-        """The CAs are loaded once and after a change, and no others are trusted."""
+        """The CAs are loaded again only after a change, and no others are trusted."""
         self.serve(CrowdedStore())
         self.bucket.store.content["a"] = b"x"
         accept, loads = self.bucket.get_request, []
@@ -223,9 +223,9 @@ class ConnectionTests(BucketCase):
         )
         cas, store = self.certify("first"), self.open()
         os.environ["AWS_CA_BUNDLE"] = str(cas)
-        for _ in range(3):
+        for _ in range(5):
             self.successResultOf(read_document(store, "a"))
-        self.assertEqual(len(loads), 1)
+        self.assertEqual(len(loads), 2)  # the file's age is unknown after the first
         self.certify("second").replace(cas)
         self.successResultOf(read_document(store, "a"))
         self.certify("unknown")
