@@ -52,7 +52,7 @@ AIM_SECONDS = 15.0
 EARLY_DRILL = {"drill": {"delay": "5s"}}
 
 BACKUP_FLOOR = FLOOR.replace(
-    'sys.modules["h2"] = None',
+    'sys.modules["OpenSSL"] = None',
     "import hpack, twisted.internet.endpoints, zstandard\n"
     "import cryptography.hazmat.primitives.ciphers.aead",
 )

@@ -41,6 +41,7 @@ AIM_PERCENT = 0.3
 FLOOR = f"""{FIRST_IMPORTS}
 gc.enable()
 sys.modules["h2"] = None
+sys.modules["OpenSSL"] = None
 import etcd3, prometheus_client, twisted.web.client, twisted.web.server
 client = etcd3.client("127.0.0.1", {PORTS[0]})
 client.get("a")

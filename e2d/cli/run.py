@@ -58,7 +58,7 @@ def run(
     Go e2d are used for settings that the configuration leaves out.
     """
     require_linux()
-    from e2d import tap
+    from e2d.tap.startup import daemon, loading
 
     flags = {
         name.replace("_", "-"): text
@@ -66,6 +66,6 @@ def run(
         if text is not None
     }
     if load_only:
-        tap.load_only(config, flags)
+        loading.load_only(config, flags)
     else:
-        ctx.exit(tap.run_foreground(config, log_format, verbose, flags))
+        ctx.exit(daemon.run_foreground(config, log_format, verbose, flags))

@@ -13,11 +13,11 @@ from click.testing import CliRunner, Result
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d import tap
 from e2d.cli.daemon.access import DaemonLocation, socket_candidates
 from e2d.cli.daemon.finding import SocketCandidate
 from e2d.cli.program import COMMANDS, program
 from e2d.cli.terminal import WrongUsage
+from e2d.tap.startup import daemon
 
 
 class ProgramTests(SynchronousTestCase):
@@ -117,7 +117,7 @@ class RunTests(SynchronousTestCase):
             handed.append(flags)
             return 0
 
-        self.patch(tap, "run_foreground", run_foreground)
+        self.patch(daemon, "run_foreground", run_foreground)
         result = CliRunner().invoke(program, ["run", *arguments])
         self.assertEqual((result.exit_code, result.output), (0, ""))
         return handed[0]
@@ -143,7 +143,7 @@ class RunTests(SynchronousTestCase):
     def test_verbose_before_the_command(self) -> None:
         """Units of the original may have it there."""
         wanted: list[bool] = []
-        self.patch(tap, "run_foreground", lambda *how: wanted.append(how[2]) or 0)
+        self.patch(daemon, "run_foreground", lambda *how: wanted.append(how[2]) or 0)
         for arguments in (["-v", "run"], ["--verbose", "run"], ["run", "-v"], ["run"]):
             result = CliRunner().invoke(program, arguments)
             self.assertEqual((result.exit_code, result.output), (0, ""))

@@ -13,7 +13,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d import tap
 from e2d.cluster.policy import Policy
 from e2d.config import load
 from e2d.interfaces import ConfigurationRefused
@@ -26,6 +25,8 @@ from e2d.tap.configuration import (
     with_ring_keys,
     with_seeds,
 )
+from e2d.tap.startup import loading
+from e2d.tap.startup.daemon import Daemon
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.tap.samples import HOST, configured
 
@@ -208,7 +209,7 @@ class RereadTests(SynchronousTestCase):
         """A daemon that has begun with an ordinary file."""
         self.path = self.mktemp()
         self.write("overrideName: a")
-        self.daemon = tap.Daemon(MemoryDaemonReactor(), self.path)
+        self.daemon = Daemon(MemoryDaemonReactor(), self.path)
 
     def write(self, text: str) -> None:
         """Somebody edits it."""
@@ -248,7 +249,7 @@ class EndTests(SynchronousTestCase):
         path = self.mktemp()
         with open(path, "w") as stream:
             stream.write(LOOPBACK)
-        self.daemon = tap.Daemon(self.reactor, path)
+        self.daemon = Daemon(self.reactor, path)
 
     def test_end(self) -> None:
         """It stops as on a signal, and its process ends with 1 all the same."""
@@ -292,7 +293,7 @@ class UsageTests(SynchronousTestCase):
         path = self.mktemp()
         with open(path, "w") as stream:
             stream.write(LOOPBACK + "dataDirr: x\nrequiredClusterSize: 2\n")
-        stop = self.assertRaises(SystemExit, tap.load, path, {})
+        stop = self.assertRaises(SystemExit, loading.load, path, {})
         self.assertEqual(stop.code, 2)
         lines = self.read.getvalue().splitlines()
         self.assertEqual(len(lines), 3)
@@ -300,7 +301,7 @@ class UsageTests(SynchronousTestCase):
 
     def test_a_missing_file(self) -> None:
         """A file that was named and is not there is an error, not a default."""
-        stop = self.assertRaises(SystemExit, tap.load, "/nowhere/config.yaml", {})
+        stop = self.assertRaises(SystemExit, loading.load, "/nowhere/config.yaml", {})
         self.assertEqual(stop.code, 2)
         self.assertEqual(
             self.read.getvalue(), "e2d: /nowhere/config.yaml: there is no such file\n"
@@ -309,5 +310,5 @@ class UsageTests(SynchronousTestCase):
     def test_a_late_file(self) -> None:
         """Under systemd, the exit code for a missing file leads to another start."""
         self.patch(os, "environ", {"NOTIFY_SOCKET": "/nowhere/notify"})
-        stop = self.assertRaises(SystemExit, tap.load, "/nowhere/config.yaml", {})
+        stop = self.assertRaises(SystemExit, loading.load, "/nowhere/config.yaml", {})
         self.assertEqual(stop.code, 1)

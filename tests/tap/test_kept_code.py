@@ -103,7 +103,7 @@ class CoverageTests(SynchronousTestCase):
     def test_late_imports(self) -> None:
         """If this fails, add the library to `KEPT_LIBRARIES` or `PRELOADED_MODULES`."""
         first = (
-            "e2d.tap",
+            "e2d.tap.startup.daemon",
             "e2d.api.service",
             "twisted.internet.reactor",
             *PRELOADED_MODULES,

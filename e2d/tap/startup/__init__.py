@@ -1,1 +1,1 @@
-"""The steps before the daemon builds its services: configuration and address."""
+"""The top-level service, and what it needs first: configuration and address."""

@@ -278,7 +278,7 @@ class LateTests(TestCase):
     def test_until_etcd_runs(self) -> None:
         """What is needed beside an etcd that runs is not loaded before its start."""
         for late in ("grpc", "twisted.web", "cryptography"):
-            self.assertFalse(loads("e2d.tap", late), late)
+            self.assertFalse(loads("e2d.tap.startup.daemon", late), late)
 
     def test_in_a_ring(self) -> None:
         """Gossip has ciphers of its own, and no use for OpenSSL."""
