@@ -2,8 +2,8 @@
 What e2d costs, as a ratio to 1.2.0 in the same run.
 
 Nodes have the configuration that ``e2d init`` writes for S3, with TLS and encryption.
-S3 is SeaweedFS: run ``scripts/fetch seaweedfs`` first. These parts run at the same
-time, and are measured after a drill and a scrape:
+S3 is SeaweedFS: run ``scripts/fetch seaweedfs`` first. These parts are measured after a
+drill and a scrape. All but ``daemon`` run at the same time:
 
 quiet
     Processor time of the two nodes of three that do not write the log, at 30 writes a

@@ -1,4 +1,4 @@
-"""What running nodes use. All of them, of both sides, run at the same time."""
+"""What running nodes use."""
 
 from __future__ import annotations
 
@@ -171,6 +171,7 @@ def _copy(stack: ExitStack, seconds: int) -> Scene:
 
 
 _Builder = Callable[[ExitStack, int], Scene]
+_Turn = list[tuple[_Builder, str]]
 _Scenes = dict[tuple[_Builder, str], Scene]
 
 PARTS: dict[str, tuple[_Builder, Callable[[Scene], float]]] = {
@@ -187,15 +188,14 @@ def _title(build: _Builder, side: str) -> str:
     return f"{' and '.join(part for part in PARTS if PARTS[part][0] is build)}, {side}"
 
 
-def _start(stack: ExitStack, parts: Collection[str], seconds: int) -> _Scenes:
+def _start(stack: ExitStack, turn: _Turn, seconds: int) -> _Scenes:
     scenes = {}
-    for build in dict.fromkeys(PARTS[part][0] for part in parts):
-        for side in SIDES:
-            with surviving(_title(build, side)):
-                scene = build(stack, seconds)
-                for node in scene.nodes:
-                    start(node, side)
-                scenes[build, side] = scene
+    for build, side in turn:
+        with surviving(_title(build, side)):
+            scene = build(stack, seconds)
+            for node in scene.nodes:
+                start(node, side)
+            scenes[build, side] = scene
     return scenes
 
 
@@ -212,8 +212,19 @@ def measure(
     parts: Collection[str], settling: int, seconds: int
 ) -> Iterator[tuple[str, str, float]]:
     """Yield the part, the side and its figure."""
+    builders = dict.fromkeys(PARTS[part][0] for part in parts)
+    wanted = [(build, side) for build in builders for side in SIDES]
+    # At 800 writes a second, etcd and its client take a whole core.
+    alone = [[key] for key in wanted if key[0] is _directory]
+    for turn in ([key for key in wanted if key[0] is not _directory], *alone):
+        yield from _measure_together(turn, parts, settling, seconds)
+
+
+def _measure_together(
+    turn: _Turn, parts: Collection[str], settling: int, seconds: int
+) -> Iterator[tuple[str, str, float]]:
     with ExitStack() as stack:
-        scenes = _start(stack, parts, seconds)
+        scenes = _start(stack, turn, seconds)
         _for_all(scenes, lambda scene: scene.start_writes(stack))
         settled = time.perf_counter() + settling
         _for_all(scenes, Scene.warm_up)

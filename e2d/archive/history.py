@@ -183,7 +183,9 @@ class History:
     @property
     def last_object(self) -> LogName | None:
         """The last object of the change log, if it is newer than the last snapshot."""
-        return max((part.name for part in self._end_of_log()), default=None)
+        names = (part.name for part in self._end_of_log())
+        # Comparing the names themselves is many times slower.
+        return max(names, key=lambda name: (name.last, name), default=None)
 
     def _end_of_log(self) -> Sequence[LogObject]:
         name = self.last_listed
