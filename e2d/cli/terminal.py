@@ -274,8 +274,8 @@ def run_with_reactor(work: Callable[[IDaemonReactor], Awaitable[T]]) -> T:
         except (click.ClickException, click.Abort, BrokenPipeError) as error:
             # Click handles these outside of the reactor.
             errors.append(error)
-        except CancelledError:
-            pass  # Ctrl-C
+        except (CancelledError, KeyboardInterrupt):
+            pass  # Ctrl-C, with the reactor running or before
 
     code: int | str | None = 0
     try:

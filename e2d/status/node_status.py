@@ -190,7 +190,10 @@ def child_report(child: ChildState, now: float, etcd: ChildReport) -> ChildRepor
     """
     report = evolve(etcd, state=_state_name(child))
     if isinstance(child, Starting | Serving | Stopping):
-        report = evolve(report, pid=child.pid, for_seconds=max(0.0, now - child.since))
+        since = child.since
+        if isinstance(child, Serving) and not child.answering:
+            since = child.silent_since or since
+        report = evolve(report, pid=child.pid, for_seconds=max(0.0, now - since))
     if isinstance(child, Starting | Serving):
         moved = child.address_drift
         return evolve(

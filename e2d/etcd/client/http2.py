@@ -21,8 +21,7 @@ from google.protobuf.message import DecodeError
 from hpack import Decoder, HPACKError
 
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.endpoints import connectProtocol
-from twisted.internet.protocol import Protocol, connectionDone
+from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
 
 from e2d.etcd.client import frames
@@ -116,8 +115,10 @@ class Http2Channel(Protocol):
         :raises EtcdUnavailable: the member does not listen.
         """
         endpoint = endpoint_of(self._reactor, self.address, self._options)
+        factory = Factory.forProtocol(lambda: self)
+        factory.noisy = False
         try:
-            await connectProtocol(endpoint, self)
+            await endpoint.connect(factory)
         except REQUEST_ERRORS as error:
             if is_cancellation(error):
                 raise CancelledError from error

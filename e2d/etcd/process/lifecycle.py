@@ -505,7 +505,8 @@ def _record_missed_probe(inputs: LifecycleInputs, process: SupervisedProcess) ->
             pid=process.state.pid,
             misses=process.missed_checks,
         )
-        process.set_state(evolve(process.state, answering=False))
+        now = process.clock.seconds()
+        process.set_state(evolve(process.state, answering=False, silent_since=now))
 
 
 @_starting.upon(LifecycleInputs.exited).to(_diagnosing)

@@ -217,17 +217,20 @@ class BackupParts(Feature):
         changes = own.changes
         observation = situation.observation
         lag = None if changes is None else changes.lag_seconds
+        heard = self._heard_lag()
         if changes is not None and self._changes and self._changes.is_writing:
-            # Until the store has answered, only the last snapshot counts.
+            # Until the store has answered, the last snapshot or writer counts.
             behind = unsaved_for(observation) if lag is None else lag
             last = observation.keys and observation.keys.snapshot
             if lag is None and last and not own_snapshot(observation):  # just restored
                 behind = (now_at - last.taken_at).total_seconds()
+            if lag is None and behind and heard is not None:
+                behind = min(behind, heard)
             changes = evolve(changes, writer=observation.local_name, lag_seconds=behind)
         elif changes is not None:
             writer = min(other_writers(situation), default=None)
             changes = evolve(changes, writer=writer)
-        lags = [known for known in (lag, self._heard_lag()) if known is not None]
+        lags = [known for known in (lag, heard) if known is not None]
         known = evolve(own, loss_seconds=min(lags, default=None))
         cost = total_loss(
             situation, known, now_at=now_at, tick=self._tick, merges=self._can_merge()

@@ -88,7 +88,9 @@ class HealthTests(SupervisorTests):
         self.reactor.advance(5.0)
         self.assertTrue(self.supervisor.state().answering)
         self.reactor.advance(5.0)
-        self.assertFalse(self.supervisor.state().answering)
+        state = self.supervisor.state()
+        self.assertFalse(state.answering)
+        self.assertGreater(state.silent_since, state.since)
 
     def test_answers_again(self) -> None:
         """One answer is enough to be answering again."""

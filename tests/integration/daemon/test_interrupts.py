@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import signal
 import subprocess
+import sys
 import tempfile
 import threading
 from typing import Any
@@ -16,6 +17,26 @@ from tests.harness.watching import PATIENCE
 
 MEMBERS = STATUS["cluster"]["members"]
 MEMBERS.append({**MEMBERS[0], "member_id": "a2", "name": "n2"})
+
+EARLY_INTERRUPT = """
+import click, signal
+from e2d.cli.terminal import run_with_reactor
+
+async def work(reactor):
+    signal.raise_signal(signal.SIGINT)
+
+click.command()(lambda: run_with_reactor(work))()
+"""
+
+
+class EarlyTests(SynchronousTestCase):
+    """Ctrl-C comes while a command loads its libraries."""
+
+    def test_before_the_reactor_runs(self) -> None:
+        """There is no traceback."""
+        command = ["env", "--default-signal", sys.executable, "-c", EARLY_INTERRUPT]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        self.assertEqual((done.returncode, done.stderr.strip()), (1, "Aborted!"))
 
 
 class InFlightTests(SynchronousTestCase):

@@ -1,6 +1,7 @@
 """Tests of `e2d.tap.backups.parts`, with services that only report."""
 
 from datetime import timedelta
+from types import SimpleNamespace
 
 from attrs import evolve
 
@@ -25,6 +26,19 @@ class BackupPartsTests(SynchronousTestCase):
         self.assertEqual(list(parts(ChangeLogReport(gaps=1)).warnings()), [])
         (warning,) = parts(ChangeLogReport(gaps=2)).warnings()
         self.assertIn("E2D-W39: the change log keeps having gaps (2", str(warning))
+
+    def test_lag_while_taking_over(self) -> None:
+        """While the store hangs, the old writer's lag beats the snapshot's age."""
+        situation = Situation(saved_before(HEALTHY, 100), POLICY)
+        changes = SimpleNamespace(report=ChangeLogReport, is_writing=True)
+
+        def lag(heard):
+            node = parts(situation=situation)
+            node = evolve(node, changes=changes, heard_lag=lambda: heard)
+            return node.report(full_report()).snapshots.changes.lag_seconds
+
+        self.assertGreater(lag(None), 25.0)
+        self.assertEqual(lag(25.0), 25.0)
 
     def test_copy(self) -> None:
         """The warning says what an unreadable copy means for a restore."""
