@@ -1,4 +1,4 @@
-"""Checks that the system is Linux. On Windows, importing `e2d.tap` would raise."""
+"""Checks that the system is Linux. On Windows, importing the daemon would raise."""
 
 import sys
 

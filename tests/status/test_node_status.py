@@ -109,7 +109,7 @@ class ChildTests(SynchronousTestCase):
         self.assertEqual((report.starts, report.retry_in_seconds), (2, None))
 
     def test_not_answering(self) -> None:
-        """The time is that of the silence, and afterwards the uptime again."""
+        """The time counts from when e2d noticed, and afterwards is the uptime again."""
         for answering, seconds in ((False, 3.0), (True, 90.0)):
             child = Serving(pid=7, since=10.0, answering=answering, silent_since=97.0)
             self.assertEqual(child_report(child, 100.0, ETCD).for_seconds, seconds)

@@ -26,6 +26,7 @@ def resident():
 clock = Clock()
 trimmer = HeapTrimmer(clock=clock)
 trimmer.startService()
+clock.advance(0)
 last = [b"x" * 100_000 for _ in range(200)][-1]
 before = resident()
 clock.advance(TRIM_SECONDS)

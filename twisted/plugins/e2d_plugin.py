@@ -10,7 +10,7 @@ class _LinuxServiceMaker(ServiceMaker):
 
     @property
     def options(self) -> object:
-        """The class of the options. twistd imports the daemon by asking for it."""
+        """The class of the options. twistd asks for it before it runs e2d."""
         require_linux()
         return super().options
 

@@ -247,7 +247,7 @@ class Daemon(Service):
                     self.stop_with_failure("e2d cannot start its services")
                     raise
 
-        start_logged(replace(), self._log, "This is a bug in e2d")  # type: ignore[unused-awaitable]
+        start_logged(replace(), _log, "This is a bug in e2d")  # type: ignore[unused-awaitable]
 
     def stopService(self) -> Deferred[None]:
         """Stop all services; fires when etcd is down and its directory is unlocked."""
