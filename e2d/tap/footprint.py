@@ -64,16 +64,6 @@ class HeapTrimmer(PeriodicService):
         return TRIM_SECONDS
 
 
-def keep_freed_buffers() -> None:
-    """
-    Let malloc reuse the buffers of a command's download, instead of mapping each anew.
-
-    glibc keeps up to twice the size of the largest block that was ever freed (``man 3
-    mallopt``, ``M_MMAP_THRESHOLD``), so this frees a large one.
-    """
-    bytes(16 * 1024 * 1024)
-
-
 def may_use_tls(configuration: Configuration) -> bool:
     """Whether the daemon may load OpenSSL, or a plugin may need Twisted's HTTPS."""
     has_store = configuration.snapshot.file is not None

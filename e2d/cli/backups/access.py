@@ -279,10 +279,9 @@ def with_store(
                 await note_ways_back(configuration, pool, store)
                 raise
 
-    from e2d.tap.footprint import install_small_reactor, keep_freed_buffers
+    from e2d.tap.footprint import install_small_reactor
 
     install_small_reactor()
-    keep_freed_buffers()
     return run_with_reactor(run)
 
 
