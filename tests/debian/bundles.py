@@ -10,7 +10,7 @@ from functools import cache
 from e2d import __version__
 from tests.debian.hosts import SHARED, DebianTestCase, Host
 from tests.debian.manual import commands
-from tests.harness.packaging.bundle import HOST, bundle_folder, dist_file
+from tests.harness.packaging.bundle import HOST, bundle_folder, dist_file, old_deb
 from tests.harness.packaging.environments import must, run, workshop
 from tests.packaging.tree import ROOT
 
@@ -41,6 +41,13 @@ def shared(pattern: str) -> str:
 def deb(name: str = "e2d") -> str:
     """A self-contained deb."""
     return shared(f"{name}_*_{HOST}.deb")
+
+
+def deb_of(commit: str) -> str:
+    """The self-contained deb of an earlier release."""
+    file = old_deb(commit)
+    shutil.copy(file, workshop())
+    return f"{SHARED}/{file.name}"
 
 
 def rpm(name: str = "e2d") -> str:

@@ -1,4 +1,4 @@
-"""Follows docs/guide/setup/debian-package.rst."""
+"""Follows docs/guide/setup/debian-package.rst, and checks the installed manual."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import re
 
 from tests.debian.hosts import Host, package
 from tests.docs.pages import blocks
+from tests.harness.nodes.releases import RELEASE_1_2
+from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
 
 _, *_PARTS = re.split(
@@ -22,6 +24,17 @@ def commands(section: str) -> list[str]:
 def follow(host: Host, section: str, deb: str | None = None) -> str:
     """Type the commands of a section, beside a package; what they printed."""
     return host.sh("\n".join([f"cd $(dirname {deb or package()})", *commands(section)]))
+
+
+def assert_pages_of_1_2(host: Host) -> None:
+    """Each page that 1.2.0 installed can be read at its path, and has today's text."""
+    listed = must(run("git", "ls-tree", "--name-only", f"{RELEASE_1_2}:docs", cwd=ROOT))
+    pages = [name for name in listed.out.split() if name.endswith(".rst")]
+    host.sh(f"""
+        cd /usr/share/doc/e2d
+        cat {" ".join(pages)} >/dev/null
+        test agent.rst -ef guide/setup/agent.rst
+    """)
 
 
 def configuration() -> str:

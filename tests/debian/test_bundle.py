@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from e2d import __version__
 from tests.debian.bundles import (
     AGENT,
@@ -13,6 +15,7 @@ from tests.debian.bundles import (
     BundleTestCase,
     add_store,
     deb,
+    deb_of,
     next_build,
     processes,
     program,
@@ -20,7 +23,8 @@ from tests.debian.bundles import (
     start,
 )
 from tests.debian.hosts import APT, SHARED, Host, package, package_of
-from tests.debian.manual import commands, configuration
+from tests.debian.manual import assert_pages_of_1_2, commands, configuration
+from tests.harness.nodes.releases import RELEASE_1_2
 from tests.options import long, scaled
 
 RELEASE_1_1_0 = "254e059"
@@ -70,6 +74,25 @@ class WithoutPythonTests(BundleTestCase):
         last.wait("e2d status | grep '3 of 3 voters'")
         self.assertEqual(last.sh(GET), "yes")
         last.sh("e2d snapshot verify --drill")
+
+    def test_from_1_2_0(self) -> None:
+        """The deb of 1.2.0 is upgraded. Its etcd, data, backups and pages stay."""
+        host = self.bare_host()
+        host.install(f"procps {deb_of(RELEASE_1_2)}")
+        add_store(host)
+        self.start_alone(host)
+        host.wait("e2d status | grep 'verified by a drill'")
+        old = json.loads(host.sh("e2d snapshot save --json 2>/dev/null"))["version"]
+        host.wait("e2d status --json | grep -F '\"jobs\": []'")
+        self.assertEqual(host.status()["node"]["e2d_version"], "1.2.0")
+
+        release = f"/opt/e2d/releases/{__version__}-"
+        self.replace(host, f"{APT} install {deb()}", release)
+        assert_pages_of_1_2(host)
+        host.sh(f"e2d snapshot verify --drill {old}; systemctl restart e2d")
+        host.wait_serving()
+        self.assertIn(release, program(host, processes(host)[1]))
+        self.assertEqual(host.sh(GET), "yes")
 
     def test_life(self) -> None:
         """An upgrade, a change to the agent and back, and a purge on Debian 12."""
@@ -156,14 +179,23 @@ class TakeoverTests(BundleTestCase):
     """Between Debian 13's own packages and the self-contained ones."""
 
     def test_from_1_1_0(self) -> None:
+        """Debian's package of 1.1.0 is replaced."""
+        self.upgrade_from(RELEASE_1_1_0)
+
+    def test_from_1_2_0(self) -> None:
+        """Debian's package of 1.2.0 is replaced."""
+        self.upgrade_from(RELEASE_1_2)
+
+    def upgrade_from(self, commit: str) -> None:
         """No write fails or is lost, and the cluster stays on etcd 3.5."""
-        released = package_of(RELEASE_1_1_0)
+        released = package_of(commit)
         hosts = [self.installed(number, released) for number in (15, 16, 17)]
         for host in hosts:
             host.write(CONFIG, configuration())
         start(*hosts)
         for host in hosts:
             self.take_over(host)
+        assert_pages_of_1_2(hosts[0])
         hosts[0].wait("e2d status --json | grep '\"safe_to_stop\": true'")
         hosts[0].sh("e2d restart --rolling --yes")
         for host in hosts:

@@ -6,8 +6,8 @@ import json
 
 from e2d import __version__
 from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, package_of
-from tests.debian.manual import configuration, follow
-from tests.harness.nodes.releases import LAST
+from tests.debian.manual import assert_pages_of_1_2, configuration, follow
+from tests.harness.nodes.releases import LAST, RELEASE_1_2
 from tests.harness.watching import until
 from tests.options import long, scaled
 
@@ -50,6 +50,15 @@ class ClusterTests(DebianTestCase):
     def test_from_1_1_0(self) -> None:
         """The package of 1.1.0 is upgraded."""
         self.upgrade_from("254e059", "1.1.0")
+
+    def test_from_1_2_0(self) -> None:
+        """The package of 1.2.0 is upgraded. Its pages stay, and h2 can go."""
+        self.upgrade_from(RELEASE_1_2, "1.2.0")
+        host = self.hosts[0]
+        assert_pages_of_1_2(host)
+        host.sh(f"{APT} purge python3-h2; {APT} autopurge; systemctl restart e2d")
+        self.wait_whole()
+        host.sh("e2d snapshot save; e2d snapshot verify --drill")
 
     def upgrade_from(self, commit: str, version: str) -> None:
         """The configuration and the data stay; old and new backups can be restored."""

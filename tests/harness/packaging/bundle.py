@@ -18,12 +18,20 @@ from functools import cache
 from pathlib import Path
 from unittest import SkipTest
 
+from tests.harness.packaging.environments import run
 from tests.options import LONG, scaled
 from tests.packaging.tree import ROOT
+from tests.tarballs import extract
 
-__all__ = ["HOST", "bundle_folder", "dist_file", "unavailable"]
+__all__ = ["HOST", "bundle_folder", "dist_file", "old_deb", "unavailable"]
 
 HOST = "arm64" if platform.machine() == "aarch64" else "amd64"
+
+_COPY_ETCD = """\
+#!/bin/sh
+mkdir "$2/usr" && cp -R "${0%/*}/etcds/${1%.*}" "$2/usr/bin"
+"""
+"""Stands in for ``scripts/build-etcd RELEASE DEST``."""
 
 
 def unavailable(reason: str) -> Exception:
@@ -42,8 +50,13 @@ def _built(arch: str, *options: str) -> Path:
     atexit.register(shutil.rmtree, dest, ignore_errors=True)
     dest.chmod(0o755)
     command = [sys.executable, ROOT / "scripts/build-dist", f"--arch={arch}", *options]
+    _build(*command, f"--dest={dest}", *([] if LONG else ["--lines=3.7"]))
+    return dest
+
+
+def _build(*command: str | Path) -> None:
     done = subprocess.run(
-        [*command, f"--dest={dest}", *([] if LONG else ["--lines=3.7"])],
+        command,
         capture_output=True,
         text=True,
         timeout=scaled(2400),
@@ -52,7 +65,6 @@ def _built(arch: str, *options: str) -> Path:
         umask=0o077,
     )
     assert done.returncode == 0, done.stderr
-    return dest
 
 
 def _only(directory: Path, pattern: str) -> Path:
@@ -75,3 +87,31 @@ def dist_file(pattern: str) -> Path:
     arch = "arm64" if "arm64" in pattern or "aarch64" in pattern else HOST
     options = [] if pattern.endswith(("deb", "rpm")) else ["--only=tarball"]
     return _only(_built(arch, *options) / "dist", pattern)
+
+
+def old_deb(commit: str) -> Path:
+    """Build a release's deb once, with its own scripts and today's etcds."""
+    dest = ROOT / f"build/releases/{commit}-deb"
+    if not any(dest.glob("*.deb")):
+        with tempfile.TemporaryDirectory(prefix="e2d-dist-") as work:
+            tree = Path(work)
+            _unpack_release(commit, tree)
+            options = (f"--arch={HOST}", "--only=folder")
+            _build(sys.executable, tree / "scripts/build-dist", *options)
+            folder = _only(tree / "build/partial/bundle" / HOST, "e2d-*")
+            _build(tree / "scripts/build-packages", folder, HOST, dest, "e2d.deb")
+    return _only(dest, "*.deb")
+
+
+def _unpack_release(commit: str, tree: Path) -> None:
+    """Share the downloads, but not the stages: a cache keeps one result of each."""
+    archive = tree / "source.tar"
+    if run("git", "archive", "-o", archive, commit, cwd=ROOT).code != 0:
+        raise SkipTest(f"needs git, and a clone with the commit {commit}")
+    extract(archive, tree)
+    (tree / "scripts/etcds").symlink_to(bundle_folder() / "runtime/libexec/e2d/etcd")
+    (tree / "scripts/build-etcd").write_text(_COPY_ETCD)
+    (tree / "build/bundle-cache").mkdir(parents=True)
+    for name in ("go", "nfpm", "bundle-cache/conda", "bundle-cache/lock"):
+        if (shared := ROOT / "build" / name).exists():
+            (tree / "build" / name).symlink_to(shared)
