@@ -86,10 +86,11 @@ coverage: $(VENV)/.installed-test  ## the lines that `make test` runs, in build/
 test-integration: $(VENV)/.installed-test  ## tests with real etcds, peers and clusters
 	@$(with_etcd) $(run_tests) $(filter-out $(smoke),$(real))
 
-# The tests of the package share a process, which builds it once. The untidy machines
-# would take most of its time limit.
+# The tests of the package share a process, which builds it once. An interruption repeats
+# that process, so the slowest ones have their own.
+slowest := $(addprefix tests.debian.test_,untidy aws.% digitalocean.% make_package)
 release = $(filter tests.%,$(shell cut -d' ' -f1 tests/release.txt))
-packaged = $(filter-out tests.debian.test_untidy,$(filter tests.debian.%,$(release)))
+packaged = $(filter-out $(slowest),$(filter tests.debian.%,$(release)))
 test-release: $(VENV)/.installed-test long-programs  ## what a release must pass (as root)
 	@$(with_etcd) E2D_LONG=1 E2D_SOAK_MINUTES=12 LARGE_GB=0.5 $(run_tests) \
 		--resume build/tests/release.json \

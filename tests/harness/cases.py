@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import signal
+
 from twisted.trial import unittest
 
 from tests.options import QUICK, scaled
@@ -26,6 +28,21 @@ class _SkippedWhenQuick:
 
 class SynchronousTestCase(_SkippedWhenQuick, unittest.SynchronousTestCase):
     """A test with real processes that needs no reactor."""
+
+    def run(self, result) -> None:
+        """Run the test. After Ctrl-C, trial alone would go on with the next one."""
+
+        def stop(number, frame):
+            result.shouldStop = True
+            signal.default_int_handler(number, frame)
+
+        before = signal.getsignal(signal.SIGINT)
+        if before is signal.default_int_handler:
+            signal.signal(signal.SIGINT, stop)
+        try:
+            super().run(result)
+        finally:
+            signal.signal(signal.SIGINT, before)
 
 
 class TestCase(_SkippedWhenQuick, unittest.TestCase):
