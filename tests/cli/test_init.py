@@ -18,6 +18,7 @@ from e2d.discovery import host
 from e2d.host import host_facts
 from e2d.interfaces import StoreError
 from e2d.pki.certificates import certificates_in
+from e2d.snapshots import plugins
 from e2d.support.config_directory import directory_of
 from e2d.support.exposure import exposure_warnings
 from tests.config.machines import machine
@@ -302,6 +303,7 @@ class EnvironmentTests(SynchronousTestCase):
             "AZURE_TENANT_ID": "b",
             "AZURE_FEDERATED_TOKEN_FILE": "../home/me/token",
         }
+        self.patch(plugins, "find_spec", lambda name: name)  # Debian has no obstore
         needs = self.needs("az://box/a")
         self.assertEqual(needs.variables["SSL_CERT_DIR"], "/srv/cas:/home/me/cas")
         self.assertRegex(needs.credentials, "CANNOT see /home/me/cas.* /home/me/token")
