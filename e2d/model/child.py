@@ -92,7 +92,7 @@ class Serving:
     :param since: when it first answered, in seconds of the reactor's clock.
     :param address_drift: the addresses that differ from the configuration, if any.
     :param answering: False while it runs but its health checks fail.
-    :param silent_since: when ``answering`` last became False, by the same clock.
+    :param silent_since: since when it has not been ``answering``, by the same clock.
     :param quarantined: whether etcd is closed to clients; see `EtcdStart`.
     """
 

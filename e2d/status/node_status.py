@@ -191,7 +191,7 @@ def child_report(child: ChildState, now: float, etcd: ChildReport) -> ChildRepor
     report = evolve(etcd, state=_state_name(child))
     if isinstance(child, Starting | Serving | Stopping):
         since = child.since
-        if isinstance(child, Serving) and not child.answering:
+        if isinstance(child, Serving):
             since = child.silent_since or since
         report = evolve(report, pid=child.pid, for_seconds=max(0.0, now - since))
     if isinstance(child, Starting | Serving):

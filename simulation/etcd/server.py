@@ -329,15 +329,18 @@ class WorldServer:
         if self._served_at is None:
             self._served_at = now
         paused_since = process.paused_since
-        missed = paused_since is not None and now - paused_since >= MISSED_SECONDS
-        if paused_since is not None and not missed:
+        silent_since = None
+        if paused_since is not None and now - paused_since >= MISSED_SECONDS:
+            silent_since = paused_since + MISSED_SECONDS
+        elif paused_since is not None:
             self._world.clock.callLater(MISSED_SECONDS, self._look)
         self._become(
             Serving(
                 pid=process.pid,
                 since=self._served_at,
                 adopted=self._adopted,
-                answering=not missed,
+                answering=silent_since is None,
+                silent_since=silent_since,
                 quarantined=process.quarantined,
             )
         )

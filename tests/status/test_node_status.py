@@ -110,8 +110,10 @@ class ChildTests(SynchronousTestCase):
 
     def test_not_answering(self) -> None:
         """The time counts from when e2d noticed, and afterwards is the uptime again."""
-        for answering, seconds in ((False, 3.0), (True, 90.0)):
-            child = Serving(pid=7, since=10.0, answering=answering, silent_since=97.0)
+        for silent, seconds in ((97.0, 3.0), (None, 90.0)):
+            child = Serving(
+                pid=7, since=10.0, answering=not silent, silent_since=silent
+            )
             self.assertEqual(child_report(child, 100.0, ETCD).for_seconds, seconds)
 
     def test_words(self) -> None:

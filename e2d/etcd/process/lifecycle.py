@@ -481,14 +481,14 @@ def _record_answer(
         return
     assert isinstance(process.state, Serving)
     process.missed_checks = 0
-    process.set_state(evolve(process.state, answering=True))
+    process.set_state(evolve(process.state, answering=True, silent_since=None))
 
 
 @_serving.upon(LifecycleInputs.probe_denied).loop()
 def _record_denial(inputs: LifecycleInputs, process: SupervisedProcess) -> None:
     assert isinstance(process.state, Serving)
     process.missed_checks = 0
-    process.set_state(evolve(process.state, answering=True))
+    process.set_state(evolve(process.state, answering=True, silent_since=None))
 
 
 @_serving.upon(LifecycleInputs.probe_missed).loop()

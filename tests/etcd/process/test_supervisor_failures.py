@@ -100,6 +100,7 @@ class HealthTests(SupervisorTests):
         self.answer = status()
         self.reactor.advance(5.0)
         self.assertTrue(self.supervisor.state().answering)
+        self.assertIsNone(self.supervisor.state().silent_since)
 
     def test_denied(self) -> None:
         """A denial is an answer."""
