@@ -21,6 +21,7 @@ from e2d.cluster.backups.change_log import (
 from e2d.cluster.backups.drills import drill_warnings
 from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.backups.snapshots import own_snapshot, snapshots_are_late, unsaved_for
+from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
 from e2d.config.sections.snapshot import Snapshots
@@ -219,13 +220,7 @@ class BackupParts(Feature):
         lag = None if changes is None else changes.lag_seconds
         heard = self._heard_lag()
         if changes is not None and self._changes and self._changes.is_writing:
-            # Until the store has answered, the last snapshot or writer counts.
-            behind = unsaved_for(observation) if lag is None else lag
-            last = observation.keys and observation.keys.snapshot
-            if lag is None and last and not own_snapshot(observation):  # just restored
-                behind = (now_at - last.taken_at).total_seconds()
-            if lag is None and behind and heard is not None:
-                behind = min(behind, heard)
+            behind = _initial_lag(observation, heard, now_at) if lag is None else lag
             changes = evolve(changes, writer=observation.local_name, lag_seconds=behind)
         elif changes is not None:
             writer = min(other_writers(situation), default=None)
@@ -350,3 +345,20 @@ class Rechecks:
             if backup_conditions(observation):
                 self._store_check.current_answer(max_age=0.0)
         self._signs = signs
+
+
+def _initial_lag(
+    observation: Observation, heard: float | None, now_at: datetime
+) -> float | None:
+    """
+    The lag of a new writer of the change log, in seconds, until the store has answered.
+
+    It counts from the last snapshot, unless the last writer was further ahead.
+
+    :param heard: the lag that the last writer has reported, if any.
+    """
+    behind = unsaved_for(observation)
+    last = observation.keys and observation.keys.snapshot
+    if last and not own_snapshot(observation):  # just restored
+        behind = (now_at - last.taken_at).total_seconds()
+    return min(behind, heard) if behind and heard is not None else behind
