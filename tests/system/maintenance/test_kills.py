@@ -6,6 +6,7 @@ e2d and etcd are killed in the middle of maintenance, at 32 points.
 
 import contextlib
 import itertools
+import json
 import os
 import random
 import signal
@@ -26,6 +27,7 @@ STOPPED, COPYING, BETWEEN = "stopped", "copying", "between turns"
 """Moments. The others are words that e2d logs each time, as it does not its steps."""
 
 FINISHED, SERVING = "of this member has finished", "etcd is serving"
+TRANSFERRING = "transferring the"
 
 KILLS = {
     "KILL e2d": (signal.SIGKILL, None),
@@ -156,7 +158,7 @@ class KillTests(MaintainedTestCase):
     def test_repair(self) -> None:
         """At each step of the repair of NOSPACE."""
         cluster, nodes = self.loaded(newest(), quota="24MiB", snapshot=self.directory())
-        steps = ("taking a snapshot", "compacting the", "transferring the", "disarming")
+        steps = ("taking a snapshot", "compacting the", TRANSFERRING, "disarming")
         for moment, how in self.points(4, *steps):
             self.gateway.close()
             command(nodes[0], "pause")  # or the moment may pass before it is awaited
@@ -167,6 +169,10 @@ class KillTests(MaintainedTestCase):
                 for number in range(500):
                     self.gateway.put(f"large/{number}", VALUE)
             nodes[0].etcdctl("del", "--prefix", "large/")
+            if moment == TRANSFERRING:  # the files differ, so the leader may have room
+                alarms = json.loads(nodes[0].ctl("alarm", "list", "-w", "json"))
+                full = alarms["alarms"][0]["memberID"]
+                cluster.leader().ctl("move-leader", f"{full:x}")
             resume = Thread(target=command, args=(nodes[0], "resume"))
             self.kill_at(cluster, moment, how, cache(resume.start))
             resume.join()
