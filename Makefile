@@ -179,8 +179,10 @@ dist:  ## tarballs, debs and rpms for any Linux, in build/dist (OPTIONS=--help)
 deb:  ## the Debian package, in build/deb
 	@scripts/build-deb
 
-deb-test: export E2D_LONG = 1
-deb-test: deb-test-short  ## the packages on Debian machines under systemd (as root)
+deb-test: $(VENV)/.installed-test  ## the packages on Debian machines under systemd (as root)
+	@scripts/make-debian-root
+	@E2D_LONG=1 $(run_tests) --resume build/tests/debian.json --limit 90 tests.debian
+
 deb-test-short: $(VENV)/.installed-test
 	@scripts/make-debian-root
 	@$(trial) --temp-directory=_trial_temp_debian tests.debian
