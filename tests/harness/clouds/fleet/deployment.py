@@ -51,7 +51,7 @@ class Fleet:
         must(run(ROOT / "scripts/make-ec2-root", seconds=scaled(900)))
         package = dist_file(f"e2d_*_{HOST}.deb")
         self.directory = Path(tempfile.mkdtemp(dir=workshop()))
-        self.logs = ROOT / f"build/tests/fleet-{now():%Y%m%d-%H%M%S}"
+        self.logs = ROOT / f"build/tests/fleet-{now():%Y%m%d-%H%M%S}-{os.getpid()}"
         self.logs.mkdir(parents=True)
         with ExitStack() as stack:
             self.network = Network()
