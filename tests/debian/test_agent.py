@@ -20,6 +20,7 @@ COPY = """
 apiVersion: e2d.crit.sh/v1beta1
 snapshot: {file: "file:///srv/b/", copy: {file: "file:///srv/copy/"}}
 """
+PUT = "put a b -w fields | grep Revision"
 UNIT = f"""\
 [Service]
 Type=notify
@@ -46,7 +47,7 @@ def start(host: Host) -> None:
 
 def await_change(host: Host, etcdctl: str = "etcdctl") -> None:
     """Write, and wait until the store has that revision."""
-    revision = host.sh(f"{etcdctl} put a b -w fields | grep Revision").split()[-1]
+    revision = host.sh(f"{etcdctl} {PUT}").split()[-1]
     host.wait(f"e2d snapshot verify --revision {revision}")
 
 
@@ -134,3 +135,23 @@ class AgentTests(DebianTestCase):
         host.install(f"-o Dpkg::Options::=--force-confold {package()}")
         host.sh(f"{APT} purge e2d-agent; grep /srv/b {CONFIG}; e2d --version")
         self.assertEqual(host.sh(THEIRS), before)
+
+    def test_stops_before_etcd(self) -> None:
+        """When both stop together, as at a shutdown, the last write is backed up."""
+        host = self.host()
+        host.install("etcd-server etcd-client")
+        host.sh("systemctl cat etcd | grep -v ^Alias >/etc/systemd/system/k3s.service")
+        install(host)
+        start(host)
+        host.wait("e2d status | grep 'verified by a drill'")
+        show = "systemctl show --value -p"
+        for unit in ("etcd", "k3s"):
+            host.sh(f"systemctl enable --now {unit} e2d-agent")
+            await_change(host)
+            stop = f"systemctl stop {unit} e2d-agent"
+            revision = host.sh(f"etcdctl {PUT}; {stop}").split()[-1]
+            self.assertLess(
+                int(host.sh(f"{show} InactiveEnterTimestampMonotonic e2d-agent")),
+                int(host.sh(f"{show} ActiveExitTimestampMonotonic {unit}")),
+            )
+            host.sh(f"e2d snapshot verify --revision {revision}")
