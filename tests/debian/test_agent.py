@@ -148,7 +148,9 @@ class AgentTests(DebianTestCase):
         for unit in ("etcd", "k3s"):
             host.sh(f"systemctl enable --now {unit} e2d-agent")
             await_change(host)
-            stop = f"systemctl stop {unit} e2d-agent"
+            # As shutdown.target does. `systemctl stop` queues one unit after the other.
+            both = f"'{unit}.service e2d-agent.service'"
+            stop = f"systemd-run -q --wait -p Conflicts={both} -p After={both} true"
             revision = host.sh(f"etcdctl {PUT}; {stop}").split()[-1]
             self.assertLess(
                 int(host.sh(f"{show} InactiveEnterTimestampMonotonic e2d-agent")),
