@@ -98,7 +98,11 @@ class LostVoterCase(NoSpaceCase):
         self.await_writes()
         cluster.check(*nodes)
         [log] = [each.log() for each in nodes if "Removing member" in each.log()]
-        self.assertIn("Repair of the full", log.partition("Removing member")[2])
+        removal = next(line for line in log.splitlines() if "Removing member" in line)
+        # Any voter may end the repair. Each line begins with its time.
+        lines = [line for each in nodes for line in each.log().splitlines()]
+        later = "\n".join(line for line in lines if line > removal)
+        self.assertIn("Repair of the full database: disarming the alarm", later)
 
 
 @on_newest_line
