@@ -8,6 +8,7 @@ import re
 from tests.debian.hosts import APT, DebianTestCase, Host, package
 from tests.debian.manual import commands, follow
 from tests.docs.pages import blocks
+from tests.harness.stories import step
 from tests.options import long
 
 CONFIG = "/etc/e2d/e2d.yaml"
@@ -35,6 +36,7 @@ class LifeTests(DebianTestCase):
         self.upgrade_leaves_etcd(host)
         self.purge_keeps_data(host)
 
+    @step
     def install_beside_etcd(self, host: Host) -> None:
         """Debian's etcd runs on, and apt says what to do."""
         said = host.install(package())
@@ -44,6 +46,7 @@ class LifeTests(DebianTestCase):
         self.assertEqual(host.unit("ActiveState"), "inactive")
         host.sh("etcdctl put theirs yes")
 
+    @step
     def example_is_not_started(self, host: Host) -> None:
         """Neither by the service nor by hand."""
         self.assertEqual(host.attempt("systemctl start e2d").code, 1)
@@ -53,6 +56,7 @@ class LifeTests(DebianTestCase):
         self.assertIn("requiredClusterSize", done.out)
         self.assertEqual(host.sh("ls -A /var/lib/e2d"), "")
 
+    @step
     def waits_for_the_ports(self, host: Host) -> None:
         """Started beside Debian's etcd, it leaves that alone, and serves after it."""
         host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
@@ -73,6 +77,7 @@ class LifeTests(DebianTestCase):
         host.wait("journalctl -t e2d | grep 'Reloaded: nothing has changed'")
         self.assertEqual(host.unit("ActiveState"), "activating")
 
+    @step
     def unit_is_sound(self, host: Host) -> None:
         """It is understood, confined, and says what ``e2d status`` says."""
         self.assertEqual(host.sh("systemd-analyze verify --man=no e2d.service"), "")
@@ -85,6 +90,7 @@ class LifeTests(DebianTestCase):
         )
         host.sh("systemctl reload e2d; ls /var/lib/e2d-host/breadcrumb-*")
 
+    @step
     def etcd_outlives_e2d(self, host: Host) -> None:
         """The next e2d adopts it."""
         etcds = host.etcds()
@@ -93,6 +99,7 @@ class LifeTests(DebianTestCase):
         host.wait_serving()
         self.assertEqual(host.etcds(), etcds)
 
+    @step
     def upgrade_leaves_etcd(self, host: Host) -> None:
         """Neither the service nor etcd is restarted."""
         before = (host.unit("InvocationID"), host.etcds())
@@ -100,6 +107,7 @@ class LifeTests(DebianTestCase):
         host.wait_serving()
         self.assertEqual((host.unit("InvocationID"), host.etcds()), before)
 
+    @step
     def purge_keeps_data(self, host: Host) -> None:
         """Unless it is asked to drop it; Debian's etcd keeps its own even then."""
         host.sh(f"{APT} remove e2d")

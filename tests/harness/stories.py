@@ -1,0 +1,37 @@
+"""Stories: tests that take one cluster through several faults, step by step."""
+
+from __future__ import annotations
+
+import functools
+import time
+from collections.abc import Callable
+from typing import ParamSpec, TypeVar
+
+from twisted.trial.unittest import FailTest, SkipTest
+
+__all__ = ["step"]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def step(method: Callable[P, T]) -> Callable[P, T]:
+    """Make a method a step of a story. Its time is printed, and a failure names it."""
+
+    @functools.wraps(method)
+    def run(*arguments: P.args, **keywords: P.kwargs) -> T:
+        began = time.monotonic()
+        try:
+            return method(*arguments, **keywords)
+        except SkipTest:
+            raise
+        except Exception as error:  # noqa: BLE001 - raised again
+            failure = FailTest(
+                f"in step {method.__name__}: {type(error).__name__}: {error}"
+            )
+            raise failure.with_traceback(error.__traceback__) from None
+        finally:
+            took = time.monotonic() - began
+            print(f"\nstep {method.__name__}: {took:.1f} s", flush=True)  # noqa: T201
+
+    return run
