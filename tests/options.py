@@ -95,5 +95,5 @@ def long(test: T) -> T:
 def thorough(test: T) -> T:
     """Leave a test or a class that computes for seconds out of the quick run."""
     if QUICK:
-        test.skip = "computes for seconds: run `make test-seeds`"  # type: ignore[attr-defined]
+        test.skip = "computes for seconds: run `make test-full`"  # type: ignore[attr-defined]
     return test

@@ -1,5 +1,5 @@
-# Runs what a contributor runs: .ci/run for each change, and longer targets once a week
-# or on request. See docs/internals/testing.rst.
+# Runs what a contributor runs: .ci/run for each change, make test-full every night, and
+# longer targets once a week or on request. See docs/internals/testing.rst.
 name: CI
 
 on:
@@ -7,6 +7,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
+    - cron: "17 1 * * *"
     - cron: "17 3 * * 0"
   workflow_dispatch:
     inputs:
@@ -36,7 +37,12 @@ jobs:
       DEBIAN_FRONTEND: noninteractive
       E2D_TIME_SCALE: "3"
       LC_ALL: C.UTF-8
-      TARGETS: ${{ inputs.targets || (github.event.schedule && 'test-release coverage') || '' }}
+      E2D_CACHE: /var/cache/e2d-ci
+      TARGETS: >-
+        ${{ inputs.targets
+        || (github.event.schedule == '17 3 * * 0' && 'test-release coverage')
+        || (github.event.schedule && 'test-full')
+        || '' }}
     steps:
       - name: Install Debian's packages
         run: |
@@ -60,6 +66,14 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: Keep programs and wheels
+        if: env.TARGETS == ''
+        uses: actions/cache@v4
+        with:
+          path: ${{ env.E2D_CACHE }}
+          # GitHub never replaces a key's content. .ci/cached chooses what it can use.
+          key: e2d-ci-${{ github.run_id }}
+          restore-keys: e2d-ci-
       - name: Check and test
         if: env.TARGETS == ''
         run: .ci/run

@@ -22,7 +22,7 @@ class _SkippedWhenQuick:
         if skipped or self.smoke or not QUICK:
             return skipped, reason
         packaged = type(self).__module__.startswith("tests.debian.")
-        target = "deb-test" if packaged else "test-integration"
+        target = "deb-test" if packaged else "test-full"
         return True, f"real processes: name the module, or run `make {target}`"
 
 

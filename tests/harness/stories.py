@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import functools
-import time
 from collections.abc import Callable
+from time import perf_counter
 from typing import ParamSpec, TypeVar
 
 from twisted.trial.unittest import FailTest, SkipTest
@@ -20,7 +20,7 @@ def step(method: Callable[P, T]) -> Callable[P, T]:
 
     @functools.wraps(method)
     def run(*arguments: P.args, **keywords: P.kwargs) -> T:
-        began = time.monotonic()
+        began = perf_counter()
         try:
             return method(*arguments, **keywords)
         except SkipTest:
@@ -31,7 +31,7 @@ def step(method: Callable[P, T]) -> Callable[P, T]:
             )
             raise failure.with_traceback(error.__traceback__) from None
         finally:
-            took = time.monotonic() - began
+            took = perf_counter() - began
             print(f"\nstep {method.__name__}: {took:.1f} s", flush=True)  # noqa: T201
 
     return run

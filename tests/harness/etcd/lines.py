@@ -76,7 +76,7 @@ def _say_which(found: list[EtcdLine], every: Mapping[str, EtcdLine]) -> None:
     if BUILT not in every:
         _say(
             f"no etcd {BUILT}: no distribution has it; with Go on PATH"
-            " make test-integration builds it"
+            " make programs builds it"
         )
 
 

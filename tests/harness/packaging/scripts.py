@@ -3,11 +3,23 @@
 from __future__ import annotations
 
 import os
+import shutil
 import tempfile
 from pathlib import Path
 
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.packaging.environments import Outcome, run
+from tests.packaging.tree import ROOT
+
+
+def copy_runner(root: Path) -> Path:
+    """A copy of ``scripts/run-tests`` for other tests, which need no etcd."""
+    for name in ("scripts/run-tests", "tests/options.py", "tests/suites.py"):
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, root / name)
+    (root / "tests/__init__.py").touch()
+    (root / "scripts/fetch-etcd").write_text("print('/nowhere')")
+    return root / "scripts/run-tests"
 
 
 class ScriptTestCase(SynchronousTestCase):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.packaging.environments import must, run
+from tests.harness.packaging.scripts import copy_runner
 from tests.packaging.tree import ROOT
 
 MODULE = """
@@ -39,9 +40,8 @@ class ResumeTests(SynchronousTestCase):
     def setUp(self):
         """The script, and a product of one file."""
         self.root = Path(self.mktemp()).absolute()
-        for name in ("scripts/run-tests", "tests/options.py", ".gitignore"):
-            self.write(name, (ROOT / name).read_text())
-        self.write("tests/__init__.py", "")
+        copy_runner(self.root)
+        shutil.copy(ROOT / ".gitignore", self.root)
         self.write("e2d/code.py", "")
         must(run("git", "init", cwd=self.root))
         must(run("git", "add", ".", cwd=self.root))

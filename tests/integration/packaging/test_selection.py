@@ -1,7 +1,6 @@
 """Which tests each command runs, and the variables that change it."""
 
 import json
-import re
 import shutil
 import sys
 from pathlib import Path
@@ -11,9 +10,9 @@ from twisted.trial.runner import ErrorHolder, TestLoader
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
+from tests.suites import REAL, long_parts
 
 UNSET = ("env", *(f"-uE2D_{name}" for name in ("LONG", "QUICK", "TIME_SCALE", "ETCD")))
-REAL = ("tests.integration.", "tests.system.", "tests.debian.")
 
 REASONS = """
 import json, sys, unittest
@@ -30,10 +29,10 @@ print(json.dumps(reasons(TestLoader().loadByNames(sys.argv[1:], recurse=True))))
 """Loads tests as trial does, and prints why each is skipped."""
 
 
-def named_by(target):
-    """The names of tests that a target of the Makefile runs."""
-    done = must(run("make", "-C", ROOT, "--dry-run", target))
-    return set(re.findall(r"\btests\.[\w.]+", done.out))
+def named_by(suite):
+    """The names of tests that a suite runs."""
+    script = (sys.executable, ROOT / "scripts/run-tests")
+    return must(run(*UNSET, *script, "--list", suite)).out.split()
 
 
 def module_of(test):
@@ -42,7 +41,7 @@ def module_of(test):
 
 
 class SelectionTests(SynchronousTestCase):
-    """``trial`` and the Makefile agree."""
+    """``trial`` and ``scripts/run-tests`` agree."""
 
     def reasons(self, name, *variables, root=ROOT):
         """For each test that a name stands for, why it is skipped, or None."""
@@ -50,17 +49,16 @@ class SelectionTests(SynchronousTestCase):
         return json.loads(must(done).out)
 
     def test_trial_tests(self):
-        """``trial tests`` runs what ``make test`` runs, and CI runs what it skips."""
+        """``trial tests`` runs what ``make test`` runs, and ``full`` has the rest."""
         reasons = self.reasons("tests")
         running = {module_of(test) for test, why in reasons.items() if why is None}
         self.assertEqual(
             {name for name in running if name.startswith(REAL)},
-            {name for name in named_by("test") if name.startswith(REAL)},
+            {name for name in named_by("quick") if name.startswith(REAL)},
         )
-        for target in ("test-seeds", "test-integration"):
-            left = {module_of(t) for t, why in reasons.items() if target in str(why)}
-            self.assertTrue(left)
-            self.assertEqual(left - named_by(target), set())
+        left = {module_of(t) for t, why in reasons.items() if "test-full" in str(why)}
+        self.assertTrue(left)
+        self.assertEqual(left - set(named_by("full")), set())
 
     def test_named(self):
         """A module that is named runs whole."""
@@ -78,17 +76,43 @@ class SelectionTests(SynchronousTestCase):
             if path.name not in {"tests", "build"}:
                 (root / path.name).symlink_to(path)
         self.reasons("tests", "PATH=/nowhere", root=root)
-        smoke = [name for name in named_by("test") if name.startswith(REAL)]
+        smoke = [name for name in named_by("quick") if name.startswith(REAL)]
         trial = (sys.executable, "-m", "twisted.trial", "--temp-directory=skipped")
         done = must(run(*UNSET, "PATH=/nowhere", *trial, *smoke, cwd=root))
         self.assertRegex(done.out, r"(?s)no etcd.*PASSED \(skips=\d+\)")
 
-    def test_release(self):
-        """Each name in ``tests/release.txt`` exists."""
-        names = named_by("test-release")
-        self.assertTrue(names)
-        loaded = [test for name in names for test in TestLoader().loadByName(name)]
-        self.assertEqual([test for test in loaded if isinstance(test, ErrorHolder)], [])
+    def test_lists(self):
+        """Each name in ``tests/release.txt`` and ``tests/short.txt`` exists."""
+        for suite in ("release", "short"):
+            names = named_by(suite)
+            self.assertTrue(names)
+            loaded = [test for name in names for test in TestLoader().loadByName(name)]
+            self.assertEqual([e for e in loaded if isinstance(e, ErrorHolder)], [])
+
+    def assert_each_module_once(self, processes):
+        """Together they name each module of tests once, itself or by a package."""
+        named = [name for names in processes for name in names]
+        for path in ROOT.glob("tests/**/test_*.py"):
+            module = ".".join(path.relative_to(ROOT).with_suffix("").parts)
+            found = [name for name in named if f"{module}.".startswith(f"{name}.")]
+            self.assertEqual(len(found), 1, (module, found))
+
+    def test_parts_of_the_long_run(self):
+        """Each module is in one of them."""
+        parts = long_parts().values()
+        self.assert_each_module_once(e for part in parts for e in part.processes)
+
+    def test_full(self):
+        """The full suite has each module once."""
+        self.assert_each_module_once([named_by("full")])
+
+    def test_stories(self):
+        """Each folder of system tests that are not long has a story in CI."""
+        reasons = self.reasons("tests.system")
+        folders = {test.split(".")[2] for test, why in reasons.items() if why is None}
+        self.assertIn("clusters", folders)
+        stories = {f"tests.system.{folder}.test_story" for folder in folders}
+        self.assertEqual(stories - set(named_by("short")), set())
 
 
 class VariableTests(SynchronousTestCase):

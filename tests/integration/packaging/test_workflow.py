@@ -10,6 +10,7 @@ from twisted.trial.unittest import SkipTest
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
+from tests.suites import long_parts
 
 WORKFLOW = ROOT / ".github/workflows/ci.yml"
 
@@ -26,7 +27,7 @@ class WorkflowTests(SynchronousTestCase):
         must(run(program, *WORKFLOW.parent.glob("*.yml"), cwd=ROOT))
 
     def test_packages(self) -> None:
-        """The weekly job skips .ci/run, so the workflow installs all that it would."""
+        """Scheduled jobs skip .ci/run, so the workflow installs all that it would."""
         needed = re.findall(r"missing\+=\((.+)\)", (ROOT / ".ci/run").read_text())
         [installed] = re.findall(
             r"apt-get install((?:.*\\\n)*.*)", WORKFLOW.read_text()
@@ -37,5 +38,7 @@ class WorkflowTests(SynchronousTestCase):
     def test_targets(self) -> None:
         """The Makefile has the targets that it names."""
         named = set(re.findall(r"\b(?:test-[a-z-]+|coverage)", WORKFLOW.read_text()))
-        self.assertIn("test-release", named)
+        self.assertLessEqual({"test-full", "test-release"}, named)
+        parts = {name for name in named if name.startswith("test-long-")}
+        self.assertLessEqual(parts, {f"test-long-{part}" for part in long_parts()})
         must(run("make", "-C", ROOT, "--dry-run", *named))

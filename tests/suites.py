@@ -1,0 +1,286 @@
+"""The suites of ``scripts/run-tests``: their tests, and the processes that run them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from tests.options import CORES, LONG
+
+__all__ = ["REAL", "Process", "Suite", "Unknown", "choose", "long_parts", "record"]
+
+ROOT = Path(__file__).resolve().parents[1]
+DURATIONS = ROOT / "tests/durations.json"
+
+REAL = ("tests.integration", "tests.system", "tests.debian")
+"""The packages whose tests start real processes."""
+
+SMOKE = (
+    "tests.system.clusters.test_smoke",
+    "tests.integration.daemon.test_smoke",
+    "tests.integration.daemon.test_readme",
+)
+"""The modules with real processes in the quick suite. Their classes set ``smoke``."""
+
+RECOVERIES = ("tests.simulation.test_recoveries", "tests.simulation.test_maintenance")
+"""These simulations are a part of the long tests by themselves."""
+
+SLOWEST_PACKAGED = tuple(
+    f"tests.debian.test_{name}"
+    for name in ("untidy", "aws.", "digitalocean.", "make_package")
+)
+"""
+The tests of the package share a process, which builds it once. An interruption repeats
+that process, so these have their own.
+"""
+
+INSTANT_SECONDS = 0.05
+"""A module that took no longer has skipped its tests, and can share a process."""
+
+Process = tuple[str, ...]
+"""The names that one process of trial runs."""
+
+
+class Unknown(Exception):
+    """A name stands for no tests. The message is one line."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Suite:
+    """
+    Tests, and how to run them. The options of ``scripts/run-tests`` explain the rest.
+
+    :param processes: in the order in which they start.
+    :param background: processes that only compute. They get the time that the others
+        leave, and no second try.
+    :param jobs: how many of ``processes`` run at once. Real processes wait for most of
+        their time, so two fit on a core.
+    :param variables: of the environment.
+    """
+
+    processes: list[Process]
+    background: list[Process] = field(default_factory=list)
+    jobs: int = 2 * CORES
+    variables: Mapping[str, str] = field(default_factory=dict)
+    once: bool = False
+    no_skips: bool = False
+    limit: float = 15
+    resume: Path | None = None
+
+
+# -- modules ---------------------------------------------------------------------------
+
+
+def _modules(*packages: str) -> list[str]:
+    """The modules of tests in these packages, at any depth."""
+    return [
+        ".".join(path.relative_to(ROOT).with_suffix("").parts)
+        for package in packages
+        for path in sorted(ROOT.joinpath(*package.split(".")).rglob("test_*.py"))
+    ]
+
+
+def _folders(kind: str) -> list[str]:
+    """The subjects of ``system`` or ``integration``."""
+    return sorted(path.parent.name for path in ROOT.glob(f"tests/{kind}/*/__init__.py"))
+
+
+def _subject(folder: str) -> list[str]:
+    """The modules with real processes of one subject."""
+    return _modules(f"tests.system.{folder}", f"tests.integration.{folder}")
+
+
+def _units() -> list[str]:
+    """The unit tests and the simulations."""
+    return [name for name in _modules("tests") if not name.startswith(REAL)]
+
+
+def _listed(file: str) -> list[str]:
+    lines = (ROOT / "tests" / file).read_text().splitlines()
+    return [line.split()[0] for line in lines if line.startswith("tests.")]
+
+
+# -- durations -------------------------------------------------------------------------
+
+
+def _durations() -> dict[str, dict[str, float]]:
+    """For ``quick`` and ``full``, the seconds of each module when last recorded."""
+    with suppress(FileNotFoundError):
+        recorded: dict[str, dict[str, float]] = json.loads(DURATIONS.read_bytes())
+        return recorded
+    return {}
+
+
+def record(suite: str, seconds: Mapping[str, float]) -> None:
+    """Replace the recorded durations of a suite."""
+    rounded = {name: round(value, 1) for name, value in seconds.items()}
+    recorded = {**_durations(), suite: rounded}
+    DURATIONS.write_text(json.dumps(recorded, indent=1, sort_keys=True) + "\n")
+
+
+def _longest_first(names: Iterable[str]) -> list[Process]:
+    """A process for each name, but one for all modules that skip everything."""
+    seconds = {} if LONG else _durations().get("full", {})
+    names = list(names)
+    instant = tuple(name for name in names if seconds.get(name, 1) < INSTANT_SECONDS)
+
+    def duration(name: str) -> float:
+        """The time of the name's module. A new module may be long."""
+        found = (seconds[key] for key in seconds if f"{name}.".startswith(f"{key}."))
+        return next(found, float("inf"))
+
+    others = (name for name in names if name not in instant)
+    processes = [(name,) for name in sorted(others, key=duration, reverse=True)]
+    return [*processes, instant] if instant else processes
+
+
+def _share(modules: list[str], suite: str, count: int) -> list[Process]:
+    """
+    At most ``count`` processes of about the same length, the longest first.
+
+    Neighbours stay together, because most packages take as long to import as to run.
+    """
+    recorded = _durations().get(suite, {})
+    seconds = {name: recorded.get(name, 1) + INSTANT_SECONDS for name in modules}
+    length = sum(seconds.values()) / count
+    shares: dict[int, list[str]] = {}
+    begins = 0.0
+    for name in modules:
+        shares.setdefault(int((begins + seconds[name] / 2) / length), []).append(name)
+        begins += seconds[name]
+    return sorted(
+        map(tuple, shares.values()),
+        key=lambda names: sum(seconds[name] for name in names),
+        reverse=True,
+    )
+
+
+# -- suites ----------------------------------------------------------------------------
+
+
+def _quick() -> Suite:
+    return Suite(
+        processes=[(name,) for name in SMOKE],
+        background=_share(_units(), "quick", CORES),
+        jobs=CORES,
+        variables={"E2D_QUICK": "1"},
+        once=True,
+    )
+
+
+def _short() -> Suite:
+    stories = [name for name in _modules("tests.system") if name.endswith("_story")]
+    names = stories + _listed("short.txt")
+    real = [name for name in names if name.startswith(REAL)]
+    units = tuple(name for name in names if name not in real)
+    return Suite(
+        processes=_longest_first(real),
+        background=[units] if units else [],
+        variables={"E2D_QUICK": "0"},
+    )
+
+
+def _full() -> Suite:
+    real = _longest_first(_modules("tests.system", "tests.integration"))
+    return Suite(
+        processes=[("tests.debian",), *real],
+        background=_share(_units(), "full", 8 * CORES),
+        variables={"E2D_QUICK": "0"},
+        limit=30,
+    )
+
+
+def _release() -> Suite:
+    names = _listed("release.txt")
+    packaged = tuple(
+        name
+        for name in names
+        if name.startswith("tests.debian.") and not name.startswith(SLOWEST_PACKAGED)
+    )
+    return Suite(
+        processes=[packaged, *((name,) for name in names if name not in packaged)],
+        variables={"E2D_LONG": "1", "E2D_SOAK_MINUTES": "12", "LARGE_GB": "0.5"},
+        no_skips=True,
+        limit=45,
+        resume=ROOT / "build/tests/release.json",
+    )
+
+
+def _debian() -> Suite:
+    return Suite(
+        processes=[(name,) for name in _modules("tests.debian")],
+        jobs=CORES,
+        variables={"E2D_LONG": "1"},
+        limit=90,
+        resume=ROOT / "build/tests/debian.json",
+    )
+
+
+def _long(names: Iterable[str], jobs: int = 2 * CORES, limit: float = 60) -> Suite:
+    processes = [(name,) for name in names]
+    variables = {"E2D_LONG": "1"}
+    return Suite(processes=processes, jobs=jobs, limit=limit, variables=variables)
+
+
+def long_parts() -> dict[str, Suite]:
+    """The parts of the long tests, by name. Each module is in one of them."""
+    simulations = _modules("tests.simulation")
+    packages = {".".join(name.split(".")[:2]) for name in _units()}
+    units = sorted(packages - {"tests.simulation"})
+    own_part = {*_folders("system"), "e2db", "packaging"}
+    others = [
+        f"tests.integration.{e}" for e in _folders("integration") if e not in own_part
+    ]
+    parts = {
+        # Each long simulation spreads its seeds over all cores.
+        "simulations": _long([e for e in simulations if e not in RECOVERIES], jobs=2),
+        "recoveries": _long(RECOVERIES, jobs=2),
+        "endurance": _long(_subject("endurance") + units, jobs=CORES),
+        "e2db": _long(_subject("e2db"), jobs=CORES),
+        "clusters": _long(_subject("clusters") + _modules(*others)),
+        "large": _long(_subject("large"), limit=240),
+    }
+    for folder in _folders("system"):
+        parts.setdefault(folder, _long(_subject(folder)))
+    package = ["tests.debian", *_subject("packaging")]
+    return {**parts, "package": _long(package, jobs=CORES, limit=90)}
+
+
+_SUITES = {
+    "quick": _quick,
+    "short": _short,
+    "full": _full,
+    "release": _release,
+    "debian": _debian,
+}
+
+
+def _expand(word: str) -> list[str]:
+    """The modules of a subject, a path or a package; else the test that is named."""
+    if "/" in word and Path(word).resolve().is_relative_to(ROOT):
+        word = ".".join(Path(word).resolve().relative_to(ROOT).with_suffix("").parts)
+    if word.partition(".")[0] == "tests":
+        return _modules(word) or [word]
+    subjects = sorted({*_folders("system"), *_folders("integration")})
+    if word not in subjects:
+        raise Unknown(
+            f"{word} is not known: name one suite ({', '.join(_SUITES)}, long-PART),"
+            f" tests such as tests.model, or folders ({', '.join(subjects)})"
+        )
+    return _subject(word)
+
+
+def choose(words: list[str]) -> Suite:
+    """The suite that a command line names, or one of the tests that it names."""
+    if len(words) == 1 and words[0] in _SUITES:
+        return _SUITES[words[0]]()
+    if len(words) == 1 and words[0].startswith("long-"):
+        part, parts = words[0].removeprefix("long-"), long_parts()
+        if part not in parts:
+            raise Unknown(f"the long tests have no part {part}: {', '.join(parts)}")
+        return parts[part]
+    names = dict.fromkeys(name for word in words for name in _expand(word))
+    return Suite(processes=_longest_first(names))
