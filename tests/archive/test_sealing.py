@@ -21,6 +21,7 @@ from e2d.archive.recipients import (
     unwrap_key,
 )
 from e2d.archive.sealing import CHUNK_BYTES, ByteReader, Sealer, unseal
+from tests.archive.passphrases import lower_scrypt_cost
 from tests.archive.private_keys import CURVE, RSA, pem
 from tests.archive.samples import pieces
 
@@ -124,6 +125,7 @@ class RecipientTests(SynchronousTestCase):
 
     def test_passphrase_that_takes_for_ever(self) -> None:
         """A hostile backup can't demand too much memory or time."""
+        lower_scrypt_cost(self)
         asked = {**Passphrase("x", bytes(16)).wrap(KEY), "n": 1 << 30}
         self.assertIsNone(Passphrase("x", bytes(16)).unwrap(asked))
         often = [{"kind": "scrypt", "n": 1 << 17, "r": 8, "p": 8, "salt": ""}] * 1000

@@ -18,12 +18,17 @@ from e2d.archive.recipients import Passphrase, parse_key
 from e2d.config import HostFacts, load
 from e2d.interfaces import StoreError
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
+from tests.archive.passphrases import lower_scrypt_cost
 from tests.archive.private_keys import CURVE, RSA
 from tests.pki.samples import ca_key
 
 
 class KeyTests(SynchronousTestCase):
     """`load_keys`."""
+
+    def setUp(self) -> None:
+        """The cost of a passphrase does not matter here."""
+        lower_scrypt_cost(self)
 
     def file(self, content: bytes) -> str:
         """Write a key file, and return its path."""

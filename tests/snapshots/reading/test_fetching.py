@@ -25,6 +25,7 @@ from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.writing.rekeying import Rekeyer
+from tests.archive.passphrases import lower_scrypt_cost
 from tests.archive.samples import DATABASE, SNAPSHOT
 from tests.snapshots.released import REVISIONS, unpack
 from tests.snapshots.saved import at_once
@@ -39,6 +40,7 @@ class FetchingTestCase(SynchronousTestCase):
 
     def setUp(self) -> None:
         """Unpack the store."""
+        lower_scrypt_cost(self)
         self.root = Path(self.mktemp()).absolute()
         self.root.mkdir()
         self.settings: Any = unpack(self.root)

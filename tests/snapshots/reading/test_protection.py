@@ -31,6 +31,7 @@ from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.writing.rekeying import Rekeyer
 from simulation.snapshot_store import MemorySnapshotStore
+from tests.archive.passphrases import lower_scrypt_cost
 from tests.archive.private_keys import CURVE
 from tests.options import thorough
 from tests.snapshots.reading.protected import StoreCase
@@ -64,6 +65,10 @@ class FailingStore(proxyForInterface(ISnapshotStore, "_store")):
 
 class MisreadTests(StoreCase):
     """Old backups open with a warning, and ``rekey`` ends it."""
+
+    def setUp(self) -> None:
+        """The cost of a passphrase does not matter here."""
+        lower_scrypt_cost(self)
 
     @thorough
     def test_typed_again(self) -> None:
@@ -118,6 +123,7 @@ class MisreadTests(StoreCase):
         self.assertRaises(StoreError, self.rekey, store=store)
         self.verify()
 
+    @thorough
     def test_no_room(self) -> None:
         """All gets the new key, and a second rekey encrypts the snapshot again."""
         self.use("cp1251")
@@ -246,6 +252,7 @@ class SignatureTests(StoreCase):
 
     def setUp(self) -> None:
         """The passphrase has signed the backups."""
+        lower_scrypt_cost(self)
         self.use("plain", "passphrase-signed-1")
 
     def test_signed(self) -> None:

@@ -20,6 +20,7 @@ from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.rekeying import Rekeyer
 from simulation.snapshot_store import MemorySnapshotStore
+from tests.archive.passphrases import lower_scrypt_cost
 from tests.snapshots.writing.changes.logged import Logging, result
 
 FOLDER = ClusterFolder(lineage="ab" * 8, generation=1, cluster_id=1)
@@ -98,6 +99,7 @@ class CostTests(SynchronousTestCase):
 
     def test_stretched_once(self) -> None:
         """The old and the new passphrase are stretched once for many objects."""
+        lower_scrypt_cost(self)
         old, new = Passphrase("old", b"o" * 16), Passphrase("new", b"n" * 16)
         keys = SnapshotKeys(recipients=(old,), opening_keys=OpeningKeys(keys=(old,)))
         log = Logging(self.mktemp(), keys)

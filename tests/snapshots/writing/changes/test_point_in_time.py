@@ -24,6 +24,7 @@ from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.changes.upkeep import log_bases
 from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.pruning import Pruner
+from tests.archive.passphrases import lower_scrypt_cost
 from tests.cluster.restores import PROPOSAL
 from tests.options import thorough
 from tests.snapshots.saved import OURS
@@ -321,6 +322,11 @@ class RollbackTests(PointCase):
 
 class KeyTests(PointCase):
     """The keys are changed."""
+
+    def setUp(self) -> None:
+        """The cost of a passphrase does not matter here."""
+        super().setUp()
+        lower_scrypt_cost(self)
 
     def newest(self, keys):
         """The revision that these keys alone restore."""
