@@ -20,11 +20,11 @@ __all__ = ["StoreContract"]
 
 def whole(reader: BlockingReader) -> bytes:
     """Read everything in small pieces."""
-    content = b""
+    pieces = []
     while piece := reader.read(100_000):
         assert len(piece) <= 100_000
-        content += piece
-    return content + reader.read(1)
+        pieces.append(piece)
+    return b"".join([*pieces, reader.read(1)])
 
 
 class StoreContract(DrivenTests):

@@ -6,6 +6,7 @@ import errno
 import os
 import shutil
 import time
+from copy import deepcopy
 from pathlib import Path
 from tempfile import mkdtemp
 
@@ -93,9 +94,14 @@ class CostTests(CrowdedCase):
 class SearchTests(CrowdedCase):
     """The newest of a million objects is found, whatever the heartbeat says."""
 
+    _left: tuple[CrowdedStore, SnapshotName] | None = None
+
     def setUp(self):
-        """Run the cluster."""
-        self.store = self.run_after(MILLION)
+        """Run the cluster once, and give each test a copy of its store."""
+        if SearchTests._left is None:
+            SearchTests._left = (self.run_after(MILLION), self.newest)
+        store, self.newest = SearchTests._left
+        self.store = deepcopy(store)
         self.heartbeat = heartbeat_path(self.newest.folder)
 
     def check_found(self, most_requests: int) -> None:
