@@ -8,6 +8,7 @@ import tracemalloc
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.database import RevisionFinder
+from tests.options import thorough
 
 PAGE = 512
 BRANCH, LEAF = 1, 2
@@ -31,6 +32,7 @@ def hostile(kind: int, count: int, element: bytes, pages: int = 5000) -> bytes:
 class HostileTests(SynchronousTestCase):
     """`RevisionFinder` with databases that were made to harm it."""
 
+    @thorough
     def test_memory(self) -> None:
         """It needs memory for a small part of the database only."""
         large = [

@@ -91,6 +91,7 @@ class OrderTests(SynchronousTestCase):
         roll.reach("done")
         self.assertEqual(roll.stopped, roll.hosts)
 
+    @thorough
     def test_two(self) -> None:
         """So does one that has two voters left."""
         roll = Roll(3)

@@ -18,11 +18,11 @@ from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing import heartbeats
 from e2d.snapshots.writing import scheduler as service
 from tests.harness.monitoring.trends import Sample, growth, table
-from tests.options import LONG
+from tests.options import LONG, examples
 from tests.snapshots.restoring.drill.cases import PLENTY, DrillCase
 from tests.snapshots.saved import Saving
 
-DAYS = 400 if LONG else 4
+DAYS = 400 if LONG else examples(4)
 HOUR, DAY = 3600.0, 86400.0
 INTERVAL = HOUR
 RETENTION = RetentionPolicy(last=10, hourly=24, daily=7, weekly=8)

@@ -132,6 +132,7 @@ class MixTests(SynchronousTestCase):
             self.assertRaises(self.failureException, list, map(self.check, range(20)))
             patch.restore()
 
+    @thorough
     def test_recorded(self) -> None:
         """The same holds for the writes of a real control plane."""
         real = recording.recorded()

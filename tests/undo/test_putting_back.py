@@ -14,12 +14,12 @@ from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.undo import putting_back
 from e2d.undo.putting_back import MAX_NAMED_KEYS, RETRIES, Fate, Quota, UndoPlan, Writer
 from e2d.undo.temporary_files import UndoError
-from tests.options import LONG, thorough
+from tests.options import LONG, examples, thorough
 from tests.simulation.changed import load_changed
 from tests.undo.samples import compared
 from tests.undo.simulated import Story, now, one_etcd
 
-SEEDS = range(5000 if LONG else 100)
+SEEDS = range(5000 if LONG else examples(100))
 
 PAST = {
     b"deleted": b"1",

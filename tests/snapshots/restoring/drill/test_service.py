@@ -517,6 +517,7 @@ class WaitTests(DrillCase):
         self.assertEqual(self.saving.etcd.sent, 2)
         self.assertFalse(self.service.report().taking)
 
+    @thorough
     def test_passed_elsewhere(self) -> None:
         """After another node's pass, old failures don't lengthen the wait."""
         self.fail_four_times()

@@ -20,6 +20,7 @@ from e2d.snapshots.writing.changes.recording import BacklogLimit
 from e2d.snapshots.writing.rekeying import Rekeyer
 from e2d.support import files
 from tests.archive.snapshot_names import START
+from tests.options import thorough
 from tests.snapshots.writing.changes.cases import AWAY, LogCase, sealing
 from tests.snapshots.writing.changes.logged import result
 
@@ -62,6 +63,7 @@ class LargeTests(LargeCase):
         self.assertEqual((sizes[before:], self.log.history.watches), ([6, 12, 1], 1))
         self.assert_no_gap()
 
+    @thorough
     def test_damage(self) -> None:
         """It is found anywhere in a streamed segment, also behind the target."""
         for keys in sealing(b"a"), type(self.log.keys)():

@@ -52,6 +52,7 @@ class RareSnapshotTests(SynchronousTestCase):
         self.assertGreaterEqual(failing, 5)
         self.assertEqual(self.after(10), recovered)
 
+    @thorough
     def test_outweighed(self) -> None:
         """A log that is larger than the snapshot brings the next one early."""
         self.patch(scheduling, "LIGHT_BYTES", 100_000)
