@@ -14,22 +14,6 @@ from tests.options import long
 BOTH = {"first": "1", "second": "2"}
 
 
-class WipeTests(CommandCase):
-    """The worst day."""
-
-    def test_wipe(self) -> None:
-        """A new cluster is not taken for the old one."""
-        (member,) = self.plain()
-        agent = self.agent(member)
-        self.put("/.e2d/lineage", encode_lineage("cd" * 8, 1).decode())
-        agent.command("snapshot", "save")
-        wipe(member)
-        member.start()
-        self.put("/.e2d/lineage", encode_lineage("ab" * 8, 1).decode())
-        self.refused_as_other(agent, "snapshot save", "keys diff --revision 2")
-        self.assertIn("--mark-compacted", agent.e2d("recover").err)
-
-
 @long
 @on_each_line
 class LineTests(CommandCase):

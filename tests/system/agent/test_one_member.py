@@ -7,67 +7,16 @@ import signal
 from e2d.cluster.etcd_keys import encode_lineage
 from tests.harness.clients.load import Gateway, GatewayError
 from tests.harness.etcd.lines import on_each_line
-from tests.harness.nodes.agents import SECONDS, AgentTestCase, keys_of, restore, wipe
+from tests.harness.nodes.agents import SECONDS, restore, wipe
 from tests.harness.nodes.daemon import TWISTD
 from tests.harness.watching import until
 from tests.options import long
-
-BOTH = {"first": "1", "second": "2"}
-BUMP = ("--bump-revision=1000000000", "--mark-compacted")
-
-
-class Case(AgentTestCase):
-    """Looks into the store."""
-
-    def files(self):
-        """All that the store holds."""
-        return {e: e.read_bytes() for e in self.store.rglob("*") if e.is_file()}
-
-    def await_generation(self, number, agent) -> None:
-        """Wait until that one has a snapshot, and a change after it."""
-        pattern = f"*/{number:06d}-*/changes/*.log"
-
-        def is_logged():
-            self.put("tick", "x")
-            return any(self.store.glob(pattern))
-
-        until(f"generation {number} has a log", is_logged, SECONDS, 1)
-        self.stored(self.put("tick", "last"), agent)
-
-
-class AgentTests(Case):
-    """The whole job."""
-
-    def test_delete_wipe_and_restore(self) -> None:
-        """A delete is undone, a wipe stops backups, and a restore continues them."""
-        (member,) = self.plain()
-        (agent,) = self.guarded(member)
-        deleted = self.ctl("del", "--prefix", "")["header"]["revision"]
-        self.stored(deleted, agent)
-        self.ctl("compact", str(deleted))
-        self.assertEqual(self.fetched(agent), {})
-        agent.command(
-            "keys", "restore", "--prefix", "", f"--revision={deleted - 1}", "--yes"
-        )
-        self.assertEqual(keys_of(member), BOTH)
-        self.stored(self.put("first", "1"), agent)
-
-        wipe(member)
-        member.start()
-        self.assertIn("adopt", agent.await_code("E2D-H27")["remedy"])
-        self.assertEqual(self.ctl("get", "--prefix", "").get("kvs"), None)
-
-        restore(member, self.fetch(agent), *BUMP)
-        self.await_generation(2, agent)
-        self.assertEqual(self.fetched(agent), {**BOTH, "tick": "last"})
-        self.assertEqual(agent.stop(), 0)
-        self.assertEqual(self.ctl("get", "--prefix", "/.e2d/agents/").get("kvs"), None)
-        self.assertNotIn("Traceback", agent.log())
+from tests.system.agent.cases import BOTH, BUMP, StoreCase
 
 
 @long
 @on_each_line
-class LineTests(Case):
+class LineTests(StoreCase):
     """On each release of etcd."""
 
     def test_secure(self, line) -> None:
@@ -106,7 +55,7 @@ class LineTests(Case):
 
 
 @long
-class OthersTests(Case):
+class OthersTests(StoreCase):
     """Restores, other clusters and a full database."""
 
     def test_restores(self) -> None:

@@ -1,55 +1,22 @@
 """What a real backup agent tells operators, systemd, hooks and Prometheus."""
 
 import contextlib
-import json
-import socket
-from urllib.request import ProxyHandler, Request, build_opener
 
-from e2d.cli.daemon.exchange import format_request
 from e2d.cluster.etcd_keys import DrillRecord, encode_drill
 from e2d.tap.clock import wall_clock
 from tests.harness.clients.load import Gateway
 from tests.harness.monitoring.hooks import appending_to, events_in
 from tests.harness.monitoring.prometheus import PROMETHEUS, Prometheus
-from tests.harness.nodes.agents import SECONDS, AgentTestCase, restore, wipe
-from tests.harness.nodes.daemon import E2D
+from tests.harness.nodes.agents import SECONDS, restore, wipe
 from tests.harness.stores import s3_proxy
 from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import until
 from tests.options import long
-
-NOT_ITS_WORK = r"pid 0|safe to stop|gossip|would take|voters up|etcd's process|serving"
-
-
-def page_of(agent):
-    """What a browser gets."""
-    asked = Request(f"http://127.0.0.1:{agent.api}/", None, {"Accept": "text/html"})
-    with build_opener(ProxyHandler({})).open(asked, timeout=SECONDS) as page:
-        return page.read().decode()
+from tests.system.agent.cases import StatusCase
 
 
-class Case(AgentTestCase):
-    """Compares all forms of the status."""
-
-    def says(self, agent, words, *, current):
-        """Wait for a verdict and for words in the JSON; return ``e2d status``."""
-
-        def matches(status):
-            return status["ready"] is current and words in json.dumps(status)
-
-        agent.wait_status(f"it says {words}", matches, SECONDS)
-        text = agent.command("status", "-v")
-        self.assertRegex(text, "^backups current" if current else "^backups AT RISK")
-        self.assertNotRegex(text + agent.command("why"), NOT_ITS_WORK)
-        self.assertEqual(agent.get("/healthz")[0], 200)
-        self.assertEqual(agent.get("/readyz")[0], 200 if current else 503)
-        metrics = agent.get("/metrics")[1]
-        self.assertIn(f"\ne2d_backups_current {current:d}", metrics)
-        self.assertNotRegex(metrics, "safe_to_stop|etcd_child|etcd_ready|e2d_restore")
-        verdict = f"The backups are {'current' if current else 'at risk'}."
-        until("the page, which is cached, agrees", lambda: verdict in page_of(agent))
-        self.assertNotIn("Traceback", agent.log())
-        return " ".join(text.split())
+class Case(StatusCase):
+    """Also reads what a hook was sent."""
 
     def hooks(self):
         """The same hook for all agents."""
@@ -61,34 +28,6 @@ class Case(AgentTestCase):
         until(f"{kinds} came", lambda: len(events_in(path)) >= len(kinds), SECONDS, 0.5)
         self.assertEqual(tuple(each["event"] for each in events_in(path)), kinds)
         return events_in(path)
-
-
-class StartTests(Case):
-    """An agent that starts before its etcd."""
-
-    def test_without_etcd(self) -> None:
-        """Its unit starts, it refuses commands, and later its backups are current."""
-        (member,) = self.plain()
-        member.kill()
-        agent = self.agent(member)
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
-            systemd.bind(path := str(agent.root / "notify"))
-            systemd.settimeout(SECONDS)
-            agent.start(env={"NOTIFY_SOCKET": path})
-            self.assertIn(b"READY=1\nSTATUS=backups AT RISK", systemd.recv(4096))
-        self.says(agent, "E2D-W49", current=False)
-        member.start()
-        path = agent.status()["node"]["socket"]
-        done = agent.run(*E2D, "certs", "migration", "--socket", path)
-        self.assertEqual((done.code, "backup agent" in done.err), (2, True))
-        for route in ("reexec", "pause", "gossip/keys"):
-            with socket.socket(socket.AF_UNIX) as control:
-                control.connect(path)
-                control.sendall(format_request("POST", route, {}))
-                with control.makefile() as answer:
-                    self.assertRegex(answer.read(), "(?s) 409 .*is a backup agent")
-        self.says(agent, "this agent writes", current=True)
-        self.assertEqual(json.loads(agent.get("/events")[1]), {"events": []})
 
 
 @long
