@@ -17,24 +17,8 @@ from tests.harness.etcd.lines import line_at_hand, newest
 from tests.harness.manual.pages import Reader
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, RESEATING
-from tests.harness.snapshots.restores import RestoreTestCase, command, save
 from tests.harness.watching import until
 from tests.options import long
-
-
-class LeaderKeyTests(RestoreTestCase):
-    """The short test, with keys like Patroni's."""
-
-    def test_not_restored(self) -> None:
-        """A restore leaves the leader's key out, but not the others of its lease."""
-        cluster, node = self.alone()
-        lease = node.ctl("lease", "grant", "3600").split()[1]
-        node.ctl("put", "/db/a/initialize", "1")
-        for key in ("/db/a/leader", "/db/a/members/pg1"):
-            node.ctl("put", key, "pg1", "--lease", lease)
-        save(cluster, node)
-        command(node, "snapshot", "restore", "--yes")
-        self.assertEqual([*node.all("/db/")], ["/db/a/initialize", "/db/a/members/pg1"])
 
 
 class SiteTestCase(SynchronousTestCase):

@@ -1,0 +1,37 @@
+"""Keys like Patroni's go through a restore."""
+
+from __future__ import annotations
+
+from tests.harness.nodes.cluster_node import Node
+from tests.harness.nodes.clusters import Cluster
+from tests.harness.snapshots.restores import RestoreTestCase, command, save
+from tests.harness.stories import step
+
+
+class StoryTests(RestoreTestCase):
+    """One node, and etcdctl in place of Patroni."""
+
+    def test_story(self) -> None:
+        """A restored cluster names no former primary, and its leases still work."""
+        cluster, node = self.alone()
+        lease = node.ctl("lease", "grant", "3600").split()[1]
+        self.restore_leaves_out_the_leader(cluster, node, lease)
+        self.restored_lease_holds_its_key(node, lease)
+
+    @step
+    def restore_leaves_out_the_leader(
+        self, cluster: Cluster, node: Node, lease: str
+    ) -> None:
+        """A restore leaves the leader's key out, but not the others of its lease."""
+        node.ctl("put", "/db/a/initialize", "1")
+        for key in ("/db/a/leader", "/db/a/members/pg1"):
+            node.ctl("put", key, "pg1", "--lease", lease)
+        save(cluster, node)
+        command(node, "snapshot", "restore", "--yes")
+        self.assertEqual([*node.all("/db/")], ["/db/a/initialize", "/db/a/members/pg1"])
+
+    @step
+    def restored_lease_holds_its_key(self, node: Node, lease: str) -> None:
+        """The member's key is still deleted when its lease ends."""
+        node.ctl("lease", "revoke", lease)
+        self.assertEqual([*node.all("/db/")], ["/db/a/initialize"])
