@@ -1,7 +1,8 @@
 """
 The scenarios with which the original e2d was tested, under their original names.
 
-Each test checks at its end that no write was lost.
+Each test checks at its end that no write was lost. ``SingleFaultRecoveryLeader`` is a
+step in ``test_story.py``.
 """
 
 from __future__ import annotations
@@ -33,20 +34,6 @@ class SingleFaultRecoveryFollowerTests(ClusterTestCase):
         first, *_ = cluster.found()
         cluster.write(first)
         cluster.replace(cluster.followers()[0], "n4")
-
-
-class SingleFaultRecoveryLeaderTests(ClusterTestCase):
-    """The leader is lost."""
-
-    def test_leader(self) -> None:
-        """The leader is removed, and a new node gets all data, during writes too."""
-        cluster = self.cluster()
-        first, *_ = cluster.found()
-        cluster.write(first)
-        leader, follower, _ = cluster.leader_first()
-        with cluster.writing(follower):
-            cluster.replace(leader, "n4")
-        cluster.check(cluster["n4"], follower)
 
 
 class SingleFaultRecoveryTests(ClusterTestCase):

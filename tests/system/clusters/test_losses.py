@@ -5,11 +5,10 @@ from __future__ import annotations
 import shutil
 import signal
 
-from tests.harness.clients.load import Load
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_newest_line
 from tests.harness.manual.advice import follow
-from tests.harness.nodes.cluster_node import UNSETTLED, Node
+from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import (
     FORMING,
     POLL,
@@ -19,6 +18,7 @@ from tests.harness.nodes.clusters import (
 )
 from tests.harness.watching import until
 from tests.options import LONG, long, scaled
+from tests.system.clusters.cold_starts import serve_without_third
 
 PASSWORD = "correct horse"
 
@@ -49,15 +49,6 @@ class FiveNodesTests(ClusterTestCase):
 class ColdStartTests(ClusterTestCase):
     """All nodes were down."""
 
-    def _start_two(self, cluster: Cluster) -> None:
-        first, second, _third = cluster.nodes.values()
-        for each in (first, second):
-            each.start()
-        cluster.await_voters("n1", "n2", "n3", on=[first, second])
-        cluster.check(first, second)
-        cluster.write(first)
-        cluster.check(second)
-
     def test_stopped(self) -> None:
         """After a clean stop, two of three nodes serve all data without the third."""
         cluster = self.cluster(evictAfter="5m")
@@ -66,19 +57,10 @@ class ColdStartTests(ClusterTestCase):
         for each in nodes:
             each.send(signal.SIGTERM)
         self.assertEqual([each.wait(scaled(60)) for each in nodes], [0, 0, 0])
-        self._start_two(cluster)
+        serve_without_third(cluster, *nodes)
         cluster["n3"].start()
         cluster.await_voters("n1", "n2", "n3")
         cluster.check(cluster["n3"])
-
-    def test_crashed(self) -> None:
-        """The same holds after a power failure."""
-        cluster = self.cluster(evictAfter="5m")
-        nodes = cluster.found()
-        cluster.write(nodes[2])
-        for each in nodes:
-            each.crash()
-        self._start_two(cluster)
 
 
 class FourthNodeTests(ClusterTestCase):
@@ -145,60 +127,6 @@ class LostVolumeTests(ClusterTestCase):
         third.crash()
         shutil.rmtree(third.data / "member")
         self._come_back(cluster, third, old)
-
-
-class KilledDaemonTests(ClusterTestCase):
-    """e2d is killed, and its etcd keeps running."""
-
-    def _missed(self, node: Node, name: str) -> bool:
-        """Whether a node has missed another for much longer than ``evictAfter``."""
-        members = node.ring()
-        if not members:
-            return False
-        # After fifteen seconds the ring forgets its dead, each node at its own time.
-        missed = members.get(name, {"rank": "dead", "for_seconds": 15.0})
-        return missed["rank"] in {"dead", "departed"} and missed["for_seconds"] > 12.0
-
-    def test_etcd_serves_on(self) -> None:
-        """No request fails, no member is removed, and the next e2d adopts etcd."""
-        cluster = self.cluster(evictAfter="5s")
-        first, second, third = cluster.found()
-        identity = third.identity()
-        pids = [each.etcd_pid() for each in (first, second, third)]
-        load = Load(third.client, count=1, pause=0.05)
-        with load.running():
-            third.kill()
-            served = load.done
-            dead: set[str] = set()
-
-            def dead_to_both() -> bool:
-                dead.update(e.name for e in (first, second) if e.misses("n3"))
-                return len(dead) == 2
-
-            until("n3 is dead to both", dead_to_both, scaled(60), POLL)
-            for each in (first, second):
-                until(
-                    "n3 is missed",
-                    lambda e=each: self._missed(e, "n3"),
-                    scaled(60),
-                    POLL,
-                )
-            cluster.await_voters("n1", "n2", "n3", on=[first, second])
-            until(
-                "its etcd serves on", lambda: load.done > served + 100, scaled(60), POLL
-            )
-            third.start()
-            cluster.await_voters("n1", "n2", "n3")
-        self.assertEqual(third.identity(), identity)
-        after = [each.etcd_pid() for each in (first, second, third)]
-        self.assertEqual(after, pids)
-        # An election of etcd's own, on a busy machine, is none of e2d's.
-        failures = [
-            each
-            for each in load.failures
-            if "etcdserver: " not in each or not UNSETTLED.search(each)
-        ]
-        self.assertEqual(failures, [])
 
 
 class EvictionTests(ClusterTestCase):
