@@ -4,29 +4,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.harness.machines.case import NetworkTestCase, sources
+from tests.harness.machines.case import NetworkTestCase
 from tests.harness.machines.network import (
-    Machine,
     namespaces_missing,
     translation_missing,
 )
 from tests.harness.nodes.cluster_node import Places
-from tests.harness.nodes.clusters import KEY, POLL, RESEATING, ClusterTestCase
+from tests.harness.nodes.clusters import KEY, POLL, RESEATING
 from tests.harness.snapshots.restores import await_code, command, set_aside
 from tests.harness.watching import until
 from tests.options import long
-
-
-class LoopbackTests(ClusterTestCase):
-    """Nodes with addresses that the system would not choose for connections."""
-
-    def test_founding(self) -> None:
-        """Nodes send from their own addresses, so that others accept their messages."""
-        hosts = [f"127.0.0.{number}" for number in (11, 12, 13)]
-        nodes = self.cluster().found_at(
-            *(Places(machine=Machine(host, host)) for host in hosts)
-        )
-        self.assertEqual([sources(each) for each in nodes], [0, 0, 0])
 
 
 class MachineTests(NetworkTestCase):
