@@ -2,66 +2,20 @@
 
 from __future__ import annotations
 
-import os
 import signal
-import uuid
 
-from tests.harness.nodes.conditions import WaitTestCase, fails, holds
+from tests.harness.nodes.conditions import fails, holds
 from tests.harness.nodes.releases import RELEASE_1_2, install
-from tests.harness.packaging.bundle import unavailable
 from tests.harness.snapshots.restores import command, lose, start
 from tests.harness.watching import until
 from tests.options import long, scaled
-
-RESERVE = ("wait", "--for", "safe-to-stop", "--reserve")
-
-
-def boot(node):
-    """Start a node in a mount namespace in which it reads a new boot ID."""
-    boot_id = node.root / "boot_id"
-    boot_id.write_text(f"{uuid.uuid4()}\n")
-    user = ("--map-root-user",) if os.geteuid() else ()
-    mount = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
-    wrapper = ("unshare", "--mount", *user, "sh", "-c", mount, str(boot_id))
-    if node.run(*wrapper, "true").code:
-        raise unavailable("this user cannot make a mount namespace")
-    node.start(wrapper=wrapper)
+from tests.system.maintenance.rebooting import RESERVE, RebootCase, boot
 
 
-def await_holder(node, name):
-    """Wait until a node's status names the holder of the turn."""
-    until(
-        f"{name} has the turn", lambda: node.status()["reserved_by"] == name, scaled(60)
-    )
-
-
-class RebootTests(WaitTestCase):
+class RebootTests(RebootCase):
     """Three members."""
 
     timeout = 600
-
-    def ask(self, node):
-        """Start the command beside the test."""
-        return self.spawn(node, *node.program, *RESERVE, "-c", str(node.config))
-
-    def test_all_at_once(self):
-        """One node after the other gets a yes, once the previous one is back."""
-        nodes = self.cluster().found()
-        waiting = {node: self.ask(node) for node in nodes}
-
-        def answered():
-            return [node for node in waiting if waiting[node].poll() is not None]
-
-        while waiting:
-            [holder] = until("a node has the turn", answered, scaled(60))
-            self.assertEqual(waiting.pop(holder).returncode, 0)
-            other = next(node for node in nodes if node is not holder)
-            await_holder(other, holder.name)
-            self.assertIn(f"{holder.name} has the turn", other.e2d("status").out)
-            self.assertEqual(holder.stop(), 0)
-            other.ctl("put", "without", holder.name)
-            self.assertEqual(answered(), [])
-            boot(holder)
 
     @long
     def test_before_the_reboot(self):

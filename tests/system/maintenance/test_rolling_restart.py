@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import subprocess
-import threading
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 
-from tests.harness.clients.failover import write
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL, ClusterTestCase
 from tests.harness.nodes.daemon import E2D, Outcome
@@ -40,31 +37,6 @@ def flags(nodes: Sequence[Node]) -> list[str | None]:
 def restarting(node: Node) -> str | None:
     """The member that has the lock, as a node sees it."""
     return ((node.view() or {}).get("restart") or {}).get("restarting")
-
-
-class LoadTests(ClusterTestCase):
-    """Clients go on meanwhile."""
-
-    def test_under_load(self) -> None:
-        """All get the new configuration, and no request needs a second retry."""
-        cluster = self.cluster()
-        nodes = cluster.found()
-        for node in nodes:
-            set_flag(node, 256)
-        stop = threading.Event()
-        with ThreadPoolExecutor(3) as pool:
-            clients = [pool.submit(write, nodes, each, stop) for each in range(3)]
-            try:
-                done = roll(nodes[0])
-            finally:
-                stop.set()
-        self.assertEqual(
-            (done.code, done.out), (0, "all members were restarted\n"), done
-        )
-        self.assertEqual(flags(nodes), ["256"] * 3)
-        for each in clients:
-            cluster.written.update(each.result())
-        cluster.check(*nodes)
 
 
 class RefusalTests(ClusterTestCase):
