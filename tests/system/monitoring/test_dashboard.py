@@ -2,65 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
-from e2d import __version__
-from tests.harness.etcd.lines import newest
 from tests.harness.monitoring.prometheus import (
-    PANELS,
     PROMETHEUS,
     Dashboard,
     Prometheus,
 )
-from tests.harness.nodes.cluster_node import Node
-from tests.harness.nodes.clusters import FORMING, Cluster, ClusterTestCase
-from tests.harness.ports import free_ports
-from tests.harness.watching import until
+from tests.harness.nodes.clusters import Cluster
 from tests.options import long
-
-Screen = dict[str, Any]
-
-HEALTHY = {
-    "Cluster": "serving: healthy",
-    "Voters up": 3,
-    "Target size": 3,
-    "After one more loss": "still serving",
-    "Backups": "stored, not drilled",
-    "Since a drill passed": "never",
-    "Certificates expire in": "no TLS",
-}
-DEGRADED = HEALTHY | {
-    "Cluster": "serving: degraded",
-    "Voters up": 2,
-    "After one more loss": "no quorum",
-}
+from tests.system.monitoring.dashboards import (
+    DEGRADED,
+    HEALTHY,
+    DashboardCase,
+    address,
+    states,
+    to_do,
+)
 
 
-def address(node: Node) -> str:
-    """Its name in Prometheus."""
-    return f"127.0.0.1:{node.api}"
-
-
-def row_of(node: Node, screen: Screen) -> dict[str, Any]:
-    """Its cells in the table of nodes, without its name."""
-    (row,) = [each for each in screen["Nodes"] if each["Node"] == address(node)]
-    return {column: cell for column, cell in row.items() if column != "Node"}
-
-
-def states(screen: Screen) -> list[str]:
-    """Those of the nodes, sorted."""
-    return sorted(each["State"] for each in screen["Nodes"])
-
-
-def to_do(screen: Screen) -> set[tuple[str, ...]]:
-    """The rows of that table, but for the warning of bugs in Debian's etcd."""
-    rows = {tuple(each.values()) for each in screen["To do"]}
-    return {each for each in rows if "warning: E2D-W34" not in each}
-
-
-class DashboardTests(ClusterTestCase):
+class DashboardTests(DashboardCase):
     """Each look at the dashboard runs all of its queries."""
 
     skip = None if PROMETHEUS else "no Prometheus: run make programs"
@@ -83,75 +44,6 @@ class DashboardTests(ClusterTestCase):
             each.start()
         jobs = {"e2d-orders": [each.api for each in nodes], **others}
         return cluster, Prometheus(self, jobs)
-
-    def await_screen(
-        self,
-        dashboard: Dashboard,
-        wanted: Screen,
-        also: Callable[[Screen], object] = bool,
-    ) -> Screen:
-        """The first that has these values, and of which ``also`` is true."""
-
-        def shown() -> Screen | None:
-            screen = dashboard.read()
-            return screen if screen | wanted == screen and also(screen) else None
-
-        try:
-            return until(f"it shows {wanted}", shown, FORMING, 0.5)
-        except AssertionError as error:
-            self.fail(f"{error}: {dashboard.read()}")
-
-    def assert_backed_up(self, screen: Screen) -> None:
-        """The figures about backups are those of a young, small cluster."""
-        self.assertNotIn(screen["A total loss would cost"], ("unknown", "all data"))
-        self.assertTrue(0 <= screen["Writes not in the store"]["at most"][-1] < 600)
-        for title in ("A restore would take", "Age of the newest snapshot"):
-            self.assertTrue(0 < screen[title] < 600, title)
-
-    def test_killed_node(self) -> None:
-        """It shows a healthy cluster, and the loss of a node; other jobs stay apart."""
-        cluster, prometheus = self.scraped(e2d=free_ports(1), other=free_ports(1))
-        dashboard = Dashboard(prometheus, "e2d-orders")
-        screen = self.await_screen(
-            dashboard,
-            HEALTHY,
-            lambda screen: (
-                states(screen) == ["follower", "follower", "leader"]
-                and to_do(screen) <= {("all is well", "any", "none", "nothing")}
-            ),
-        )
-        self.assertEqual(prometheus.label_values("job"), ["e2d", "e2d-orders"])
-        self.assert_backed_up(screen)
-        self.assertNotEqual(screen["To do"], [])
-        leader, victim, _ = cluster.leader_first()
-        row = row_of(leader, screen)
-        self.assertEqual(
-            (row["State"], row["Quota"], row["etcd"], row["e2d"]),
-            ("leader", 2**31, str(newest().version), __version__),
-        )
-        self.assertTrue(0 < row["In use"] <= row["Database"] < row["Disk free"])
-        (used,) = screen["Database against quota"].values()
-        self.assertTrue(0 < used[-1] < 0.01)
-
-        victim.crash()
-        screen = self.await_screen(
-            dashboard, DEGRADED, lambda screen: "no answer" in states(screen)
-        )
-        self.assert_backed_up(screen)
-        self.assertEqual(
-            list(row_of(victim, screen).values()), ["no answer", *["unknown"] * 6]
-        )
-        history = screen["Nodes over time"][address(victim)]
-        self.assertIn("follower", history)
-        self.assertEqual(history[-1], "no answer")
-        down = ("look soon", address(victim), "e2d does not answer")
-        self.assertIn((*down, "systemctl status e2d"), to_do(screen))
-        self.assertNotIn("all is well", str(screen["To do"]))
-
-        unreached = Dashboard(prometheus, "e2d").read()
-        self.assertEqual(unreached.pop("Cluster"), "unknown: no e2d answers")
-        stats = {unreached[t] for t in unreached if PANELS[t]["type"] == "stat"}
-        self.assertEqual(stats, {"unknown"})
 
     @long
     def test_outage(self) -> None:

@@ -7,111 +7,30 @@ With ``E2D_PICTURES=DIRECTORY``, each state is saved there as four pictures.
 import contextlib
 import http.client
 import itertools
-import os
 import signal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
-from twisted.trial.unittest import SkipTest
-
 from tests.harness.clients.load import GatewayError
-from tests.harness.monitoring.browser import NARROW, WIDE, Browser, browser_missing
-from tests.harness.nodes.cluster_node import Places
-from tests.harness.nodes.clusters import FORMING, RESEATING
+from tests.harness.nodes.clusters import RESEATING
 from tests.harness.nodes.full_databases import VALUE, FullTestCase
 from tests.harness.snapshots.restores import command, lose, start
 from tests.harness.stores.s3_proxy import FaultyProxy, forward, hang, only_for, refuse
 from tests.harness.stores.s3_server import CREDENTIALS
 from tests.harness.watching import until
-from tests.options import LONG, long
+from tests.options import long
+from tests.system.monitoring.pages import BrowserCase
 
-HOSTILE = "</bdi><script>alert(1)</script>"
-TAB, ENTER = "\ue004", "\ue007"
 LOGGED = {"interval": "1h", "continuous": {"enabled": True}}
 
 
-class PageCase(FullTestCase):
-    """A browser, which is never told to reload."""
+class PageCase(BrowserCase, FullTestCase):
+    """Each test has a browser from its beginning."""
 
     def setUp(self):
         """Start it."""
         super().setUp()
-        if reason := browser_missing():
-            raise SkipTest(reason)
-        self.browser = Browser()
-        self.addCleanup(self.browser.close)
-        self.browser.start()
-
-    def look_at(self, node):
-        """Open a node's page."""
-        until("the API listens", node.view)
-        self.browser.open(f"http://127.0.0.1:{node.api}/")
-
-    def sees(self, selector, *words, seconds=FORMING):
-        """Wait until an element has all these words."""
-        try:
-            until(
-                f"{selector} has {words}",
-                lambda: all(each in self.browser.text(selector) for each in words),
-                seconds,
-                0.5,
-            )
-        except AssertionError as error:
-            self.fail(f"{error}; the page has: {self.browser.text('body')}")
-
-    def examine(self, name):
-        """Nothing is wrong with the page as it is now, on any screen."""
-        browser, pictures = self.browser, os.environ.get("E2D_PICTURES")
-        looks = [(NARROW, "dark"), (WIDE, "light")]
-        if LONG:
-            looks = [(NARROW, "light"), (WIDE, "dark"), *looks]
-        for size, scheme in looks:
-            browser.show_as(size, scheme)
-            if pictures:
-                browser.photograph(f"{pictures}/{name}-{size[0]}-{scheme}.png")
-            self.assertEqual(browser.violations(), [])
-            width = browser.run("return document.documentElement.scrollWidth")
-            self.assertLessEqual(width, size[0])
-        self.assertEqual([e for e in browser.console() if "net::ERR_" not in e], [])
-
-
-class FailureTests(PageCase):
-    """Nodes die while the page is open."""
-
-    def test_from_healthy_to_lost(self):
-        """The page follows each loss, and at last says that its own node is gone."""
-        cluster = self.backed_up(snapshot={**self.directory(), **LOGGED})
-        places = [Places() for _ in range(3)]
-        for name, own in zip(("n1", "n2", HOSTILE), places, strict=True):
-            cluster.add(name, *places, places=own).start()
-        cluster.await_voters(*cluster.nodes)
-        leader, viewed, other = cluster.leader_first()
-        cluster.write(leader, 1)
-        self.look_at(viewed)
-        self.sees("#members", HOSTILE, "3 of 3 voters up", "survive one loss", "leader")
-        self.sees("#backups", "you would lose", "written by")
-        self.sees("h1", "The cluster is healthy")
-        self.assertEqual(self.browser.run("return document.scripts.length"), 1)
-        self.examine("hostile")
-
-        leader.crash()
-        self.sees("h1", f"The cluster serves, but {leader.name} is down.")
-        self.sees("#members", "unreachable", "One more loss would stop the cluster.")
-        self.sees("#verdict", f"What to do: check {leader.name}")
-
-        other.crash()
-        self.sees("h1", "no quorum")
-        self.sees("#verdict", "Runbook E2D-W05")
-        self.browser.press(TAB, ENTER)
-        self.sees("#members", "1 of 3 voters reachable by gossip. Quorum needs 2.")
-        self.sees("#remedy details", "E2D-W05", "What e2d does")
-        self.assertEqual(
-            self.browser.run("return document.activeElement.localName"), "summary"
-        )
-        self.examine("runbook")
-
-        viewed.crash()
-        self.sees("#lost", "e2d does not answer.")
+        self.start_browser()
 
 
 @long
