@@ -22,7 +22,7 @@ for_check := $(VENV)/.installed-check
 
 .PHONY: help run demo test test-short test-full test-release test-long deb-test fuzz coverage
 .PHONY: check docs bench package dist deb clean venv setup wheels
-.PHONY: short-programs programs long-programs
+.PHONY: full-suite short-programs programs long-programs
 .DELETE_ON_ERROR:
 
 help:  ## this list
@@ -40,20 +40,24 @@ test: $(for_test)  ## unit tests, a few seeds of each simulation, smoke tests
 test-short: $(for_test) short-programs  ## the stories and contract suites that CI adds
 	@$(run_tests) short
 test-full: setup  ## make check, and all tests but the long ones
-	@$(MAKE) --no-print-directory --jobs=2 check programs
-	@E2D_TIME_SCALE=$${E2D_TIME_SCALE:-3} $(run_tests) full
-test-release: long-programs  ## the long tests that a release must pass (as root)
+	@CI=true LC_ALL=C.UTF-8 E2D_TIME_SCALE=$${E2D_TIME_SCALE:-3} \
+		$(MAKE) --no-print-directory --keep-going --jobs=2 check full-suite
+full-suite: programs
+	@$(run_tests) full
+test-release: $(for_test) long-programs  ## the long tests that a release must pass (as root)
 	@$(run_tests) release
 test-long: $(for_test)  ## every test at its full length, and fuzzing (hours)
-	@$(MAKE) --no-print-directory --keep-going RUNS=1000000 \
-		$(addprefix test-long-,$(shell $(run_tests) --parts)) fuzz
-test-long-NAME: $(for_test)  ## one part of that; typed as it is, their names
+	@parts=$$($(run_tests) --parts) && $(MAKE) --no-print-directory --keep-going \
+		RUNS=1000000 $$(printf 'test-long-%s ' $$parts) fuzz
+test-long-NAME: $(for_test)  ## one part of test-long; a literal NAME lists the parts
 	@printf 'make test-long-%s\n' $$($(run_tests) --parts)
-test-long-%: long-programs
+test-long-%: $(for_test)
+	@$(run_tests) --list long-$* >/dev/null
+	@$(MAKE) --no-print-directory long-programs
 	@echo "== $@" && $(run_tests) long-$*
 deb-test: $(for_test)  ## the packages on Debian machines under systemd (as root)
 	@scripts/make-debian-root && $(run_tests) debian
-fuzz: $(for_test)  ## look for what decoding cannot bear (RUNS=3000000)
+fuzz: $(for_test)  ## fuzz the gossip decoders (RUNS=3000000)
 	@scripts/fuzz $(VENV) $(RUNS)
 coverage: export COVERAGE_FILE = $(CURDIR)/build/coverage/data
 coverage: $(for_test)  ## the lines that `make test` runs, in build/coverage
@@ -88,14 +92,15 @@ short-programs:
 	@$(fetch) gopeer serf nft seaweedfs azurite axe actionlint promtool prometheus debian-13
 programs: $(for_test) short-programs  ## what `scripts/run-tests FOLDER` needs
 	@$(fetch) opentofu bash-static glibc partial-bundle
-long-programs: programs
+long-programs: short-programs
 	@scripts/fetch-etcd --long >/dev/null
-	@$(fetch) bundles glibc-arm64 qemu radosgw kubernetes haproxy patroni debian-12 guest
+	@$(fetch) opentofu bash-static glibc bundles glibc-arm64 qemu radosgw kubernetes \
+		haproxy patroni debian-12 guest
 
 venv: $(for_run)  ## the virtual environment alone
 wheels:
 	@cmp -s tests/constraints.txt build/wheels/made-of || { scripts/make-venv $(VENV) \
-		&& $(pip) wheel -q --no-deps -w build/wheels -r tests/constraints.txt \
+		&& $(pip) wheel -q -w build/wheels -r tests/constraints.txt \
 		&& cp tests/constraints.txt build/wheels/made-of; }
 # Everything at once, for targets that run side by side.
 setup: $(for_check)

@@ -26,7 +26,7 @@ SMOKE = (
 """The modules with real processes in the quick suite. Their classes set ``smoke``."""
 
 RECOVERIES = ("tests.simulation.test_recoveries", "tests.simulation.test_maintenance")
-"""These simulations are a part of the long tests by themselves."""
+"""These simulations form their own part of the long tests."""
 
 SLOWEST_PACKAGED = tuple(
     f"tests.debian.test_{name}"
@@ -58,7 +58,7 @@ class Suite:
         leave, and no second try.
     :param jobs: how many of ``processes`` run at once. Real processes wait for most of
         their time, so two fit on a core.
-    :param variables: of the environment.
+    :param variables: environment variables to set.
     """
 
     processes: list[Process]
@@ -163,9 +163,8 @@ def _share(modules: list[str], suite: str, count: int) -> list[Process]:
 
 def _quick() -> Suite:
     return Suite(
-        processes=[(name,) for name in SMOKE],
-        background=_share(_units(), "quick", CORES),
-        jobs=CORES,
+        processes=[*_share(_units(), "quick", CORES), *((name,) for name in SMOKE)],
+        jobs=CORES + 1,
         variables={"E2D_QUICK": "1"},
         once=True,
     )
@@ -173,7 +172,7 @@ def _quick() -> Suite:
 
 def _short() -> Suite:
     stories = [name for name in _modules("tests.system") if name.endswith("_story")]
-    names = stories + _listed("short.txt")
+    names = dict.fromkeys(stories + _listed("short.txt"))
     real = [name for name in names if name.startswith(REAL)]
     units = tuple(name for name in names if name not in real)
     return Suite(
@@ -260,8 +259,9 @@ _SUITES = {
 
 def _expand(word: str) -> list[str]:
     """The modules of a subject, a path or a package; else the test that is named."""
-    if "/" in word and Path(word).resolve().is_relative_to(ROOT):
-        word = ".".join(Path(word).resolve().relative_to(ROOT).with_suffix("").parts)
+    path = Path(word).resolve()
+    if "/" in word and path.is_relative_to(ROOT / "tests"):
+        word = ".".join(path.relative_to(ROOT).with_suffix("").parts)
     if word.partition(".")[0] == "tests":
         return _modules(word) or [word]
     subjects = sorted({*_folders("system"), *_folders("integration")})
@@ -274,7 +274,7 @@ def _expand(word: str) -> list[str]:
 
 
 def choose(words: list[str]) -> Suite:
-    """The suite that a command line names, or one of the tests that it names."""
+    """The suite that a command line names, or a suite made of the tests it names."""
     if len(words) == 1 and words[0] in _SUITES:
         return _SUITES[words[0]]()
     if len(words) == 1 and words[0].startswith("long-"):

@@ -66,13 +66,15 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: Name the week
+        run: date +WEEK=%G-%V >>"$GITHUB_ENV"
       - name: Keep programs and wheels
         if: env.TARGETS == ''
         uses: actions/cache@v4
         with:
           path: ${{ env.E2D_CACHE }}
           # GitHub never replaces a key's content. .ci/cached chooses what it can use.
-          key: e2d-ci-${{ github.run_id }}
+          key: e2d-ci-${{ env.WEEK }}-${{ hashFiles('scripts/*', 'tests/constraints.txt') }}
           restore-keys: e2d-ci-
       - name: Check and test
         if: env.TARGETS == ''

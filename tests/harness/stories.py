@@ -23,8 +23,8 @@ def step(method: Callable[P, T]) -> Callable[P, T]:
         began = perf_counter()
         try:
             return method(*arguments, **keywords)
-        except SkipTest:
-            raise
+        except SkipTest as skip:
+            raise SkipTest(f"from step {method.__name__} on: {skip}") from None
         except Exception as error:  # noqa: BLE001 - raised again
             failure = FailTest(
                 f"in step {method.__name__}: {type(error).__name__}: {error}"

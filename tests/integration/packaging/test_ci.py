@@ -138,6 +138,13 @@ class CacheTests(ScriptTestCase):
         self.builder(first)
         self.assertEqual(self.builder(self.clone("second", "3.7.5")), "second")
 
+    def test_completed_later(self) -> None:
+        """A line of etcd that the first run could not get is kept from the second."""
+        self.builder(self.clone("first"))
+        must(self.cached(self.clone("second"), "mkdir build/etcd/3.7"))
+        third = must(self.cached(self.clone("third"), "test -d build/etcd/3.7"))
+        self.assertNotIn("saved", third.out)
+
     def test_expiry(self) -> None:
         """An old result is made again, because some downloads are not pinned."""
         self.builder(self.clone("first"))

@@ -77,7 +77,7 @@ class FetchTests(SynchronousTestCase):
     def test_names(self):
         """The Makefile asks for exactly the programs of the table."""
         listed = {line.split()[0] for line in self.fetch().err.splitlines()[1:]}
-        targets = ("long-programs", "bench")
+        targets = ("programs", "long-programs", "bench")
         commands = must(run("make", "-C", ROOT, "--dry-run", *targets)).out
         asked = re.findall(r"scripts/fetch (.*)", commands.replace("\\\n", ""))
         self.assertEqual(set(" ".join(asked).split()) - {"--optional"}, listed)
