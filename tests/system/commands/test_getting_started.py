@@ -25,7 +25,9 @@ class GettingStartedTests(GettingStartedCase):
         self.assert_no_warning()
         readme = (self.root / "9/keep/README").read_text()
         for line in re.findall(r"(?m)^ +(e2d .*)", readme):
-            self.sh(f"cd keep; {line}")
+            # The README says to check a certificate in its own directory.
+            directory = "keep/client" if "--cert-dir ." in line else "keep"
+            self.sh(f"cd {directory}; {line}")
         self.stop_first_node()
         self.lose_all_and_restore()
         shop = f"{CLIENT} --cert ../shop/client.crt --key ../shop/client.key"
