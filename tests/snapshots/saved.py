@@ -30,6 +30,7 @@ from e2d.snapshots.writing.scheduler import SnapshotService
 from e2d.snapshots.writing.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.writing.vanished.check import InventoryCheck
 from simulation.etcd.client import FakeEtcdClient
+from simulation.etcd.member import FakeEtcd
 from simulation.etcd.world import EtcdWorld
 from simulation.network.reactor import MemoryDaemonReactor
 from simulation.snapshot_store import MemorySnapshotStore
@@ -230,6 +231,13 @@ class Saving:
         """Record the lineage of the cluster."""
         self.put(LINEAGE, encode_lineage(OURS))
 
+    @property
+    def member(self) -> FakeEtcd:
+        """The only member."""
+        (cluster,) = self.world.clusters.values()
+        (node,) = cluster.nodes.values()
+        return node
+
     def start_etcd(self) -> None:
         """Start etcd on its data."""
         start = EtcdStart(
@@ -246,8 +254,7 @@ class Saving:
 
     def forget_history(self) -> None:
         """Compact the keys and free the log's entries, so that the fake stays small."""
-        (cluster,) = self.world.clusters.values()
-        (node,) = cluster.nodes.values()
+        node = self.member
         store = node.replica.store
         if store.compacted < store.revision:
             store.compact(store.revision)

@@ -127,6 +127,7 @@ class DrillCase(SavingCase):
     drill_interval: float = PERIOD
     is_agent = False
     copy = None
+    _read_at: int | None = None
 
     def setUp(self) -> None:
         """The services are not started yet."""
@@ -173,12 +174,14 @@ class DrillCase(SavingCase):
         saving.pass_seconds(seconds)
 
     def view(self) -> DrillView:
-        """What the loop would see."""
-        state = self.successResultOf(
-            Deferred.fromCoroutine(self.saving.taker.observe())
-        )
+        """What the loop would see. The keys are read again only after a write."""
+        revision = self.saving.member.replica.store.revision
+        if revision != self._read_at:
+            observing = Deferred.fromCoroutine(self.saving.taker.observe())
+            self._etcd_keys = self.successResultOf(observing).keys
+            self._read_at = revision
         return DrillView(
-            keys=state.keys,
+            keys=self._etcd_keys,
             leads_others=self.leads,
             member=self.member,
             database_bytes=1,

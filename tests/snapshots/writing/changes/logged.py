@@ -9,6 +9,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from e2d.archive.change_log import LogName
+from e2d.cluster.etcd_keys import LINEAGE
 from e2d.interfaces import EtcdRefused
 from e2d.model.changes import Change, Changes
 from e2d.snapshots.reading.before_start import StoreSurvey
@@ -87,7 +88,7 @@ class Logging:
         """Start node 0."""
         self.saving = Saving(interval=interval)
         self.store, self.keys, self._keep = self.saving.store, keys, keep
-        self._directory, self._code = directory, code
+        self._directory, self._code, self._folders = directory, code, {}
         self.history, self.writers, self.nodes = History(self.saving), {0}, {}
         self.saving.pass_seconds(5)
         self.saving.founded()
@@ -166,9 +167,13 @@ class Logging:
             each.stop()
 
     def _folder(self, number):
-        if number in self.writers:
-            return result(self.saving.taker._read_state()).folder
-        return None
+        if number not in self.writers:
+            return None
+        # Each tick asks, and only the lineage's record changes the folder.
+        record = self.history.store.get(LINEAGE)
+        if record not in self._folders:
+            self._folders[record] = result(self.saving.taker._read_state()).folder
+        return self._folders[record]
 
     def write(self, seconds, each=1):
         """Write so many keys in each of these seconds."""
