@@ -6,6 +6,22 @@ The site of the page "Connecting clients", in network namespaces, made of its bl
    10.77.0.2    BIND for example.com, and HAProxy as etcd.example.com
    10.77.0.3    the clients, without a daemon
    10.77.0.15   and up: nodes with TLS
+
+Note [A blocked write delays a removal]
+
+Each etcd writes two streams to every other member. When a member loses power, nothing
+closes them, and they fill their sockets' send buffers. The write that finds a buffer
+full blocks for 5 s (``rafthttp.ConnWriteTimeout``), and closing TLS blocks for 5 s more
+(``closeNotify`` in Go's ``crypto/tls``). That stream is then closed for good.
+
+If the member is removed during those 10 s, ``Transport.RemovePeer`` waits for the write
+in ``streamWriter.stop``. It holds the lock that ``Transport.Send`` needs, so this etcd
+sends nothing to anybody (etcd 3.7.4, ``server/etcdserver/api/rafthttp``). If that lasts
+long enough, ``/readyz`` fails on all nodes, and HAProxy refuses the clients' retries.
+
+The time at which a buffer is full depends on the traffic, so no fixed delay is safe.
+With these clients, the leader's streams block from about 5 to 25 s after the loss. That
+is long before the default ``evictAfter``, but includes a removal with a short one.
 """
 
 from __future__ import annotations
@@ -39,6 +55,15 @@ PAGE = "connecting-clients"
 _REFERENCE = "client-reference"
 _USR = ROOT / "build/haproxy/usr"
 
+_LARGE_BYTES = 1_000_000
+"""More than a new stream's send buffer holds, and less than etcd allows a request."""
+
+_TCP_RETRIES = 5
+"""
+TCP gives a silent machine up after 13 s, in place of 15 minutes (``tcp_retries2`` in
+Linux's ``ip-sysctl.rst``). That closes the streams with too little traffic to block.
+"""
+
 _NAMED = """
 include "{home}/dns.key";
 options {{
@@ -68,15 +93,25 @@ class _Resolving(Machine):
         return super().command(*private, *words)
 
 
+def _streams(writer: Node, reader: Node) -> list[str]:
+    """The open connections on which one node's etcd writes its streams to another."""
+    ends = f"sport = :{writer.peer} dst {reader.places.machine.host}"
+    done = writer.run("ss", "-Htn", "state", "established", ends)
+    assert done.code == 0, done
+    return done.out.splitlines()
+
+
 class BalancedCase(ClusterTestCase):
     """
     Has three nodes, which got the balancer's settings when they already served.
 
+    :cvar evict_after: the nodes' ``evictAfter``; None for the default.
     :ivar home: the directory of the clients, with ``client.yaml`` and ``shop``.
     :ivar outside: their machine.
     """
 
     timeout = 1200
+    evict_after: str | None = "5s"
     if not (_USR / "sbin/haproxy").exists():
         skip = "no HAProxy: run scripts/fetch haproxy"
     elif namespaces_missing():
@@ -93,6 +128,7 @@ class BalancedCase(ClusterTestCase):
         self._server, self.outside = self._machine(2), self._machine(3)
         self.nodes = self.cluster(
             discovery={"type": "file", "file": self._at("nodes")},
+            evictAfter=self.evict_after,
             membership={"keepSeat": "5s"},
         )
         self._install()
@@ -162,6 +198,26 @@ class BalancedCase(ClusterTestCase):
             self.await_balancer()
             after_each()
 
+    def replace_early(self) -> None:
+        """
+        Cut a follower's power, and remove it just after a write to it has blocked.
+
+        That gives the longest stall. etcdctl makes the removal, because the second at
+        which e2d makes one cannot be chosen.
+        """
+        leader, lost, _ = self.nodes.leader_first()
+        remove = f"member remove {lost.identity()[1]}"
+        self._start_node(18)
+        self._lose_power(lost, leader)
+        until(
+            "etcd no longer refuses the removal",
+            lambda: "unhealthy cluster" not in self._etcdctl(leader.endpoint, remove),
+            FORMING,
+            POLL,
+        )
+        self.await_members()
+        self.await_balancer()
+
     def await_members(self) -> None:
         """Until all running nodes vote, and their hooks have told DNS and the files."""
         nodes = self.nodes.running()
@@ -180,14 +236,9 @@ class BalancedCase(ClusterTestCase):
     def await_balancer(self) -> None:
         """Until new connections through HAProxy reach every member, by its name."""
         ids = {int(each.identity()[1], 16) for each in self.nodes.running()}
-        line = (
-            "etcdctl --cacert shop/ca.crt --cert shop/client.crt --key shop/client.key"
-            f" --endpoints https://{BALANCER} get x -w json"
-        )
-        shell = shell_at(self.outside, self.home, self._variables())
 
         def all_reached() -> bool:
-            printed = shell(line).stdout
+            printed = self._etcdctl(BALANCER, "get x -w json")
             ids.difference_update([each for each in ids if str(each) in printed])
             return not ids
 
@@ -195,8 +246,7 @@ class BalancedCase(ClusterTestCase):
 
     def _retire(self, node: Node) -> None:
         """An operator asks for it."""
-        done = node.e2d("member", "replace", node.name, "--yes")
-        self.assertEqual(done.code, 0, done)
+        self._command(node, "member", "replace", node.name, "--yes")
         old = [each for each in self.nodes.running()[:-1] if each is not node]
         self.nodes.await_removal(node.name, old)
         until("the removed member is not ready", lambda: not node.ready())
@@ -208,9 +258,48 @@ class BalancedCase(ClusterTestCase):
         self.network.cut(node.places.machine)
 
     def _cut(self, node: Node) -> None:
-        """The machine loses power, so its connections are not closed."""
+        """
+        The machine loses power, and e2d removes it when no write to it can be blocked.
+
+        A pause stands in for the default ``evictAfter``. See Note [A blocked write
+        delays a removal].
+        """
+        others = [each for each in self.nodes.running()[:-1] if each is not node]
+        for each in others:
+            self._command(each, "pause")
+        self._lose_power(node, others[0])
+        for each in others:
+            with each.places.machine.entered():
+                Path("/proc/sys/net/ipv4/tcp_retries2").write_text(str(_TCP_RETRIES))
+        until(
+            f"the streams to {node.name} are closed",
+            lambda: not any(_streams(each, node) for each in others),
+            FORMING,
+            POLL,
+        )
+        for each in others:
+            self._command(each, "resume")
+
+    def _lose_power(self, node: Node, other: Node) -> None:
+        """
+        Leave a node's connections open, and fill one by a large write to another node.
+
+        The write fails if it is forwarded to the lost node, as the leader.
+        """
         self.network.cut(node.places.machine)
         node.crash()
+        self._etcdctl(other.endpoint, "put large <large")
+
+    def _command(self, node: Node, *words: str) -> None:
+        done = node.e2d(*words)
+        self.assertEqual(done.code, 0, done)
+
+    def _etcdctl(self, endpoint: str, words: str) -> str:
+        """What etcdctl prints on the clients' machine, whether it succeeds or not."""
+        return shell_at(self.outside, self.home, self._variables())(
+            "etcdctl --cacert shop/ca.crt --cert shop/client.crt --key shop/client.key"
+            f" --endpoints https://{endpoint} {words}"
+        ).stdout
 
     def _start_node(self, number: int) -> Node:
         machine = self._machine(number)
@@ -249,6 +338,7 @@ class BalancedCase(ClusterTestCase):
             "dns.key": f'key e2d {{ algorithm hmac-sha256; secret "{KEY}"; }};',
             "named.conf": _NAMED.format(home=self.home),
             "zone": _ZONE,
+            "large": "x" * _LARGE_BYTES,
             "haproxy.cfg": self.block("text", "listen etcd"),
             "client.yaml": self.block("yaml", "shop/ca.crt"),
         }.items():

@@ -61,9 +61,27 @@ MODULES = ROOT / "build/go"
 """Has etcd's library since ``scripts/fetch-etcd`` built etcd."""
 
 
-@long
-class FollowingTests(BalancedCase):
-    """One member is retired, one shuts down, and one loses power."""
+Outputs = Mapping[str, Callable[[], str]]
+"""For each client's name, a function that reads all that it has printed."""
+
+
+def await_writes(outputs: Outputs) -> None:
+    """Wait until each client has had three more requests succeed at once."""
+
+    def count(name: str) -> int:
+        return outputs[name]().splitlines().count("ok")
+
+    before = {name: count(name) for name in outputs}
+    until(
+        f"more requests succeed than {before}",
+        lambda: all(count(name) >= old + 3 for name, old in before.items()),
+        FORMING,
+        POLL,
+    )
+
+
+class ClientsCase(BalancedCase):
+    """Starts the clients."""
 
     def client(self, kind: str, endpoints: str) -> Callable[[], str]:
         """Start a `tests.harness.clients.retrying_client`."""
@@ -71,39 +89,52 @@ class FollowingTests(BalancedCase):
         name = f"client-{len(list(self.home.glob('client-*')))}"
         return self.start(name, self.outside, *program, kind, endpoints)
 
-    def go_on(self, outputs: Mapping[str, Callable[[], str]]) -> None:
+    def clients(self) -> Outputs:
+        """Start e2db, etcdctl, and clients behind HAProxy."""
+        first = ",".join(each.endpoint for each in self.nodes.running())
+        etcdctl = commands(self.block("console", "etcdctl"))[-1].line
+        return {
+            "e2db": self.client("e2db", first),
+            "etcdctl": self.client("shell", etcdctl),
+            # HAProxy gives each of them another member.
+            **{f"HAProxy {n}": self.client("grpc", BALANCER) for n in range(3)},
+            "e2db behind HAProxy": self.client("e2db", BALANCER),
+        }
+
+
+@long
+class EarlyRemovalTests(ClientsCase):
+    """A member is removed before ``evictAfter``, as on request or by discovery."""
+
+    evict_after = None
+
+    def test_clients(self) -> None:
+        """The removal may stall etcd, but every client comes back by itself."""
+        outputs = self.clients()
+        await_writes(outputs)
+        self.replace_early()
+        await_writes(outputs)
+
+
+@long
+class FollowingTests(ClientsCase):
+    """One member is retired, one shuts down, and one loses power."""
+
+    def go_on(self, outputs: Outputs) -> None:
         """Replace all members. No request fails twice, and every client goes on."""
 
-        def count(name: str) -> int:
-            lines = outputs[name]().splitlines()
-            self.assertEqual([e for e in lines if e.startswith("failed")], [], name)
-            return lines.count("ok")
-
         def all_write() -> None:
-            before = {name: count(name) for name in outputs}
-            until(
-                f"more requests succeed than {before}",
-                lambda: all(count(name) >= old + 3 for name, old in before.items()),
-                FORMING,
-                POLL,
-            )
+            await_writes(outputs)
+            for name, output in outputs.items():
+                failed = [e for e in output().splitlines() if e.startswith("failed")]
+                self.assertEqual(failed, [], name)
 
         all_write()
         self.replace_all(all_write)
 
     def test_clients(self) -> None:
         """e2db, etcdctl, and a client behind HAProxy retry at most once."""
-        first = ",".join(each.endpoint for each in self.nodes.running())
-        etcdctl = commands(self.block("console", "etcdctl"))[-1].line
-        self.go_on(
-            {
-                "e2db": self.client("e2db", first),
-                "etcdctl": self.client("shell", etcdctl),
-                # HAProxy gives each of them another member.
-                **{f"HAProxy {n}": self.client("grpc", BALANCER) for n in range(3)},
-                "e2db behind HAProxy": self.client("e2db", BALANCER),
-            }
-        )
+        self.go_on(self.clients())
 
     def test_go(self) -> None:
         """So does etcd's library for Go with ``AutoSyncInterval``."""
