@@ -1,7 +1,5 @@
 """A restore gives the moment and the history that were asked for, or refuses."""
 
-import re
-import shlex
 import shutil
 from datetime import UTC, datetime
 from pathlib import Path
@@ -19,10 +17,10 @@ from tests.harness.nodes.daemon import E2D
 from tests.harness.nodes.releases import install
 from tests.harness.snapshots.change_log import LOGGED, PASSWORD
 from tests.harness.snapshots.restores import await_code, command, lose, start
-from tests.harness.snapshots.undoing import UndoCase, numbered
+from tests.harness.snapshots.undoing import numbered
 from tests.harness.stores.s3_server import CREDENTIALS
-from tests.harness.watching import until
 from tests.options import long
+from tests.system.restores.choices import ChoiceCase, advised
 
 LOGIN = {"user": "root", "password": PASSWORD}
 
@@ -30,83 +28,6 @@ LOGIN = {"user": "root", "password": PASSWORD}
 def now() -> str:
     """For ``--time``."""
     return datetime.now(UTC).isoformat()  # noqa: TID251 - for real processes
-
-
-def advised(text, words):
-    """The arguments of the command that a refusal gives for a choice."""
-    return shlex.split(re.search(f"for {words}[^;]*, run `e2d ([^`\n]*)`", text)[1])
-
-
-class ChoiceCase(UndoCase):
-    """What the tests do to a node."""
-
-    def with_users(self, node, *changes):
-        """Run these commands of etcdctl, and wait until a snapshot has them."""
-        for words in changes:
-            node.ctl(*words.split(" ", 2))
-            if words == "auth enable":
-                node.options = (*node.options, f"--user=root:{PASSWORD}")
-        live = self.live_auth(node)
-        until(
-            "a snapshot has them", lambda: self.newest_auth(node) == live, FORMING, 0.5
-        )
-
-    def newest_auth(self, node):
-        """The bucket ``auth`` of the newest state; None while that is refused."""
-        path = str(Path(self.mktemp()).absolute())
-        done = node.e2d("snapshot", "fetch", "--output", path)
-        return None if done.code else rows(path, b"auth")
-
-    def live_auth(self, node):
-        """The same of etcd."""
-        path = str(Path(self.mktemp()).absolute())
-        node.ctl("snapshot", "save", path)
-        return rows(path, b"auth")
-
-    def await_generation(self, node, number):
-        """Wait until the change log of this generation has a new write."""
-
-        def has_begun():
-            spans = self.listing(node).get("changes", [])
-            return any(each["generation"] == number for each in spans)
-
-        until(f"generation {number} has a log", has_begun, FORMING, 0.5)
-
-    def image(self):
-        """Stop the node, copy its disk, and start it again."""
-        self.node.stop()
-        self.gateway.close()
-        copy = Path(self.mktemp()).absolute()
-        shutil.copytree(self.node.data, copy, ignore=shutil.ignore_patterns("*.sock"))
-        self.node.serve()
-        return copy
-
-
-class SetBackTests(ChoiceCase):
-    """A disk image is set back."""
-
-    def test_lost_keys(self) -> None:
-        """Both generations have the revision; the advised commands find the keys."""
-        self.begin(newest())
-        node, image = self.node, self.image()
-        last = [self.write({key: b"old"}) for key in numbered(5)][-1]
-        self.stored(last, node)
-        node.stop()
-        self.gateway.close()
-        shutil.rmtree(node.data)
-        image.rename(node.data)
-        node.serve()
-        self.await_generation(node, 2)
-        self.stored([self.gateway.put("other", "x") for _ in range(9)][-1], node)
-        refused = self.keys(
-            "restore", "--prefix=/k/", f"--revision={last}", "--yes", code=1
-        )
-        self.assertIn("2 generations", refused.err)
-        told = self.keys("history", "--prefix=/k/").out
-        self.assertIn("put /k/00004", told)
-        self.assertIn("5 deleted", self.keys(*self.advised(told, "diff")).out)
-        self.assertEqual(node.e2d(*advised(refused.err, "generation 1")).code, 0)
-        self.assertEqual(self.content(b"/k/"), dict.fromkeys(numbered(5), b"old"))
 
 
 class SharedLogTests(ChoiceCase):

@@ -6,17 +6,13 @@ import os
 import re
 import shutil
 import signal
-from collections.abc import Sequence
 from functools import partial
 
 from attrs import frozen
 
-from tests.harness.clients.load import Gateway, GatewayError, Writers
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each, on_each_line, on_newest_line
-from tests.harness.manual.advice import follow
-from tests.harness.nodes.cluster_node import Node
-from tests.harness.nodes.clusters import FORMING, POLL, Cluster
+from tests.harness.nodes.clusters import FORMING, POLL
 from tests.harness.nodes.releases import install
 from tests.harness.ports import free_ports
 from tests.harness.snapshots.change_log import LOGGED, LogCase
@@ -31,61 +27,7 @@ from tests.harness.snapshots.restores import (
 )
 from tests.harness.watching import until
 from tests.options import long
-
-
-def kill_under_writes(
-    cluster: Cluster, dead: Sequence[Node], lagging: Sequence[Node] = ()
-) -> None:
-    """
-    Kill nodes at one moment. The acknowledged writes that the log of any other node
-    has count as written.
-
-    :param lagging: survivors that miss the last writes.
-    """
-    left = [each for each in cluster.running() if each not in dead]
-    pids = [pid for each in dead for pid in each.remains()]
-    left[0].ctl("put", "/_e2d/volatile", "x")
-    writers = Writers(cluster.leader().client, "scene/load")
-    with writers.writing():
-        for each in lagging:
-            each.crash()
-        enough = writers.count() + 200
-        until("there are writes", lambda: writers.count() > enough)
-        for pid in pids:
-            os.kill(pid, signal.SIGKILL)
-        start(*lagging)
-    logs = (path for each in left for path in each.data.glob("member/wal/*.wal"))
-    held = {
-        key.decode()
-        for path in logs
-        for key in re.findall(rb"scene/load\d/\d{6}", path.read_bytes())
-    }
-    cluster.written |= {k: v for k, v in writers.acknowledged.items() if k in held}
-    lose(*dead)
-
-
-class ByHandTests(RestoreTestCase):
-    """Two of three nodes are lost."""
-
-    def test_one_is_left(self) -> None:
-        """E2D-H13, then E2D-W25: clients are kept out until a person lets them in."""
-        cluster = self.cluster(evictAfter="1h")
-        cluster.found()
-        *dead, node = cluster.leader_first()
-        node.etcdctl("put", "/registry/namespaces/kube-system", "x")
-        kill_under_writes(cluster, dead)
-        await_no_quorum(node, *dead)
-        names = ",".join(each.name for each in dead)
-        done = follow(node, "E2D-H13", "e2d recover --gone NAMES", NAMES=names)
-        self.assertIn("crictl stop", done.out + done.err)
-        self.assertIn("does not serve here yet", done.out)
-        await_code(node, "E2D-W25")
-        self.assertFalse(node.ready())
-        with self.assertRaisesRegex(GatewayError, "ConnectionRefused"):
-            Gateway(node.client).get("colour")
-        follow(node, "E2D-W25", "e2d recover --now")
-        self.assert_same_keys(cluster, node)
-        self.assertEqual(len(set_aside(node)), 1)
+from tests.system.restores.survivors import kill_under_writes
 
 
 @long
