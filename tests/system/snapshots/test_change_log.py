@@ -1,72 +1,14 @@
 """The change log brings a restore to the last second, or to any revision."""
 
 import json
-import os
-from datetime import UTC, datetime, timedelta
-from random import Random
 
-from tests.harness.etcd.histories import rows, write_history
 from tests.harness.etcd.lines import on_each_line, on_newest_line
 from tests.harness.nodes.clusters import FORMING
 from tests.harness.snapshots.change_log import LogCase
 from tests.harness.snapshots.restores import command, lose, start
 from tests.harness.watching import until
 from tests.options import long
-
-
-class ReplayCase(LogCase):
-    """Compares what is restored with its source."""
-
-    def replay(self, etcd, seed, count) -> None:
-        """Any revision has the source's rows, and the newest one serves again."""
-        random = Random(seed)
-        _, node = self.one(etcd)
-        middle = write_history(self.gateway, random, count)
-        self.stored(middle, node)
-        moment = datetime.now(UTC).isoformat()  # noqa: TID251 - for real processes
-        last = write_history(self.gateway, random, count)
-        source = os.path.abspath(self.mktemp())
-        node.ctl("snapshot", "save", source)
-        self.stored(last, node)
-        history = rows(source, b"key")
-        for revision in (random.randrange(middle, last), last):
-            path, fetched = self.fetch(node, f"--revision={revision}")
-            wanted = [e for e in history if int.from_bytes(e[0][:8]) <= revision]
-            self.assertEqual(
-                (fetched, len(rows(path, b"key"))), (revision, len(wanted))
-            )
-            self.assertTrue(rows(path, b"key") == wanted)
-        revision = self.fetch(node, f"--time={moment}")[1]
-        self.assertTrue(middle <= revision < middle + 5, (middle, revision))
-        before = self.lasting_keys(node)
-        lost_at = datetime.now(UTC)  # noqa: TID251 - for real processes
-        self.recover(node)
-        self.assertEqual(self.lasting_keys(node), before)
-        as_of = until("it names the time", lambda: node.view()["recovery"]["as_of"])
-        self.assertGreaterEqual(as_of[:19], moment[:19])
-        self.assertLessEqual(
-            datetime.fromisoformat(as_of), lost_at + timedelta(seconds=2)
-        )
-
-    def lasting_keys(self, node):
-        """The keys whose leases do not end by themselves soon, each with the TTL."""
-        found = json.loads(node.ctl("get", "--prefix", "k/", "-w", "json"))["kvs"]
-        ttls = {0: "forever"}
-        for lease in {each.get("lease", 0) for each in found} - {0}:
-            answer = self.gateway.call("/v3/lease/timetolive", ID=lease)
-            ttls[lease] = answer.get("grantedTTL")
-        lasting = {"forever", "900", "3600"}
-        with_ttl = ((each, ttls[each.get("lease", 0)]) for each in found)
-        return [each for each in with_ttl if each[1] in lasting]
-
-
-@on_newest_line
-class NewestTests(ReplayCase):
-    """On the newest etcd."""
-
-    def test_replay(self, etcd) -> None:
-        """One short history."""
-        self.replay(etcd, 1, 150)
+from tests.system.snapshots.cases import ReplayCase
 
 
 @on_each_line

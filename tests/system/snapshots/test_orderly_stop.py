@@ -8,25 +8,20 @@ order and spacing.
 import os
 import signal
 import time
-from contextlib import ExitStack, contextmanager
 from itertools import cycle, islice
 from random import Random
 
-from e2d.archive.rows import key_in
 from tests.harness.etcd.histories import rows, write_history
 from tests.harness.etcd.lines import newest, on_each_line
 from tests.harness.nodes.agents import AgentTestCase
 from tests.harness.nodes.clusters import FORMING
-from tests.harness.snapshots.change_log import LOGGED, LogCase
 from tests.harness.snapshots.restores import command, start
-from tests.harness.snapshots.steady_writes import SteadyWriter
 from tests.harness.stores.s3_proxy import forward, hang
 from tests.harness.watching import until
 from tests.options import long, scaled
+from tests.system.snapshots.cases import UNIT_SECONDS, StopCase
 
 ROUNDS = int(os.environ.get("E2D_STOPS", "20"))
-
-UNIT_SECONDS = 90
 
 
 def slowly(asked) -> None:
@@ -35,59 +30,10 @@ def slowly(asked) -> None:
     forward(asked)
 
 
-class StopCase(LogCase):
-    """Compares the clients' acknowledgements with what can be fetched."""
-
-    def three(self, etcd):
-        """Three nodes with a directory as their store."""
-        cluster = self.backed_up(etcd, snapshot={**self.directory(), **LOGGED})
-        nodes = cluster.prepare(3)
-        start(*nodes)
-        cluster.await_voters(*cluster.nodes)
-        return nodes
-
-    @contextmanager
-    def load(self, nodes):
-        """Write to each node, and give the one that writes the log."""
-        self.clients = [SteadyWriter.to([node]) for node in nodes]
-        with ExitStack() as stack:
-            for client in self.clients:
-                stack.enter_context(client.writing())
-            yield self.stored(self.clients[0].next_write().revision, *nodes)
-
-    def stop(self, nodes, spacing=0.0) -> None:
-        """Send SIGTERM to each node, and wait for all."""
-        for node in nodes:
-            node.send(signal.SIGTERM)
-            time.sleep(spacing)
-        for node in nodes:
-            self.assertEqual(node.wait(scaled(UNIT_SECONDS)), 0)
-
-    def lost(self, node):
-        """The revisions of the acknowledged writes that the store lacks."""
-        path, _ = self.fetch(node)
-        found = {int.from_bytes(at[:8]): key_in(row) for at, row in rows(path, b"key")}
-        writes = (write for client in self.clients for write in client.writes)
-        return sorted(w.revision for w in writes if found.get(w.revision) != w.key)
-
-    def assert_nothing_lost(self, nodes) -> None:
-        """The store has all, and no node says otherwise."""
-        self.assertEqual(self.lost(nodes[0]), [])
-        for node in nodes:
-            self.assertNotRegex(node.log(), "keep that data|as generation")
-
-
 class StopTests(StopCase):
     """On the newest etcd."""
 
     timeout = scaled(120 + 90 * ROUNDS)
-
-    def test_all_at_once(self) -> None:
-        """As when a group is scaled to zero. The writer of the log is the first."""
-        nodes = self.three(newest())
-        with self.load(nodes) as writer:
-            self.stop(sorted(nodes, key=lambda node: node is not writer), 0.1)
-        self.assert_nothing_lost(nodes)
 
     @long
     def test_many_stops(self) -> None:

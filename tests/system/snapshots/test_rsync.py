@@ -13,15 +13,14 @@ from twisted.trial.unittest import SkipTest
 
 from e2d.tap.clock import wall_clock
 from tests.harness.etcd.lines import newest
-from tests.harness.manual.pages import shell_at
 from tests.harness.nodes.clusters import FORMING
-from tests.harness.snapshots.change_log import LogCase
 from tests.harness.snapshots.restores import await_code, command, lose
 from tests.harness.watching import until
 from tests.options import long
+from tests.system.snapshots.cases import OfferCase
 
 
-class CopyTests(LogCase):
+class CopyTests(OfferCase):
     """One node is lost, and its successor has only the copy."""
 
     def setUp(self) -> None:
@@ -41,14 +40,6 @@ class CopyTests(LogCase):
         keys = {**self.node.keys["snapshot"], "file": f"file://{store}/"}
         self.node.configure(snapshot=keys)
 
-    def paste(self, message, more="", code=0):
-        """Run the last command for snapshots that a message offers."""
-        node = self.node
-        line = re.findall(r"`(e2d (?:snapshot|keys) [^`]*)`", message)[-1]
-        done = shell_at(node.places.machine, node.root, node.environment())(line + more)
-        self.assertEqual(done.returncode, code, (message, done.stdout))
-        return done.stdout
-
     def rsync(self, *arguments):
         """Start the real program."""
         if not shutil.which("rsync"):
@@ -57,18 +48,6 @@ class CopyTests(LogCase):
         self.addCleanup(process.wait)
         self.addCleanup(process.terminate)
         return process
-
-    def test_truncated_snapshot(self) -> None:
-        """E2D-H24 has the command that brings back all writes."""
-        command(self.node, "snapshot", "save")
-        self.write("last")
-        lose(self.node)
-        last = max(self.store.rglob("*.snap"))
-        last.write_bytes(last.read_bytes()[:100])
-        self.node.start()
-        self.paste(await_code(self.node, "E2D-H24")["remedy"], " --now")
-        self.node.wait_ready(FORMING)
-        self.assertEqual(self.node.all("last"), {"last": "x"})
 
     @long
     def test_named_snapshot(self) -> None:
