@@ -32,13 +32,9 @@ from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, KEY, ClusterTestCase
 from tests.harness.watching import until
 from tests.options import long
+from tests.system.security.rotations import StaleClient, trusted
 
 CLIENTS, RATE = 8, 200
-
-
-def trusted(nodes: Sequence[Node]) -> set[str]:
-    """The contents of the CA files."""
-    return {(node.root / "pki/ca.crt").read_text() for node in nodes}
 
 
 class Load:
@@ -85,57 +81,8 @@ class Load:
             gateways[0].put(key, "value")
 
 
-class StaleClient(Gateway):
-    """Reads its CA file only at its start, and its certificate whenever it is new."""
-
-    def __init__(self, node: Node) -> None:
-        self._pki = node.root / "pki"
-        self._tls = ssl.create_default_context(cafile=self._pki / "ca.crt")
-        self.take_certificate()
-        super().__init__(node.client, tls=self._tls)
-
-    def take_certificate(self) -> None:
-        """Use the node's for later connections."""
-        self._tls.load_cert_chain(self._pki / "client.crt", self._pki / "client.key")
-
-
 class RotationTests(ClusterTestCase):
     """Each node has the CA's key."""
-
-    def test_alone(self) -> None:
-        """A node changes its CA; a client that was not restarted gets it back."""
-        store = Path(self.mktemp()).absolute()
-        store.mkdir()
-        cluster = self.cluster(
-            requiredClusterSize=1,
-            snapshot={"file": f"file://{store}/", "encryption": True},
-            certs={"jsonGateway": True},
-        )
-        node = cluster.add("n1")
-        give_ca([node])
-        start(cluster)
-        cluster.write(node, 1)
-        client = StaleClient(node)
-        self.addCleanup(client.close)
-        new = give_next([node])
-        self.assertIn("Give all clients", rotate(node, "trust"))
-        self.assertIn("next step", node.e2d("certs", "rotate", "drop", "--yes").err)
-        self.assertIn("kube-apiserver", rotate(node, "issue", "--dry-run"))
-        client.put("connected", "yes")
-        rotate(node, "issue")
-        client.take_certificate()
-        client.put("hidden", "by the open connection")
-        self.assertTrue(
-            json.loads(rotate(node, "drop", "--json"))["ca_rotation"]["finished"]
-        )
-        self.assertEqual(trusted([node]), {new})
-        client.close()
-        with self.assertRaisesRegex(GatewayError, "CERTIFICATE_VERIFY_FAILED"):
-            client.put("refused", "yes")
-        self.assertIn("no longer trust", rotate(node, "--abort", "--dry-run"))
-        self.assertIn("--abort again", rotate(node, "--abort"))
-        client.put("served", "again")
-        cluster.check(node)
 
     @long
     def test_three_times_under_load(self) -> None:

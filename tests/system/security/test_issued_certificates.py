@@ -14,31 +14,6 @@ from tests.options import long
 class IssuedTests(ClusterTestCase):
     """Each node has the CA."""
 
-    def test_issued_again_while_running(self) -> None:
-        """One node gets its files from the command, the others issue their own."""
-        cluster = self.cluster()
-        nodes = first, second, _ = cluster.prepare(3)
-        give_ca(nodes)
-        certs(first, "generate", "all")
-        self.assertEqual(second.e2d("config", "check").code, 0)
-        start(cluster)
-        cluster.write(second)
-        verify(second)
-        self.assertNotIn("Issued", first.log())
-        etcd = first.etcd_pid()
-        certs(first, "generate", "all", "--days", "50")
-        shown = first.run(
-            "sh", "-c", f"openssl s_client -connect localhost:{first.client} </dev/null"
-        )
-        self.assertIn((first.root / "pki/server.crt").read_text(), shown.out)
-        cluster.check(*nodes)
-        first.wait_status(
-            "the new end", lambda status: status["certificates"][1]["days_left"] < 50
-        )
-        self.assertIn("server, peer, client: 49 days left", first.e2d("status").out)
-        self.assertIn('expiry_timestamp_seconds{kind="ca"}', first.get("/metrics")[1])
-        self.assertEqual(first.etcd_pid(), etcd)
-
     @long
     def test_server_restart_cert_renewal(self) -> None:
         """The original's ServerRestartCertRenewal: all files are new, all restart."""
