@@ -4,112 +4,28 @@ from __future__ import annotations
 
 import json
 import shutil
-import sysconfig
-import venv
 from pathlib import Path
 
 from tests.harness.etcd.lines import line_at_hand
 from tests.harness.nodes.clusters import FORMING, POLL
 from tests.harness.packaging.bundle import bundle_folder
 from tests.harness.snapshots.restores import (
-    RestoreTestCase,
     await_code,
     command,
     lose,
-    save,
     start,
 )
 from tests.harness.watching import get, until
 from tests.options import long
+from tests.system.upgrades.bundled import (
+    LinesCase,
+    etcdctl,
+    reboot,
+    running_lines,
+    set_version,
+)
 
 SNAPSHOT = "/.e2d/snapshot"
-
-
-def running_lines(*nodes):
-    """The line of each node's etcd, as etcd itself reports it."""
-    for node in nodes:
-        node.wait_ready(FORMING)
-    answers = [get(node.client, "/version", node.answers_within)[1] for node in nodes]
-    return [json.loads(answer)["etcdserver"][:3] for answer in answers]
-
-
-def set_version(version, *nodes):
-    """Write ``etcd.version``, or remove it."""
-    for node in nodes:
-        node.configure(etcd={**node.keys["etcd"], "version": version})
-
-
-def etcdctl(node, *words):
-    """The output of ``e2d etcdctl``."""
-    done = node.run(*node.program, "etcdctl", "-c", str(node.config), *words)
-    assert done.code == 0, done
-    return done.out
-
-
-def reboot(node):
-    """Kill e2d and etcd, and start e2d again."""
-    node.crash()
-    node.serve(FORMING)
-
-
-class LinesCase(RestoreTestCase):
-    """Clusters whose e2d has several etcds."""
-
-    def package(self, *lines):
-        """The command ``e2d`` of this tree, in a Python with these bundled etcds."""
-        prefix = Path(self.mktemp()).absolute()
-        venv.create(prefix, symlinks=True)
-        (libraries,) = prefix.glob("lib/python*/site-packages")
-        (libraries / "ours.pth").write_text(sysconfig.get_path("purelib"))
-        etcds = prefix / "libexec/e2d/etcd"
-        etcds.mkdir(parents=True)
-        for line in lines:
-            (etcds / line).symlink_to(line_at_hand(line).directory)
-        return str(prefix / "bin/python"), "-m", "e2d"
-
-    def bundled(self, program, version, **keys):
-        """A cluster without nodes. Their PATH has etcd 3.7."""
-        keys = {"snapshot": self.directory(), "evictAfter": "1h", **keys}
-        cluster = self.cluster(line_at_hand("3.7"), etcd={"version": version}, **keys)
-        cluster.program = program
-        return cluster
-
-    def single(self, program, version):
-        """Such a cluster of one node, which serves."""
-        cluster = self.bundled(program, version, requiredClusterSize=1, discovery=None)
-        node = cluster.add("n1")
-        node.serve()
-        return cluster, node
-
-
-class ClusterTests(LinesCase):
-    """Three nodes."""
-
-    def test_restore_and_upgrade(self):
-        """A drill, a restore and joins keep the line; a rolling restart adds one."""
-        cluster = self.bundled(self.package("3.4", "3.5", "3.7"), None)
-        nodes = cluster.prepare(3)
-        set_version(3.4, nodes[2])  # the oldest line of all three wins
-        start(*nodes)
-        cluster.await_voters("n1", "n2", "n3")
-        self.assertEqual(running_lines(*nodes), ["3.4"] * 3)
-        save(cluster, nodes[0])
-        lose(*nodes)
-        set_version("3.7", *nodes)
-        start(*nodes)
-        self.assert_restored(cluster, *nodes)
-        reboot(nodes[1])
-        self.assertEqual(running_lines(*nodes), ["3.4"] * 3)
-        self.assertIn("etcd.version is 3.7, but etcd is 3.4", str(nodes[0].status()))
-        self.assertIn("version: 3.4", etcdctl(nodes[0], "version"))
-        command(nodes[0], "snapshot", "verify", "--drill")
-
-        done = command(nodes[0], "restart", "--rolling", "--yes")
-        self.assertIn("etcd.version 3.7 is not reached yet", done.err)
-        self.assertEqual(running_lines(*nodes), ["3.5"] * 3)
-        refused = command(nodes[0], "restart", "--yes", code=1)
-        self.assertRegex(refused.err, "not stopped.*3.6 is needed.*PATH has etcd 3.7")
-        cluster.check(*nodes)
 
 
 @long
