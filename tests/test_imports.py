@@ -1,6 +1,5 @@
 """The project's modules: no circles, no crowded folders, and no imports of tests."""
 
-import ast
 import re
 from collections import Counter
 from graphlib import TopologicalSorter
@@ -16,17 +15,18 @@ ROOT = Path(e2d.__file__).parents[1]
 SOURCES = [*ROOT.glob("e2d/**/*.py"), *ROOT.glob("simulation/**/*.py")]
 
 IMPORT = re.compile(r"^ *(?:from \S+ )?import (?:\([^)]*|.*)", re.MULTILINE)
-"""An import statement. Parsing all tests would take seconds."""
+"""An import statement. Parsing all modules would take seconds."""
 
 
 def imported(path: Path) -> set[str]:
     """What a file may import, also in functions and behind ``TYPE_CHECKING``."""
     found = set()
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, ast.Import):
-            found |= {each.name for each in node.names}
-        elif isinstance(node, ast.ImportFrom):
-            found |= {node.module, *(f"{node.module}.{e.name}" for e in node.names)}
+    for statement in IMPORT.findall(re.sub(r"#.*", "", path.read_text())):
+        match re.findall(r"[\w.]+", re.sub(r" as \w+", "", statement)):
+            case ["import", *modules]:
+                found |= set(modules)
+            case ["from", module, "import", *names]:
+                found |= {module, *(f"{module}.{name}" for name in names)}
     return found
 
 

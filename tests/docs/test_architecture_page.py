@@ -35,7 +35,8 @@ class ArchitecturePageTests(SynchronousTestCase):
     def test_names(self) -> None:
         """Every class, function and constant is defined in the package."""
         sources = [path.read_text() for path in (ROOT / "e2d").rglob("*.py")]
-        words = set(re.findall(r"\w+", "\n".join(sources)))
+        distinct = set("\n".join(sources).split())
+        words = set(re.findall(r"\w+", " ".join(distinct)))
         names = {each for each in LITERALS if OURS.fullmatch(each)}
         self.assertIn("ConditionTimers", names)
         missing = {name for name in names if not words.issuperset(name.split("."))}

@@ -15,7 +15,10 @@ HEADING = re.compile(r"^(.+)\n([-~])\2+$", re.MULTILINE)
 
 def cited(path: Path) -> list[tuple[str, str]]:
     """The page and the name of each citation, also where it is wrapped."""
-    text = re.sub(r"\s+(?:# )?", " ", path.read_text())
+    source = path.read_text()
+    if "docs/" not in source:
+        return []
+    text = re.sub(r"\s+(?:# )?", " ", source)
     return [(page, name) for name, page in CITED.findall(text)]
 
 
