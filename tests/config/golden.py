@@ -6,6 +6,7 @@ What e2d says of each broken configuration, in one file.
 
 from __future__ import annotations
 
+from functools import cache
 from pathlib import Path
 
 from e2d.config import ConfigurationError, HostFacts, load
@@ -25,13 +26,14 @@ def valid_files() -> list[Path]:
     return sorted((FIXTURES / "valid").glob("*.yaml"))
 
 
-def messages(path: Path) -> list[str]:
+@cache
+def messages(path: Path) -> tuple[str, ...]:
     """What loading one file says, a message a line; nothing for one that loads."""
     try:
         load(path.read_text("utf-8"), source=path.name, host=HOST)
     except ConfigurationError as error:
-        return [str(problem) for problem in error.problems]
-    return []
+        return tuple(str(problem) for problem in error.problems)
+    return ()
 
 
 def answers() -> str:

@@ -24,7 +24,7 @@ from e2d.cluster.etcd_keys import (
     leaving_key,
 )
 from e2d.convergence.etcd_queries import MAX_ASKED, Answers, EtcdQueries
-from e2d.interfaces import EtcdDenied, IEtcdClient, IEtcdPeers
+from e2d.interfaces import EtcdDenied, IEtcdClient, IEtcdPeers, Put
 from e2d.model import ClusterID, EtcdStatus, HoldsMember, MemberID, NodeID, format_id
 from simulation.etcd.peers import WorldPeers
 from tests.convergence.members import HurtClient, MembersCase
@@ -103,10 +103,16 @@ class AskTests(AskingCase):
         )
         self.assertEqual((answers.alarms, answers.denied), ((), None))
 
+    def record_departures(self, count: int) -> None:
+        """Write the keys of so many departed nodes, a hundred in a transaction."""
+        puts = [Put(departed_key(NodeID(f"{n:016x}")), b"{}") for n in range(count)]
+        client = self.world.client(self.leader)
+        for start in range(0, count, 100):
+            self.done(client.transact((), puts[start : start + 100], ()))
+
     def test_many_keys(self) -> None:
         """What comes after years of removals counts like what comes first."""
-        for number in range(1001):
-            self.put(departed_key(NodeID(f"{number:016x}")))
+        self.record_departures(1001)
         self.put(SIZE, encode_size(SizeInForce(size=3, configured=3)))
         keys = self.asked().keys
         assert keys is not None
@@ -115,8 +121,7 @@ class AskTests(AskingCase):
 
     def test_more_keys_than_are_read(self) -> None:
         """Half of them would be worse than none; that it is so is known."""
-        for number in range(8001):
-            self.put(departed_key(NodeID(f"{number:016x}")))
+        self.record_departures(8001)
         self.assertEqual(
             self.asked().keys, ClusterKeys(undecodable=frozenset({PREFIX}))
         )

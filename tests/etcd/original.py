@@ -29,18 +29,20 @@ def unpack(destination: Path) -> Path:
 
 
 @cache
-def database() -> bytes:
-    """The content of its database, ``member/snap/db``."""
+def _read(name: str, size: int = -1) -> bytes:
     with tarfile.open(FIXTURES / "data-dir.tar.xz") as archive:
-        file = archive.extractfile("data/member/snap/db")
-        assert file is not None
-        return file.read()
-
-
-@cache
-def log_head(size: int) -> bytes:
-    """The first bytes of its log."""
-    with tarfile.open(FIXTURES / "data-dir.tar.xz") as archive:
-        file = archive.extractfile(f"data/{LOG}")
+        # To look a file up by its name would decompress all 64 MB of the log.
+        member = next(each for each in archive if each.name == f"data/{name}")
+        file = archive.extractfile(member)
         assert file is not None
         return file.read(size)
+
+
+def database() -> bytes:
+    """The content of its database, ``member/snap/db``."""
+    return _read("member/snap/db")
+
+
+def log_head(size: int) -> bytes:
+    """The first bytes of its log."""
+    return _read(LOG, size)

@@ -18,6 +18,8 @@ class SenderTests(SynchronousTestCase):
 
     def test_dead_mount(self) -> None:
         """A hook whose file blocks takes one thread, and leaves the rest to others."""
+        gc.freeze()  # so that only this test's objects are examined
+        self.addCleanup(gc.unfreeze)
         calls = []
 
         def run_in_pool(function) -> Deferred:

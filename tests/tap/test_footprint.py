@@ -55,6 +55,8 @@ class CleanUpTests(SynchronousTestCase):
 
     def test_frees_what_attrs_leaves(self) -> None:
         """Generated source and discarded classes are freed, and the collector runs."""
+        gc.freeze()  # so that only this test's objects are examined
+        self.addCleanup(gc.unfreeze)
         self.addCleanup(gc.enable)
         gc.disable()
 
