@@ -9,6 +9,7 @@ from e2d.config import ConfigurationError, HostFacts, load, own_address, show
 from e2d.config.host_addresses import MemberAddress, MissingAddress, parse_ip
 from e2d.config.own_address import AddressSettings, decide_address
 from tests.config.machines import machine
+from tests.options import examples
 
 PUBLIC = "eth0 198.51.100.1/24"
 PRIVATE = "wg0 10.9.0.1/24"
@@ -197,7 +198,7 @@ class GuessTests(ChoiceTestCase):
 def outcomes_of_boots():
     """All outcomes, while the addresses and DNS of untidy hosts come in any order."""
     seen = set()
-    for random in map(Random, range(150)):
+    for random in map(Random, range(examples(150))):
         parts = [PRIVATE, "eth0 2001:db8::1/64", "docker0 172.17.0.1/16", "dns"]
         random.shuffle(parts)
         own = random.choice(

@@ -33,7 +33,7 @@ from tests.cluster.builders import (
     status,
     with_node,
 )
-from tests.options import LONG, thorough
+from tests.options import LONG, QUICK, examples, thorough
 
 LATER = 1 << 40
 BOTH = CAFile(
@@ -132,8 +132,10 @@ class RotationTests(SynchronousTestCase):
 
     def test_seeds(self) -> None:
         """Nodes accept each other at all times, and all reach the goal."""
-        seeds = range(2000 if LONG else 40)
-        self.assertEqual({RotationSimulation(each).run() for each in seeds}, set(Stage))
+        seeds = range(2000 if LONG else examples(40))
+        goals = {RotationSimulation(each).run() for each in seeds}
+        if not QUICK:  # a few seeds do not choose every goal
+            self.assertEqual(goals, set(Stage))
 
     @thorough
     def test_mutants(self) -> None:
