@@ -101,6 +101,7 @@ class RemoveTests(RequestsCase):
         self.run_for(120)
         self.assertEqual(self.voters(), [self.first, self.third, fresh])
 
+    @thorough
     def test_who_was_down(self) -> None:
         """Its node gets no other seat when it comes back, either."""
         gone = next(host for host in self.hosts if host != self.leader())
@@ -113,6 +114,7 @@ class RemoveTests(RequestsCase):
         self.run_for(120)
         self.assertNotIn(gone, self.voters())
 
+    @thorough
     def test_itself(self) -> None:
         """Whoever is asked: also the one that leads, and through itself."""
         leader = self.leader()
@@ -146,6 +148,7 @@ class RemoveTests(RequestsCase):
 class ReplaceTests(RequestsCase):
     """``e2d member replace``."""
 
+    @thorough
     def test_waits(self) -> None:
         """As long as no other node is there nobody is removed."""
         said = self.told(self.requests.replace_member(f"n-{self.second}", "uid 0"))
@@ -231,6 +234,7 @@ class ScaleTests(RequestsCase):
         self.run_for(60)
         self.assertEqual(self.value(SIZE), encode_size(five))
 
+    @thorough
     def test_up(self) -> None:
         """Who is there is added; and by twos, since an even number is no use."""
         self.told(self.requests.scale(5, "uid 0"))
@@ -312,6 +316,7 @@ class UnclearTests(RequestsCase):
         self.successResultOf(Deferred.fromCoroutine(writing))
         self.run_for(10)
 
+    @thorough
     def test_the_size(self) -> None:
         """Every node says so, nothing is changed, and e2d scale mends it."""
         self.garble(SIZE, b"three")
@@ -329,6 +334,7 @@ class UnclearTests(RequestsCase):
         self.assertEqual(self.voters(), [*rest, fresh])
         self.assertEqual(self.codes(), {None})
 
+    @thorough
     def test_the_lineage(self) -> None:
         """A lineage needs no person: it is put back, and members are replaced."""
         lineage = self.value(LINEAGE)

@@ -335,6 +335,7 @@ class EvictedTests(NodesCase):
         self.start_again(gone, **changes)
         return gone
 
+    @thorough
     def test_rejoin(self) -> None:
         """Its data is set aside; it waits for a seat that is free."""
         gone = self.evicted()
@@ -365,6 +366,7 @@ class EvictedTests(NodesCase):
         self.assertEqual(len(self.world.machines[first].mount.disk.aside), 1)
         self.assertEqual(self.nodes[first].code, "E2D-W19")
 
+    @thorough
     def test_exit(self) -> None:
         """``onEviction: exit``: it ends, and its data stays where it is."""
         gone = self.evicted(exit_when_removed=True)

@@ -8,6 +8,7 @@ from e2d.undo.kubernetes.order import Order
 from e2d.undo.kubernetes.references import Harm, References
 from e2d.undo.past import Past
 from tests.harness.kubernetes.scenes.recording import DERIVED, ROOT, recorded
+from tests.options import thorough
 from tests.undo.simulated import now
 
 BLUE = ROOT.encode()
@@ -46,6 +47,7 @@ def chosen(name, *namespaces):
 class RecordedTests(SynchronousTestCase):
     """Restores of a span."""
 
+    @thorough
     def test_exact(self) -> None:
         """They have what the mistake deleted, and raise no false alarm."""
         for name, mistake in recorded().mistakes.items():

@@ -7,6 +7,7 @@ from random import Random
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.maintenance.growth import DAY, HOUR, Growth, Sample
+from tests.options import thorough
 
 MB = 1_000_000
 
@@ -99,6 +100,7 @@ class EstimateTests(SynchronousTestCase):
         found = estimates(lambda now: now / 5 if now < 7200 else 50, 7200)
         self.assertEqual((round(found[-2]), found[-1]), (2805, inf))
 
+    @thorough
     def test_slow_growth(self) -> None:
         """20 MB a day show beneath teeth of 150 MB."""
         found = estimates(lambda now: saw(now) + 20 * now / DAY, 4 * DAY, every=200)

@@ -19,6 +19,7 @@ from e2d.pki.issuing import certificate_pem, make_authority
 from e2d.pki.keys import KEY_TYPES, key_pem
 from e2d.pki.renewal import MAX_NAMES, renews_at
 from tests.etcd.on_disk import at_once
+from tests.options import thorough
 
 NOW = datetime(2026, 3, 1, 12, tzinfo=UTC)
 CERTIFICATES = {"client.crt", "peer.crt", "server.crt"}
@@ -126,6 +127,7 @@ class RenewerTests(SynchronousTestCase):
             times.add(renews_at(self.certificate("peer"), timedelta(30)))
         self.assertGreater(len(times), 1)
 
+    @thorough
     def test_short_lived(self) -> None:
         """Those of 30 seconds never come as far as a warning."""
         self.configure("certs: {lifetime: 30s}")
