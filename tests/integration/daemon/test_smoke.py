@@ -12,7 +12,8 @@ import signal
 from tests.harness.clients.load import Gateway
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_newest_line
-from tests.harness.nodes.daemon import DaemonTestCase
+from tests.harness.nodes.daemon import Daemon, DaemonTestCase
+from tests.harness.stories import step
 from tests.harness.watching import is_running, until
 
 HEALTHY = '{"alive": true, "reason": null}\n'
@@ -24,9 +25,18 @@ class SmokeTests(DaemonTestCase):
 
     smoke = True
 
-    def test_serves_on_an_empty_directory(self, etcd: EtcdLine) -> None:
-        """An empty directory becomes an etcd that takes and gives keys."""
+    def test_story(self, etcd: EtcdLine) -> None:
+        """One node serves, reports, survives its etcd, and restarts."""
         node = self.serving(etcd)
+        self.serves_on_an_empty_directory(node)
+        self.answers_over_http(node)
+        self.status_tells_the_truth(node)
+        self.outlives_its_etcd(node)
+        self.stops_cleanly_and_keeps_data(node)
+
+    @step
+    def serves_on_an_empty_directory(self, node: Daemon) -> None:
+        """An empty directory becomes an etcd that takes and gives keys."""
         self.assertEqual(node.etcdctl("put", "greeting", "hello").out, "OK\n")
         read = node.etcdctl("get", "greeting", "--print-value-only")
         self.assertEqual((read.code, read.out), (0, "hello\n"))
@@ -34,9 +44,9 @@ class SmokeTests(DaemonTestCase):
                          ["e2d", "member"])  # fmt: skip
         self.assertEqual(node.data.stat().st_mode & 0o777, 0o700)
 
-    def test_status_tells_the_truth(self, etcd: EtcdLine) -> None:
+    @step
+    def status_tells_the_truth(self, node: Daemon) -> None:
         """Pid, member id, version and revision are the ones that etcd has."""
-        node = self.serving(etcd)
         node.wait_status(
             "the size is on record", lambda status: status["cluster"]["size"] == 1
         )
@@ -75,13 +85,13 @@ class SmokeTests(DaemonTestCase):
         self.assertIn(theirs["version"], for_people.out)
         self.assertIn(str(node.etcd_pid()), for_people.out)
 
-    def test_stops_cleanly_and_keeps_data(self, etcd: EtcdLine) -> None:
+    @step
+    def stops_cleanly_and_keeps_data(self, node: Daemon) -> None:
         """SIGTERM exits 0 with etcd gone; the next start has it all."""
-        node = self.serving(etcd)
         node.etcdctl("put", "kept", "yes")
         member_id = node.status()["cluster"]["member"]["member_id"]
         pid = node.etcd_pid()
-        self.assertEqual(node.stop(), 0, node.log())
+        self.assertEqual(node.stop(signal.SIGTERM), 0, node.log())
         self.assertFalse(is_running(pid))
         self.assertEqual(node.remains(), [])
         node.serve()
@@ -89,9 +99,9 @@ class SmokeTests(DaemonTestCase):
         self.assertEqual(read.out, "yes\n")
         self.assertEqual(node.status()["cluster"]["member"]["member_id"], member_id)
 
-    def test_outlives_its_etcd(self, etcd: EtcdLine) -> None:
+    @step
+    def outlives_its_etcd(self, node: Daemon) -> None:
         """An etcd that is killed is back by itself, and e2d never exits."""
-        node = self.serving(etcd)
         gateway = Gateway(node.client)
         gateway.put("before", "kept")
         killed = node.etcd_pid()
@@ -101,11 +111,10 @@ class SmokeTests(DaemonTestCase):
         self.assertTrue(node.alive)
         self.assertEqual(Gateway(node.client).get("before"), "kept")
         self.assertEqual(node.status()["etcd"]["starts"], 2)
-        self.assertEqual(node.stop(signal.SIGTERM), 0)
 
-    def test_answers_over_http(self, etcd: EtcdLine) -> None:
+    @step
+    def answers_over_http(self, node: Daemon) -> None:
         """Each path of the API tells how it is, before etcd serves and after."""
-        node = self.serving(etcd)
         self.assertEqual(node.get("/healthz"), (200, HEALTHY))
         code, body = node.get("/readyz")
         self.assertEqual((code, json.loads(body)["ready"]), (200, True))
