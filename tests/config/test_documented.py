@@ -39,7 +39,7 @@ class DocumentedTests(SynchronousTestCase):
     def test_readme(self) -> None:
         """The README's three nodes."""
         (command,) = re.findall(r"\$ e2d init .*", (ROOT / "README.md").read_text())
-        # tests/system/commands/test_getting_started.py runs it.
+        # tests/system/commands/test_story.py runs it.
         self.assertEqual(command, blocks("getting-started", "console")[0].strip())
 
     def test_every_flag_of_the_original(self) -> None:

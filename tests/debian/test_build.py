@@ -72,7 +72,7 @@ class LibraryTests(DebianTestCase):
             "test_private_names", "integration.etcd.test_private_names",
             "integration.etcd.test_etcd_client", "integration.snapshots.test_drill",
             "integration.daemon.test_counts",
-            "system.security.test_issued_certificates",
+            "system.security.test_story",
             "system.snapshots.test_snapshots",
         )  # fmt: skip
 

@@ -28,7 +28,7 @@ FOLLOWED = {
     "E2D-H10": f"{ADVICE}.DataTests.test_vanished_for_good",
     "E2D-H11": "system.clusters.test_repair_advice.DamagedTests.test_a_new_seat",
     "E2D-H12": "integration.daemon.test_addresses.ChangedAddressTests.test_clients",
-    "E2D-H13": "system.restores.test_survivors.ByHandTests.test_one_is_left",
+    "E2D-H13": "system.restores.test_story.StoryTests.test_story",
     "E2D-H14": f"{FOUNDING}.TwoClustersTests.test_one_has_old_data",
     "E2D-H15": f"{FOUNDING}.FoundingTests.test_one_after_the_other",
     "E2D-H16": f"{FOUNDING}.FoundingTests.test_one_after_the_other",
@@ -49,7 +49,7 @@ FOLLOWED = {
     "E2D-W01": "system.clusters.test_losses.ColdStartTests.test_stopped",
     "E2D-W03": f"{ADVICE}.DataTests.test_damaged",
     "E2D-W04": f"{ADVICE}.DataTests.test_no_answer",
-    "E2D-W05": "system.clusters.test_losses.ColdStartTests.test_crashed",
+    "E2D-W05": "system.clusters.test_story.StoryTests.test_story",
     "E2D-W06": f"{ADVICE}.DataTests.test_begun_anew",
     "E2D-W63": "system.discovery.test_addresses.AddressTests.test_corrected",
     "E2D-W07": "integration.daemon.test_daemon.PauseTests"
@@ -70,7 +70,7 @@ FOLLOWED = {
     ".test_one_becomes_three",
     "E2D-W23": f"{BY_HAND}.test_now",
     "E2D-W24": f"{BY_HAND}.test_stopped",
-    "E2D-W25": "system.restores.test_survivors.ByHandTests.test_one_is_left",
+    "E2D-W25": "system.restores.test_story.StoryTests.test_story",
     "E2D-W26": "system.maintenance.test_rolling_restart.TroubleTests"
     ".test_does_not_come_back",
     "E2D-W27": "system.security.test_ca_rotation.TroubleTests.test_leaves_only",
