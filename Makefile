@@ -35,7 +35,7 @@ run: $(for_run)  ## a single node on loopback, data in ./data (CONFIG=file)
 demo: $(for_run)  ## three nodes on loopback, with backups and things to try
 	@$(with_etcd) && exec $(bin)/python scripts/demo
 
-test: $(for_test)  ## unit tests, a few seeds of each simulation, smoke tests
+test: $(for_test)  ## quick unit tests, a few seeds of simulations, smoke tests
 	@$(run_tests) quick
 test-short: $(for_test) short-programs  ## the stories and contract suites that CI adds
 	@$(run_tests) short
@@ -59,8 +59,9 @@ deb-test: $(for_test)  ## the packages on Debian machines under systemd (as root
 	@scripts/make-debian-root && $(run_tests) debian
 fuzz: $(for_test)  ## fuzz the gossip decoders (RUNS=3000000)
 	@scripts/fuzz $(VENV) $(RUNS)
+coverage: export E2D_SLOW = 1
 coverage: export COVERAGE_FILE = $(CURDIR)/build/coverage/data
-coverage: $(for_test)  ## the lines that `make test` runs, in build/coverage
+coverage: $(for_test)  ## the lines that CI's unit tests run, in build/coverage
 	@$(call with_etcd,--all) && $(bin)/coverage run -m twisted.trial --reporter=text tests
 	@$(bin)/coverage report && $(bin)/coverage html
 check: $(for_check)  ## style, types, layers, documentation

@@ -9,7 +9,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
-__all__ = ["CORES", "LONG", "QUICK", "ROUNDS", "examples", "long", "scaled", "thorough"]
+__all__ = [
+    "CORES",
+    "LONG",
+    "QUICK",
+    "ROUNDS",
+    "examples",
+    "long",
+    "scaled",
+    "slow",
+    "thorough",
+]
 
 T = TypeVar("T")
 
@@ -53,6 +63,7 @@ def _names_all_tests(argument: str) -> bool:
 
 _TESTS = Path(__file__).resolve().parent
 _TIME_SCALE = _time_scale()
+_SLOW = _count("E2D_SLOW") > 0
 
 if any(map(_names_all_tests, sys.argv[1:])):
     # The workers of ``trial --jobs`` inherit the environment, but not the arguments.
@@ -89,6 +100,13 @@ def long(test: T) -> T:
     """Leave a test or a class to the long run."""
     if not LONG:
         test.skip = "a long test: set E2D_LONG=1"  # type: ignore[attr-defined]
+    return test
+
+
+def slow(test: T) -> T:
+    """Leave a test or a class out of the quick run, unless CI asks for it."""
+    if QUICK and not _SLOW:
+        test.skip = "a slow test: set E2D_SLOW=1, as CI does"  # type: ignore[attr-defined]
     return test
 
 

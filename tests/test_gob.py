@@ -14,7 +14,7 @@ import tests.properties  # noqa: F401 - sets up Hypothesis
 from e2d.gob import FieldType, GobError, Structure, decode, encode
 from e2d.gossip.original.messages import GOB_LIMITS
 from tests.gossip.samples import seen
-from tests.options import examples
+from tests.options import examples, slow
 
 # Written by Go: struct {A int}{1}, and one with a field of every kind.
 _A_IS_1 = "12ff8f030102ff90000101010141010400000005ff90010200"
@@ -194,6 +194,7 @@ class RefusalTests(SynchronousTestCase):
         """A stream of more than 32 KiB is not looked at."""
         self.refused("00" * (GOB_LIMITS.size_bytes + 1), "32768 bytes")
 
+    @slow
     def test_what_the_largest_costs(self) -> None:
         """A stream as large as is allowed, all of it lists of nothing, costs little."""
         head = bytes.fromhex(_DEEP_TYPE)

@@ -35,6 +35,7 @@ from tests.cli.daemons import status
 from tests.cluster import builders, removals
 from tests.convergence import members
 from tests.etcd.client.channels import AtOnce, Header, SilentChannel
+from tests.options import slow
 from tests.snapshots.restoring.drill.cases import DrillCase
 from tests.snapshots.writing.cases import SavingCase
 
@@ -190,6 +191,7 @@ class DrillTests(DrillCase):
             database_bytes=LARGE,
         )
 
+    @slow
     def test_one_at_a_time(self) -> None:
         """That node begins no drill, until the silence is too long for a hash."""
         self.room = evolve(self.room, disk_bytes=10 * LARGE)

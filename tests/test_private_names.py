@@ -32,7 +32,7 @@ from e2d.support import connections
 from e2d.tap.footprint import import_without
 from tests.api.channels import MALFORMED, ChannelTestCase
 from tests.api.exchange import Connection
-from tests.options import thorough
+from tests.options import slow
 from tests.packaging.tree import ROOT
 
 GUARDED = {
@@ -121,7 +121,7 @@ def inherited(tree: ast.Module, namespace: dict[str, type]) -> set[str]:
 class SearchTests(SynchronousTestCase):
     """Ruff sees only attributes, and only those without a ``noqa``."""
 
-    @thorough
+    @slow
     def test_all_are_guarded(self) -> None:
         """No module uses a private name that is not listed here."""
         found = {}

@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d import interfaces
 from e2d.interfaces import Compare, CompareTarget
+from tests.options import slow
 from tests.public_api import broken, describe, public_modules, recorded, still_fits
 
 ROOT = Path(__file__).parents[1]
@@ -24,6 +25,7 @@ LOST_IN_1_1 = [
 class ReleaseTests(SynchronousTestCase):
     """Today's code against the records of all releases."""
 
+    @slow
     def test_nothing_is_lost(self) -> None:
         """Each name exists, and takes the arguments that it took."""
         with warnings.catch_warnings(action="ignore", category=DeprecationWarning):

@@ -15,7 +15,7 @@ from e2d.advice import Advice, Command, commands_of
 from e2d.advice.target import Target
 from e2d.cli.program import COMMANDS, program
 from tests.harness.manual.pasting import ODD_PATH, parsed, subcommand
-from tests.options import thorough
+from tests.options import slow
 
 
 @cache
@@ -78,7 +78,7 @@ def made_by_hand(source):
 class OnePlaceTests(SynchronousTestCase):
     """No other module puts a value into a command."""
 
-    @thorough
+    @slow
     def test_source(self):
         """If this fails, use `Command`."""
         found = [
@@ -146,12 +146,13 @@ def unmarked(source):
 class MarkedTests(SynchronousTestCase):
     """Messages mark their commands."""
 
-    @thorough
+    @slow
     def test_source(self):
         """If this fails, put the command between backquotes."""
         found = [text for source in sources().values() for text in unmarked(source)]
         self.assertFalse(found, "\n".join(found))
 
+    @slow
     def test_no_proxy(self):
         """No advised etcdctl would go through the operator's proxy."""
         bare = re.compile(
@@ -261,7 +262,7 @@ def _all_commands(command=program, words=("e2d",)):
 class ParserTests(SynchronousTestCase):
     """The commands in the source, with the real command line."""
 
-    @thorough
+    @slow
     def test_every_command(self):
         """Each is complete, and leads to the daemon that has advised it."""
         commands = {c for source in sources().values() for c in commands_in(source)}
@@ -271,7 +272,7 @@ class ParserTests(SynchronousTestCase):
             found = given.get("socket", given.get("config", ODD_PATH))
             self.assertEqual(found, ODD_PATH, command)
 
-    @thorough
+    @slow
     def test_mentions(self):
         """Plain text gets no socket. If this fails, use `Advice` and `Command`."""
         found = {}

@@ -19,6 +19,7 @@ from e2d.api.request_parsing import (
     parse_time,
 )
 from e2d.model import Pause
+from tests.options import slow
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 
@@ -120,6 +121,7 @@ class PauseTests(SynchronousTestCase):
         self.assertGreater(found.until_at, NOW)
         self.assertLessEqual(found.until_at, NOW + timedelta(days=30))
 
+    @slow
     @given(
         st.fixed_dictionaries(
             {},

@@ -16,7 +16,7 @@ from e2d.status.timeline import Timeline
 from simulation.fake_daemon import FakeDaemon
 from tests.api.exchange import Connection, parse
 from tests.harness.watching import loads
-from tests.options import thorough
+from tests.options import slow
 
 BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
 
@@ -150,7 +150,7 @@ class FrontPageTests(SynchronousTestCase):
         self.clock.advance(0.05)
         self.assertEqual(parse(connection.transport.value()).code, 200)
 
-    @thorough
+    @slow
     def test_loaded_late(self):
         """A node whose page nobody opens does not load it."""
         self.assertFalse(loads("e2d.api.service", "e2d.api.page.serving"))

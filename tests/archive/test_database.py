@@ -8,7 +8,7 @@ import tracemalloc
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.database import RevisionFinder
-from tests.options import thorough
+from tests.options import slow
 
 PAGE = 512
 BRANCH, LEAF = 1, 2
@@ -32,7 +32,7 @@ def hostile(kind: int, count: int, element: bytes, pages: int = 5000) -> bytes:
 class HostileTests(SynchronousTestCase):
     """`RevisionFinder` with databases that were made to harm it."""
 
-    @thorough
+    @slow
     def test_memory(self) -> None:
         """It needs memory for a small part of the database only."""
         large = [
@@ -49,6 +49,7 @@ class HostileTests(SynchronousTestCase):
             tracemalloc.stop()
             self.assertLess(held, 30_000_000)
 
+    @slow
     def test_copies(self) -> None:
         """Keys that claim to be long are not copied again and again."""
         content = hostile(LEAF, 1000, struct.pack("<IIII", 1, 0, 1 << 31, 1 << 31))
@@ -85,6 +86,7 @@ def revision_of(content: bytes, piece_bytes: int) -> int | None:
 class LargePageTests(SynchronousTestCase):
     """`RevisionFinder` with pages that have overflow pages."""
 
+    @slow
     def test_any_size(self) -> None:
         """The last key of a page is found without keeping the page."""
         content = with_large_page(20_000_000)

@@ -29,6 +29,7 @@ from e2d.archive.packing import (
 from e2d.model import Revision
 from e2d.pki.derived_keys import derive_original_key
 from tests.archive.samples import DATABASE, ORIGINAL, REVISION, SNAPSHOT, pieces
+from tests.options import slow
 from tests.pki.samples import ca_key
 
 
@@ -138,6 +139,7 @@ class OpenedTests(SynchronousTestCase):
         for content in [b"", b"x", b"hello" * 100, gzip.compress(b"hello" * 100)]:
             self.refused(content, "not an etcd snapshot")
 
+    @slow
     def test_bomb(self) -> None:
         """A small file that unpacks to a huge one is refused without much memory."""
         self.refused(

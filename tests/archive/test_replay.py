@@ -36,7 +36,7 @@ from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.bbolt.databases import appended, checked, rows_of
 from tests.archive.samples import DATABASE, REVISION
-from tests.options import examples
+from tests.options import examples, slow
 from tests.snapshots.writing.changes.logged import result
 
 FOLDER = ClusterFolder(lineage="ab" * 8, generation=1, cluster_id=1)
@@ -312,6 +312,7 @@ class UnusualRowTests(ReplayCase):
     START = Position(revision=REVISION, hash=None, mark=Mark(NOW, NOW, REVISION))
     AT = REVISION + 1
 
+    @slow
     def test_large_revision(self) -> None:
         """Its puts are not all held in memory."""
         puts = [(b"%d" % each, 1_000_000, 0) for each in range(48)]
@@ -347,6 +348,7 @@ class UnusualRowTests(ReplayCase):
 class ReplayTests(ReplayCase):
     """`Replay`, of any history."""
 
+    @slow
     @settings(max_examples=examples(60))
     @given(histories(), st.data())
     def test_any_revision(self, events, data) -> None:

@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.archive.catalogue import Catalogue, StoredSnapshot, catalogue_of
 from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
 from tests.archive.snapshot_names import FOLDER, START, taken
+from tests.options import slow
 
 NOTHING = RetentionPolicy(last=0, hourly=0, daily=0, weekly=0)
 
@@ -39,6 +40,7 @@ class RetentionTests(SynchronousTestCase):
         newest = catalogue.snapshots[-1].name.taken_at
         self.assertEqual(self.kept(catalogue, NOTHING), [newest])
 
+    @slow
     def test_periods(self) -> None:
         """The newest backups of the last hours, days and weeks stay."""
         catalogue = every_ten_minutes(30)
@@ -50,6 +52,7 @@ class RetentionTests(SynchronousTestCase):
         weekly = self.kept(catalogue, evolve(NOTHING, weekly=9))
         self.assertEqual([each.isoweekday() for each in weekly], [7, 7, 7, 7, 5])
 
+    @slow
     def test_together(self) -> None:
         """A backup stays if any of the rules keeps it."""
         keeping = RetentionPolicy(last=10, hourly=24, daily=7, weekly=4)

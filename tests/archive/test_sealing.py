@@ -24,6 +24,7 @@ from e2d.archive.sealing import CHUNK_BYTES, ByteReader, Sealer, unseal
 from tests.archive.passphrases import lower_scrypt_cost
 from tests.archive.private_keys import CURVE, RSA, pem
 from tests.archive.samples import pieces
+from tests.options import slow
 
 KEY = bytes(range(32))
 SECRET = parse_key(b"%064x" % 1234)
@@ -46,12 +47,14 @@ def unsealed(content: bytes, *keys: Key) -> bytes:
 class SealingTests(SynchronousTestCase):
     """`Sealer`, `unseal`."""
 
+    @slow
     def test_and_back(self) -> None:
         """Content of any length opens again, including full chunks and none at all."""
         for size in [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 700_000]:
             content = bytes(index % 251 for index in range(size))
             self.assertEqual(unsealed(sealed(content)), content)
 
+    @slow
     def test_any_byte(self) -> None:
         """Each changed byte is noticed."""
         whole = sealed(b"x" * 2000)
@@ -116,6 +119,7 @@ class RecipientTests(SynchronousTestCase):
         for each in both:
             self.assertEqual(unsealed(whole, each), b"x")
 
+    @slow
     def test_passphrase(self) -> None:
         """The passphrase is enough to open a backup on another machine."""
         whole = sealed(b"x", Passphrase("correct horse", bytes(16)))

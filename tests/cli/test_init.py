@@ -22,6 +22,7 @@ from e2d.snapshots import plugins
 from e2d.support.config_directory import directory_of
 from e2d.support.exposure import exposure_warnings
 from tests.config.machines import machine
+from tests.options import slow
 
 
 class InitTests(SynchronousTestCase):
@@ -104,6 +105,7 @@ class InitTests(SynchronousTestCase):
         self.assertEqual(node.certs.alt_names, ("a.example",))
         self.assertEqual(str(node.gossip.listen), "10.0.0.1:80")
 
+    @slow
     def test_network(self):
         """The key is written while the network is down, and the wait is announced."""
         self.imagine()
@@ -117,6 +119,7 @@ class InitTests(SynchronousTestCase):
         self.imagine("eth0 198.51.100.1/24", "wg0 10.9.0.1/24")
         self.assertRegex(self.init().output, "use 198.51.100.1.*--network")
 
+    @slow
     def test_own_name(self):
         """The client is not sent to what this machine takes its own name for."""
         for own in ("127.0.1.1", "::1", "198.51.100.1", "fe80::1 10.9.0.1"):
@@ -127,6 +130,7 @@ class InitTests(SynchronousTestCase):
             self.assertIn("would use 10.9.0.1", said)
             self.assertIn(" https://10.9.0.1:2379,https://b:2379,https://c:2379 ", said)
 
+    @slow
     def test_discovery(self):
         """Each provider gets the key that it needs."""
         for option, key, value in (

@@ -6,6 +6,7 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.program import program
+from tests.options import slow
 
 
 def options(command=program, path=()):
@@ -27,6 +28,7 @@ def parsed(*words):
 class RepetitionTests(SynchronousTestCase):
     """An option is given twice."""
 
+    @slow
     def test_two_values(self) -> None:
         """Both count, or one line names the option. It quotes no value."""
         for path, option in options():
@@ -38,6 +40,7 @@ class RepetitionTests(SynchronousTestCase):
                 self.assertIn(option.opts[-1], line)
                 self.assertNotIn("planted", line)
 
+    @slow
     def test_same_value(self) -> None:
         """Nothing is lost, so it is allowed."""
         for path, option in options():

@@ -15,6 +15,7 @@ from e2d.archive.names import TIME_FORMAT
 from e2d.cli.backups.options import local_time, parse_moment
 from e2d.status.json_form import to_json
 from e2d.status.text import format_time
+from tests.options import slow
 
 NOW = datetime(2026, 12, 27, 12, tzinfo=UTC)
 
@@ -99,6 +100,7 @@ class TimeTests(SynchronousTestCase):
             "2026-12-27 at 08:47 UTC",  # of certificates
         )
 
+    @slow
     def test_local_times(self) -> None:
         """A printed local time reads back, in each hour of a change of the clocks."""
         days = ["03-08", "03-29", "04-04", "10-03", "10-25", "11-01"]

@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cli.program import program
 from e2d.cluster.codes import Code
 from e2d.model.warning_codes import WarningCode
+from tests.options import slow
 
 PLANNED = {
     *("certs", "discover", "gossip", "member", "recover", "replay", "scale"),
@@ -48,6 +49,7 @@ class RunbookTests(SynchronousTestCase):
 class RemediesTests(SynchronousTestCase):
     """What a message tells an operator to type can be typed."""
 
+    @slow
     def test_only_commands_that_exist(self) -> None:
         """No message and no page names a command that this release does not have."""
         root = RUNBOOK.parents[1]

@@ -121,7 +121,7 @@ from tests.cluster.builders import (
     withdrawn,
     without_node,
 )
-from tests.options import examples, thorough
+from tests.options import examples, slow, thorough
 
 T = TypeVar("T")
 Draw = Callable[[st.SearchStrategy[T]], T]
@@ -447,6 +447,7 @@ BY_PEOPLE = {RemovalReason.SURPLUS, RemovalReason.ASKED}
 class PropertyTests(SynchronousTestCase):
     """What holds for every observation."""
 
+    @slow
     @THOROUGH
     @given(SEEN)
     def test_never_fails(self, given: tuple[Observation, Policy]) -> None:
@@ -473,6 +474,7 @@ class PropertyTests(SynchronousTestCase):
         steps = plan(Situation(*given)).steps
         self.assertLessEqual(len(steps), 1)
 
+    @slow
     @THOROUGH
     @given(SEEN)
     def test_never_below_a_majority_of_the_size(

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config import ConfigurationError, load
 from tests.config.loading import HOST, beta, loaded, refused, warned
-from tests.options import examples
+from tests.options import examples, slow
 
 _PIECES = [
     *"{}[]:-,&*!|>'\"%@`#? \n\tab01<~.",
@@ -39,6 +39,7 @@ class BoundsTests(SynchronousTestCase):
         self.assertEqual(1, len(said))
         self.assertIn("aliases expand to too many values", said[0])
 
+    @slow
     def test_many_values(self) -> None:
         """Ten thousand values are no configuration."""
         said = refused("dataDir: [" + "x, " * 11_000 + "]")
@@ -50,6 +51,7 @@ class BoundsTests(SynchronousTestCase):
         self.assertEqual(1, len(said))
         self.assertIn("nested too deeply", said[0])
 
+    @slow
     def test_many_documents(self) -> None:
         """Documents count as values."""
         self.assertIn("too many values", refused("---\n" * 20_000)[0])

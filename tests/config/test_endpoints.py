@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.config.endpoints import Endpoint, read_peer, split_host_port
 from e2d.model import Address
 from tests.config.loading import HOSTLESS, loaded, refused, warned
+from tests.options import slow
 
 _ADDRESS_KEYS = {
     "clientAddr": 2379,
@@ -94,6 +95,7 @@ class EndpointTests(SynchronousTestCase):
         self.assertEqual("2001:db8::1", made.client.listen.host)
         self.assertEqual("[2001:db8::1]:2379", str(made.client.listen))
 
+    @slow
     def test_ipv6_without_brackets(self) -> None:
         """The advice is what was meant: the last group is a port where it can be."""
         for written, meant in (

@@ -5,6 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.config.golden import FIXTURES, GOLDEN, answers, broken_files, messages
+from tests.options import slow
 
 
 class GoldenTests(SynchronousTestCase):
@@ -12,6 +13,7 @@ class GoldenTests(SynchronousTestCase):
 
     maxDiff = None
 
+    @slow
     def test_answers(self) -> None:
         """Broken files are answered literally as ``broken.golden`` says."""
         self.assertEqual(GOLDEN.read_text("utf-8"), answers())

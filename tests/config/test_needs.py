@@ -8,6 +8,7 @@ from e2d.config import ConfigurationError, load, needs
 from e2d.config.configuration import KEYS, SECTIONS
 from tests.config.golden import broken_files, messages
 from tests.config.loading import HOST, HOSTLESS, beta
+from tests.options import slow
 
 
 def stopping(text: str, needed: needs.Needs) -> list[str]:
@@ -63,6 +64,7 @@ class NeedsTests(SynchronousTestCase):
         self.assertEqual([], stopping(text, needs.LIST))
         self.assertEqual(["zzz"], stopping(text, needs.PRUNE))
 
+    @slow
     def test_everything(self) -> None:
         """The daemon ignores no error, and no error breaks a command's reading."""
         for path in broken_files():

@@ -19,6 +19,7 @@ from e2d.config.original_flags import FLAGS, OriginalFlags
 from e2d.config.sections.snapshot import Compression
 from e2d.model import Address
 from tests.config.loading import HOST, loaded
+from tests.options import slow
 
 TESTS = Path(__file__).parents[1]
 
@@ -310,6 +311,7 @@ class OtherVariablesTests(OriginalFlagsTestCase):
         url = "https://me:s3cret@nyc3.digitaloceanspaces.com/b"
         self.assertNotIn("s3cret", self.refusal({"E2D_SNAPSHOT_BACKUP_URL": url}))
 
+    @slow
     def test_our_own(self) -> None:
         """What e2d and its tests use themselves is not warned of."""
         pattern = re.compile(r"(?:environ\.get\(|environ\[|_count\()\s*\"(E2D_\w+)\"")

@@ -16,6 +16,7 @@ from e2d.config.keys import ALPHA, BETA
 from e2d.config.reference import reference, schema, written_default
 from tests.config.golden import FIXTURES, valid_files
 from tests.config.loading import HOST, beta, loaded
+from tests.options import slow
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "reference/configuration.rst"
 
@@ -27,10 +28,12 @@ class SchemaTests(SynchronousTestCase):
         """One validator."""
         self.validator = Draft202012Validator(schema())
 
+    @slow
     def test_is_a_schema(self) -> None:
         """It is a schema of its draft, and JSON."""
         Draft202012Validator.check_schema(json.loads(json.dumps(schema())))
 
+    @slow
     def test_valid_files(self) -> None:
         """Every valid file is valid by it, and so is what is shown of it."""
         for path in valid_files():

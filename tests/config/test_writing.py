@@ -20,7 +20,7 @@ from e2d.config.sections.discovery import NEEDED_BY_TYPE
 from e2d.config.writing import as_document, changed_keys
 from tests.config.golden import valid_files
 from tests.config.loading import HOST, HOSTLESS, loaded
-from tests.options import examples
+from tests.options import examples, slow
 
 _MASKED = "gossip: {keys: [MDEyMzQ1Njc4OWFiY2RlZg==]}"
 
@@ -94,6 +94,7 @@ def _files() -> st.SearchStrategy[dict[str, object]]:
 class RoundTripTests(SynchronousTestCase):
     """Conversion keeps the meaning."""
 
+    @slow
     def test_fixtures(self) -> None:
         """Each valid file, shown and loaded on any host, means the same."""
         for path in valid_files():
@@ -104,6 +105,7 @@ class RoundTripTests(SynchronousTestCase):
                 again = _with_gossip(again, made.configuration)
             self.assertEqual(made.configuration, again, path.name)
 
+    @slow
     @settings(max_examples=examples(60))
     @given(_files())
     def test_any_file(self, document: dict[str, object]) -> None:
@@ -112,6 +114,7 @@ class RoundTripTests(SynchronousTestCase):
         again = load(show(made), source="shown", host=HOST)
         self.assertEqual(made, again.configuration)
 
+    @slow
     def test_provider_without_its_key(self) -> None:
         """Only the old form allows that, so it is shown in the old form."""
         for kind in NEEDED_BY_TYPE:
@@ -127,6 +130,7 @@ class RoundTripTests(SynchronousTestCase):
         self.assertEqual(made.discovery.type, "aws/tags")
         self.assertEqual(made, loaded(show(made)))
 
+    @slow
     def test_text_like_a_number(self) -> None:
         """Text stays text for every reader of YAML, however it looks."""
         for text in ("08", "1e3", "0o7", "0x1F", "1_000", "12:30", "2020-01-01", "no"):

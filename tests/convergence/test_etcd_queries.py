@@ -28,6 +28,7 @@ from e2d.interfaces import EtcdDenied, IEtcdClient, IEtcdPeers, Put
 from e2d.model import ClusterID, EtcdStatus, HoldsMember, MemberID, NodeID, format_id
 from simulation.etcd.peers import WorldPeers
 from tests.convergence.members import HurtClient, MembersCase
+from tests.options import slow
 
 DENIED = EtcdDenied("PERMISSION_DENIED", "etcdserver: permission denied")
 
@@ -119,6 +120,7 @@ class AskTests(AskingCase):
         self.assertEqual(len(keys.departed), 1001)
         self.assertEqual(keys.size, SizeInForce(size=3, configured=3))
 
+    @slow
     def test_more_keys_than_are_read(self) -> None:
         """Half of them would be worse than none; that it is so is known."""
         self.record_departures(8001)

@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred
 from e2d.cluster.etcd_keys import leaving_key
 from e2d.model import MemberID
 from tests.convergence.nodes import NodesCase
+from tests.options import slow
 
 
 class LeavingTests(NodesCase):
@@ -39,6 +40,7 @@ class LeavingTests(NodesCase):
         self.assertEqual(self.leader(), leader)
         self.assertIsNotNone(self.value(leaving_key(self.member_id(follower))))
 
+    @slow
     def test_to_whom(self) -> None:
         """Who is well leads next: not who has lost its e2d."""
         hosts = self.form()
@@ -49,6 +51,7 @@ class LeavingTests(NodesCase):
         self.successResultOf(self.stopping(leader))
         self.assertEqual(self.leader(), well)
 
+    @slow
     def test_to_whom_else(self) -> None:
         """And it is not always the same one."""
         hosts = self.form()
@@ -77,6 +80,7 @@ class LeavingTests(NodesCase):
         """Then the first leads."""
         self.beside_one_that_stops(1)
 
+    @slow
     def test_nobody_is_well(self) -> None:
         """Then etcd finds the next leader itself."""
         hosts = self.form()

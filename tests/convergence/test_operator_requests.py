@@ -22,7 +22,7 @@ from e2d.convergence.operator_requests import OperatorRequests
 from e2d.interfaces import ClusterChangeRefused, IClusterControl
 from e2d.model import MemberID, format_id
 from tests.convergence.nodes import NodesCase
-from tests.options import thorough
+from tests.options import slow, thorough
 
 
 class RequestsCase(NodesCase):
@@ -85,6 +85,7 @@ class RemoveTests(RequestsCase):
         """What the node says that it does."""
         return self.nodes[host].view.report().plan.reason
 
+    @slow
     def test_removed(self) -> None:
         """By its node's name, and for good: its node gets no other seat."""
         gone = f"n-{self.second}"
@@ -94,6 +95,7 @@ class RemoveTests(RequestsCase):
         self.assertEqual(self.voters(), [self.first, self.third])
         self.assertIsNone(self.value(removal_request_key(member_id)))
 
+    @slow
     def test_seat_is_free(self) -> None:
         """Another node takes its place."""
         self.told(self.requests.remove_member(f"n-{self.second}", "uid 0"))
@@ -101,7 +103,7 @@ class RemoveTests(RequestsCase):
         self.run_for(120)
         self.assertEqual(self.voters(), [self.first, self.third, fresh])
 
-    @thorough
+    @slow
     def test_who_was_down(self) -> None:
         """Its node gets no other seat when it comes back, either."""
         gone = next(host for host in self.hosts if host != self.leader())
@@ -114,7 +116,7 @@ class RemoveTests(RequestsCase):
         self.run_for(120)
         self.assertNotIn(gone, self.voters())
 
-    @thorough
+    @slow
     def test_itself(self) -> None:
         """Whoever is asked: also the one that leads, and through itself."""
         leader = self.leader()
@@ -136,6 +138,7 @@ class RemoveTests(RequestsCase):
         why = self.refused(self.requests.remove_member(f"n-{self.first}", "uid 0"))
         self.assertIn("without quorum", why)
 
+    @slow
     def test_etcd_does_not_take_it(self) -> None:
         """What could not be put on record was not asked for, and it is said so."""
         self.world.kill(self.first)
@@ -148,7 +151,7 @@ class RemoveTests(RequestsCase):
 class ReplaceTests(RequestsCase):
     """``e2d member replace``."""
 
-    @thorough
+    @slow
     def test_waits(self) -> None:
         """As long as no other node is there nobody is removed."""
         said = self.told(self.requests.replace_member(f"n-{self.second}", "uid 0"))
@@ -160,6 +163,7 @@ class ReplaceTests(RequestsCase):
             encode_removal_request(RemovalRequest(replace=True, by="uid 0")),
         )
 
+    @slow
     def test_replaced(self) -> None:
         """Then the new one is there before the old one goes."""
         self.told(self.requests.replace_member(f"n-{self.second}", "uid 0"))
@@ -225,6 +229,7 @@ class ScaleTests(RequestsCase):
         self.run_for(200)
         self.assertEqual(len(self.voters()), 3)
 
+    @slow
     def test_on_record(self) -> None:
         """The size in force is another one, of the same configuration."""
         said = self.told(self.requests.scale(5, "uid 0"))
@@ -234,7 +239,7 @@ class ScaleTests(RequestsCase):
         self.run_for(60)
         self.assertEqual(self.value(SIZE), encode_size(five))
 
-    @thorough
+    @slow
     def test_up(self) -> None:
         """Who is there is added; and by twos, since an even number is no use."""
         self.told(self.requests.scale(5, "uid 0"))
@@ -243,6 +248,7 @@ class ScaleTests(RequestsCase):
         self.run_for(120)
         self.assertEqual(self.voters(), [*self.hosts, fourth, fifth])
 
+    @slow
     def test_down(self) -> None:
         """One after the other is removed."""
         said = self.told(self.requests.scale(1, "uid 0"))
@@ -250,6 +256,7 @@ class ScaleTests(RequestsCase):
         self.run_for(120)
         self.assertEqual(len(self.voters()), 1)
 
+    @slow
     def test_down_as_told(self) -> None:
         """Every node tells the same, and so it happens."""
         told = {
@@ -263,6 +270,7 @@ class ScaleTests(RequestsCase):
         (stays,) = self.voters()
         self.assertNotIn(f"n-{stays}", leaving)
 
+    @slow
     def test_down_by_choice(self) -> None:
         """Who goes is who was told, be it the leader."""
         leader = self.leader()
@@ -276,6 +284,7 @@ class ScaleTests(RequestsCase):
             self.voters(), [each for each in self.hosts if f"n-{each}" not in chosen]
         )
 
+    @slow
     def test_changed_back(self) -> None:
         """Nobody goes, and nobody is added, if nobody was added yet."""
         self.told(self.requests.scale(5, "uid 0"))
@@ -316,7 +325,7 @@ class UnclearTests(RequestsCase):
         self.successResultOf(Deferred.fromCoroutine(writing))
         self.run_for(10)
 
-    @thorough
+    @slow
     def test_the_size(self) -> None:
         """Every node says so, nothing is changed, and e2d scale mends it."""
         self.garble(SIZE, b"three")
@@ -334,7 +343,7 @@ class UnclearTests(RequestsCase):
         self.assertEqual(self.voters(), [*rest, fresh])
         self.assertEqual(self.codes(), {None})
 
-    @thorough
+    @slow
     def test_the_lineage(self) -> None:
         """A lineage needs no person: it is put back, and members are replaced."""
         lineage = self.value(LINEAGE)

@@ -11,7 +11,7 @@ from e2d.interfaces import EtcdUnavailable
 from e2d.model import EtcdRole, MemberID, NodeStatus
 from simulation.etcd.peers import WorldPeers
 from tests.convergence.nodes import NodesCase
-from tests.options import thorough
+from tests.options import slow, thorough
 
 
 class FormTests(NodesCase):
@@ -37,6 +37,7 @@ class FormTests(NodesCase):
             self.assertFalse(node.view.report().ready)
             self.assertFalse(node.view.report().safe_to_stop)
 
+    @slow
     def test_a_fourth(self) -> None:
         """Who comes when all seats are taken stays without one."""
         hosts = self.form()
@@ -50,6 +51,7 @@ class FormTests(NodesCase):
 class LossTests(NodesCase):
     """Machines that are gone, for a while or for good."""
 
+    @slow
     def test_safe_to_stop(self) -> None:
         """Any of three may be stopped; none of two."""
         first, second, third = self.form()
@@ -70,6 +72,7 @@ class LossTests(NodesCase):
         self.ring.heal()
         self.assertTrue(first.view.report().safe_to_stop)
 
+    @slow
     def test_replaced(self) -> None:
         """Who is dead for long gives way to a new machine, and nothing is lost."""
         gone, *rest = self.form()
@@ -91,6 +94,7 @@ class LossTests(NodesCase):
         ]
         self.assertEqual(acting, {"remove-dead": 1, "add": 1, "promote": 1})
 
+    @slow
     def test_returns(self) -> None:
         """Who is back in time has kept its seat."""
         gone, *_ = hosts = self.form()
@@ -117,6 +121,7 @@ class LossTests(NodesCase):
         self.assertEqual(self.world.membership_history(), [])
         self.assertTrue(self.nodes[gone].view.report().ready)
 
+    @slow
     def test_gone_after_a_clean_stop(self) -> None:
         """What it was promised goes with it, also where a person removes it."""
         self.form()
@@ -166,6 +171,7 @@ class LossTests(NodesCase):
         hosts = [part.partition(":")[0] for part in told.split("(http://")[1:]]
         self.assertEqual(sorted(hosts), sorted(missing), reason)
 
+    @slow
     def test_adopted(self) -> None:
         """Etcd does not notice that its e2d is another one."""
         host, *_ = hosts = self.form()
@@ -179,6 +185,7 @@ class LossTests(NodesCase):
         self.assertTrue(self.nodes[host].view.report().child.adopted)
         self.assertEqual(self.voters(), hosts)
 
+    @slow
     def test_all_at_once(self) -> None:
         """Everything is gone and back: it goes on with what is on its disks."""
         hosts = self.form()
@@ -193,6 +200,7 @@ class LossTests(NodesCase):
         self.assertEqual(len(self.world.clusters), 1)
         self.assertEqual(self.world.lost_writes(), ())
 
+    @slow
     def test_lost_data(self) -> None:
         """A disk that lost its data gets a new seat, and the old one is given up."""
         lost, *_ = hosts = self.form()
@@ -209,6 +217,7 @@ class LossTests(NodesCase):
 class LeaderTests(NodesCase):
     """A leader that serves, and that nobody else can ask."""
 
+    @slow
     def test_is_said(self) -> None:
         """Once, with the time that it lasts; and it ends when the port is opened."""
         hosts = self.form()
@@ -237,6 +246,7 @@ class LeaderTests(NodesCase):
 class CorruptTests(NodesCase):
     """A member whose data differs, and what ``docs/runbook/E2D-H11.rst`` advises."""
 
+    @slow
     def test_is_replaced(self) -> None:
         """Its data is moved away, and the alarm disarmed: e2d does the rest."""
         hosts = self.form()
@@ -335,7 +345,7 @@ class EvictedTests(NodesCase):
         self.start_again(gone, **changes)
         return gone
 
-    @thorough
+    @slow
     def test_rejoin(self) -> None:
         """Its data is set aside; it waits for a seat that is free."""
         gone = self.evicted()
@@ -366,7 +376,7 @@ class EvictedTests(NodesCase):
         self.assertEqual(len(self.world.machines[first].mount.disk.aside), 1)
         self.assertEqual(self.nodes[first].code, "E2D-W19")
 
-    @thorough
+    @slow
     def test_exit(self) -> None:
         """``onEviction: exit``: it ends, and its data stays where it is."""
         gone = self.evicted(exit_when_removed=True)

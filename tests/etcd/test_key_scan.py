@@ -19,7 +19,7 @@ from e2d.etcd import key_scan
 from e2d.etcd.key_scan import RETRIES, RETRY_SECONDS, KeyScan, count_keys
 from e2d.interfaces import EtcdUnavailable, IEtcdClient
 from tests.etcd.key_index import Index
-from tests.options import examples
+from tests.options import examples, slow
 
 MANY = 60_000
 LARGE = bytes(1_500_000)
@@ -61,10 +61,12 @@ class ScanTests(SynchronousTestCase):
         found = self.read(Index(keys), prefix)
         self.assertEqual(found, sorted(key for key in keys if key.startswith(prefix)))
 
+    @slow
     def test_numbered_keys(self) -> None:
         """The rest of the keys is not counted for each page."""
         self.assert_cheap(b"key%d" % number for number in range(MANY))
 
+    @slow
     def test_uuids(self) -> None:
         """Nor with random names."""
         bits = Random(1).getrandbits
@@ -72,6 +74,7 @@ class ScanTests(SynchronousTestCase):
             f"/jobs/{UUID(int=bits(128))}/a".encode() for _ in range(MANY)
         )
 
+    @slow
     def test_dense_groups(self) -> None:
         """Nor with wide gaps between groups of keys that differ only at their ends."""
         self.assert_cheap(

@@ -12,6 +12,7 @@ from e2d.interfaces import EtcdRefused
 from tests.archive.bbolt.databases import appended, rows_after, rows_of
 from tests.archive.samples import DATABASE
 from tests.etcd.key_index import Index
+from tests.options import slow
 
 
 class Member(Index):
@@ -65,6 +66,7 @@ class PageLimitTests(SynchronousTestCase):
         """Pages are large."""
         self.assertEqual(self.largest_page(), MOST_KEYS)
 
+    @slow
     def test_large_values(self) -> None:
         """They keep pages small, before the scan has met any of them."""
         rows = rows_after(rows_of(DATABASE), 34, lambda: 1 << 20)

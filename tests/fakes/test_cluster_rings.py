@@ -33,7 +33,7 @@ from simulation.contracts.membership import (
 )
 from simulation.etcd.data_directory import FakeDisk
 from simulation.swim.network import CALM, Quality
-from tests.options import thorough
+from tests.options import slow, thorough
 
 LIVE = frozenset({GossipState.ALIVE, GossipState.SUSPECT})
 
@@ -401,6 +401,7 @@ class GossipTests(RingContract, SynchronousTestCase):
         self.machines.advance(60.0)
         self.assertLess(self.machines.moments - before, 10)
 
+    @slow
     @driven
     async def test_remembers_peers(self) -> None:
         """
@@ -425,6 +426,7 @@ class GossipTests(RingContract, SynchronousTestCase):
         self.machines.crash(self.run_of(node))
         return found
 
+    @slow
     @driven
     async def test_divided(self) -> None:
         """The ring reports whether all nodes that run hold exactly each other alive."""
@@ -443,6 +445,7 @@ class GossipTests(RingContract, SynchronousTestCase):
         await self.settle()
         self.assertIsNone(self.machines.ring.divided())
 
+    @slow
     @driven
     async def test_lost_datagrams(self) -> None:
         """If all datagrams are lost, connections replace the probes."""

@@ -18,7 +18,7 @@ from e2d.model import Absent, ChildFailed
 from simulation.etcd.server import WorldServer
 from simulation.etcd.world import EtcdWorld
 from tests.fakes.worlds import founding
-from tests.options import examples
+from tests.options import examples, slow
 
 NAMES = ("n1", "n2", "n3")
 
@@ -115,6 +115,7 @@ def run_with_faults(seed: int, *, starts_empty: bool, disks: int) -> FaultyClust
 class FaultTests(SynchronousTestCase):
     """Many seeds, from the first on."""
 
+    @slow
     def test_nothing_is_lost(self) -> None:
         """
         If no disk is lost, no write is, and in the end all members have all writes.

@@ -22,6 +22,7 @@ from simulation.contracts.membership import announcement, peer_state
 from tests.gossip.rings import PORT, QUICK, Node, RingTestCase
 from tests.gossip.samples import REPORT
 from tests.gossip.streams import Raw
+from tests.options import slow
 
 FRAMING = Framing(label=b"e2d")
 SLOW = evolve(QUICK, push_pull_interval=3600.0)
@@ -377,6 +378,7 @@ class ForgedTests(ReportRingTestCase):
         traffic = self.two.service.view().traffic
         self.assertEqual(traffic.packets_dropped, {"source": 3})
 
+    @slow
     def test_flood(self) -> None:
         """Many forged reports cause few requests, and delay real ones only briefly."""
         before = self.two.service.view().traffic.streams_out

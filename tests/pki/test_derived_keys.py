@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.serialization import (
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.pki.derived_keys import CAKeyError, KeyUse, derive_key, derive_original_key
+from tests.options import slow
 from tests.pki.samples import FIXTURES, ca_key, curve_key
 
 
@@ -46,6 +47,7 @@ class DerivedKeyTests(SynchronousTestCase):
             derive_key(pem, KeyUse.GOSSIP).hex(),
         )
 
+    @slow
     def test_forms_of_the_file(self) -> None:
         """A file that was converted gives the same key."""
         loaded = load_pem_private_key(ca_key(), None)

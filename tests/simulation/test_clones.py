@@ -10,7 +10,7 @@ from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_p
 from e2d.archive.names import ClusterFolder
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import HOURLY, RecoveryScenario
-from tests.options import thorough
+from tests.options import slow, thorough
 from tests.simulation.damaged import Damaged
 from tests.simulation.trying import some_seeds
 
@@ -72,6 +72,7 @@ def clone(run: RecoveryRun) -> None:
 class CloneTests(SynchronousTestCase):
     """With the default intervals."""
 
+    @slow
     def test_origin(self) -> None:
         """See `origin`."""
         for seed in some_seeds(3, 10):

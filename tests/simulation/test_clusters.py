@@ -25,7 +25,7 @@ from simulation.cluster.ring import MakeRing, instant_ring
 from simulation.cluster.scenario import ClusterScenario, keep_one_node, unconverged
 from simulation.cluster.simulation import ClusterSimulation
 from simulation.swim.simulation import PropertyViolated
-from tests.options import thorough
+from tests.options import slow, thorough
 from tests.simulation.trying import SeedScenario, failing_seeds, some_seeds
 
 
@@ -107,11 +107,13 @@ def on_gossip(size: int) -> ClusterScenario:
 class SimulationTests(SynchronousTestCase):
     """`ClusterSimulation` itself."""
 
+    @slow
     def test_the_same_seed_is_the_same_run(self) -> None:
         """The same seed gives the same run, so that failures can be repeated."""
         self.assertEqual(trace(7), trace(7))
         self.assertNotEqual(trace(7), trace(8))
 
+    @slow
     def test_nothing_rests_on_wall_clocks(self) -> None:
         """Wall clocks that jump back and forth change nothing."""
         faults = (
@@ -204,6 +206,7 @@ class SimulationTests(SynchronousTestCase):
         self.assertIsNone(unconverged(simulation))
         simulation.end()
 
+    @slow
     def test_a_cluster_that_was_heard_is_not_forgotten(self) -> None:
         """A node that has heard of a cluster founds none while it is cut off."""
         simulation = formed(5, 1)
@@ -215,6 +218,7 @@ class SimulationTests(SynchronousTestCase):
         self.assertEqual(len(simulation.world.clusters), 1)
         simulation.end()
 
+    @slow
     def test_whoever_still_stops_when_all_is_mended_is_started(self) -> None:
         """
         A daemon that was still stopping when everything was repaired is started again.
@@ -303,6 +307,7 @@ class SimulationTests(SynchronousTestCase):
         self.assertEqual(len(simulation.world.clusters), 1)
         simulation.end()
 
+    @slow
     def test_the_place_of_a_cluster_that_is_gone_for_good(self) -> None:
         """
         A new cluster is founded only if the machine of the old one is known to be gone.
@@ -346,6 +351,7 @@ class MoveTests(SynchronousTestCase):
         self.assertFalse(any(len(each.after) < len(each.before) for each in changes))
         simulation.end()
 
+    @slow
     def test_it_keeps_its_seat(self) -> None:
         """It announces its new address, and no member is removed."""
         self.moves(formed(1, 3), 5.0)
@@ -398,6 +404,7 @@ class MoveTests(SynchronousTestCase):
         """The same holds in the daemon's own ring."""
         self.two_that_do_not_find_each_other(gossip_ring)
 
+    @slow
     def test_all_at_once(self) -> None:
         """
         If all machines move at once, no member finds another, and nothing is changed.

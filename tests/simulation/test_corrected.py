@@ -10,7 +10,7 @@ from simulation.cluster.daemon import Host
 from simulation.cluster.simulation import ClusterSimulation
 from simulation.etcd import process as etcd_process
 from simulation.etcd.process import BootstrapFailed
-from tests.options import thorough
+from tests.options import slow, thorough
 
 
 class CorrectedFounderTests(SynchronousTestCase):
@@ -59,6 +59,7 @@ class CorrectedFounderTests(SynchronousTestCase):
         self.move(simulation, simulation.hosts[0])
         self.assertEqual(self.ready(simulation), 3)
 
+    @slow
     def test_all_that_moved(self) -> None:
         """
         They report the old addresses, because no member serves that could add them.

@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.bootstrap.agreement import BootstrapRecords, BootstrapRules
 from e2d.model import BootstrapProposal, BootstrapRecord
-from tests.options import long, thorough
+from tests.options import long, slow, thorough
 from tests.simulation.founding_search import (
     Alone,
     EveryoneCounts,
@@ -64,6 +64,7 @@ class FoundingTests(SynchronousTestCase):
         """A fourth node, and a lost disk."""
         self.never_two_clusters(Search(nodes=4, foundings=2, losses=1), 514_937)
 
+    @slow
     def test_changed_sizes(self) -> None:
         """``requiredClusterSize`` changes while nodes agree."""
         search = Search(nodes=3, foundings=2, losses=0, sizes=(1, 2, 3))

@@ -17,7 +17,7 @@ from simulation.recovery.faults import KILLS
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import STORED, SURVIVOR, RecoveryScenario
 from simulation.swim.simulation import PropertyViolated
-from tests.options import LONG, long, thorough
+from tests.options import LONG, long, slow, thorough
 from tests.simulation.changed import Edit
 from tests.simulation.cloud_stories import _tell, in_cloud, terminate
 from tests.simulation.recovery_mutants import changed_parts
@@ -329,6 +329,7 @@ class GoneTests(SynchronousTestCase):
         ]
         self.assertEqual(failed, [])
 
+    @slow
     def test_first_heartbeat(self) -> None:
         """An e2d that has just started does not overwrite ids that it has not read."""
         self.assertEqual(SCENARIOS["others_restarted"].run(4), 0)

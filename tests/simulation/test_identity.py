@@ -19,7 +19,7 @@ from e2d.model import ClusterID, MemberID, NodeID, Pause
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import RecoveryScenario
 from simulation.swim.simulation import PropertyViolated
-from tests.options import long, thorough
+from tests.options import long, slow, thorough
 from tests.simulation.damaged import Damaged
 from tests.simulation.recovery_mutants import changed_parts
 from tests.simulation.trying import some_seeds
@@ -202,6 +202,7 @@ class IdentityTests(SynchronousTestCase):
         """See `one_wrong_disk`."""
         self.holds(one_wrong_disk)
 
+    @slow
     def test_upgraded_beside_wrong_key(self) -> None:
         """See `upgraded_beside_wrong_key`."""
         self.holds(upgraded_beside_wrong_key)

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.api.metrics import ReportCollector
 from simulation.cluster.simulation import ClusterSimulation
 from simulation.fake_daemon import FakeDaemon
-from tests.options import thorough
+from tests.options import slow, thorough
 
 ALARM = 'e2d_plan_code{code="E2D-H14"} 1.0'
 
@@ -56,6 +56,7 @@ def alarming(simulation: ClusterSimulation) -> Sequence[str]:
 class TwoClustersTests(SynchronousTestCase):
     """Clusters of two lineages, or of two generations of one, are in the same ring."""
 
+    @slow
     def test_each_node_says_so(self) -> None:
         """The metrics of all nodes show it, and only after the clusters have met."""
         simulation = met(1)

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from simulation.cluster.full import FullCluster
 from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.swim.simulation import PropertyViolated
-from tests.options import LONG, thorough
+from tests.options import LONG, slow, thorough
 from tests.simulation import maintenance_stories as stories
 from tests.simulation.changed import Edit, load_changed
 from tests.simulation.cluster_mutants import COPIED
@@ -162,6 +162,7 @@ MUTANTS = {
 class StoryTests(SynchronousTestCase):
     """The invariants hold, and the cluster ends writable and without a lock."""
 
+    @slow
     def test_faults(self) -> None:
         """Each story, with faults."""
         for number, story in enumerate(sample(STORIES)):

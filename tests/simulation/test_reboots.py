@@ -23,7 +23,7 @@ from simulation.cluster.daemon import Host
 from simulation.cluster.fault_injector import FaultInjector
 from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.swim.simulation import PropertyViolated
-from tests.options import LONG, examples, thorough
+from tests.options import LONG, examples, slow, thorough
 from tests.simulation.changed import Edit
 from tests.simulation.rolling import FAULTS, NO_LOCK, Roll, changed, daemon
 
@@ -130,6 +130,7 @@ class TurnTests(SynchronousTestCase):
         codes = [daemon(host).view.report().plan.code for host in cluster.hosts]
         self.assertEqual(codes, [None] * 3)
 
+    @slow
     def test_service_restarted(self) -> None:
         """A new e2d and etcd in the same boot keep the turn."""
         cluster, holder, other = self.reserved()
@@ -212,6 +213,7 @@ class TurnTests(SynchronousTestCase):
         with self.assertRaisesRegex(ConfigurationRefused, advice):
             cluster.answer(node.control.restart_etcd("me"))
 
+    @slow
     def test_restart_with_majority(self) -> None:
         """Five voters can spare a second one."""
         cluster, holder, other = self.reserved(5)

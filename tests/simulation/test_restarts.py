@@ -13,7 +13,7 @@ from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.cluster.scenario import unconverged
 from simulation.cluster.simulation import keys_of
 from simulation.swim.simulation import PropertyViolated
-from tests.options import LONG, examples, thorough
+from tests.options import LONG, examples, slow, thorough
 from tests.simulation.changed import Edit
 from tests.simulation.rolling import ALL_WANT, FAULTS, NO_LOCK, Roll, changed, daemon
 
@@ -54,6 +54,7 @@ class SeededTests(SynchronousTestCase):
         for seed in self.seeds:
             roll_with_faults(seed, parts)
 
+    @slow
     def test_mutant(self) -> None:
         """If the lock is taken without a comparison, two of them restart at once."""
         parts = changed(ALL_WANT, NO_LOCK)
@@ -72,6 +73,7 @@ class OrderTests(SynchronousTestCase):
         roll.until(lambda: roll.stopped)
         return roll, next(host for host in roll.hosts if host not in roll.stopped)
 
+    @slow
     def test_leader_last(self) -> None:
         """The leader restarts last, and nothing is left behind."""
         roll = Roll(3)
@@ -91,7 +93,7 @@ class OrderTests(SynchronousTestCase):
         roll.reach("done")
         self.assertEqual(roll.stopped, roll.hosts)
 
-    @thorough
+    @slow
     def test_two(self) -> None:
         """So does one that has two voters left."""
         roll = Roll(3)
@@ -115,6 +117,7 @@ class OrderTests(SynchronousTestCase):
         roll.run(20.0)
         self.assertEqual(len(roll.stopped), 1)
 
+    @slow
     def test_needed(self) -> None:
         """No member restarts while the quorum depends on it."""
         roll, other = self.under_way(3)
@@ -123,6 +126,7 @@ class OrderTests(SynchronousTestCase):
         self.assertIn("lose quorum", str(roll.reach("running").reason))
         self.assertEqual(len(roll.stopped), 1)
 
+    @slow
     def test_paused(self) -> None:
         """A pause on any node holds the order until it ends."""
         roll, other = self.under_way(3)
@@ -135,6 +139,7 @@ class OrderTests(SynchronousTestCase):
         self.successResultOf(daemon(other).control.resume("me"))
         roll.reach("done")
 
+    @slow
     def test_cancelled(self) -> None:
         """The member that restarts comes back, and no other follows."""
         roll, other = self.under_way(3)
@@ -145,6 +150,7 @@ class OrderTests(SynchronousTestCase):
             (roll.reach("ended").reason, len(roll.stopped)), ("cancelled by me", 1)
         )
 
+    @slow
     def test_withdrawn(self) -> None:
         """An interrupted command cancels its own order, and no other."""
         roll, other = self.under_way(3)
@@ -154,6 +160,7 @@ class OrderTests(SynchronousTestCase):
         self.assertFalse(self.successResultOf(earlier))
         self.assertTrue(self.successResultOf(own))
 
+    @slow
     def test_unheard(self) -> None:
         """No order is taken while the e2d of a voter is dead."""
         roll = Roll(3)
@@ -161,6 +168,7 @@ class OrderTests(SynchronousTestCase):
         roll.run(40.0)
         self.failureResultOf(roll.order(), ClusterChangeRefused)
 
+    @slow
     def test_older(self) -> None:
         """A node that does not say that it follows is left out."""
         roll = Roll(3)

@@ -19,7 +19,7 @@ from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.invariants import ClusterInvariants
 from simulation.cluster.scenario import unconverged
 from simulation.cluster.simulation import ClusterSimulation
-from tests.options import thorough
+from tests.options import slow, thorough
 
 
 def codes(hosts: Sequence[Host]) -> set[str | None]:
@@ -140,6 +140,7 @@ class BoundTests(SynchronousTestCase):
 class LostProposerTests(SynchronousTestCase):
     """The proposer's disk is lost when it has told only one of two founders."""
 
+    @slow
     def test_a_new_machine(self) -> None:
         """No new machine is needed: the founder that was not told withdraws as well."""
         simulation = ClusterSimulation(seed=5, size=3)
@@ -181,6 +182,7 @@ class LostProposerTests(SynchronousTestCase):
 class UnmountedTests(SynchronousTestCase):
     """The only node with data starts without its disk."""
 
+    @slow
     def test_switched_off_to_be_repaired(self) -> None:
         """
         Nodes that have heard of the data wait until it is back, however long it takes.

@@ -15,7 +15,7 @@ from simulation.etcd.restorer import FakeRestorer
 from simulation.recovery.scenarios import HOURLY_SURVIVOR
 from simulation.recovery.stories import expect_backup
 from simulation.swim.simulation import PropertyViolated
-from tests.options import long, thorough
+from tests.options import long, slow, thorough
 from tests.simulation.cloud_stories import (
     SHORT,
     expect_commit,
@@ -290,10 +290,12 @@ class UnattendedTests(SynchronousTestCase):
 
     timeout = 3600.0
 
+    @slow
     def test_still_heartbeat(self):
         """A4: a cluster that has served without its store is still noticed."""
         self.assertEqual(SCENARIOS["still_heartbeat"].run(0), 0)
 
+    @slow
     def test_scaled_to_zero(self):
         """Only the new instances restore the cluster."""
         self.assertEqual(SCENARIOS["scaled_to_zero"].run(0), 1)

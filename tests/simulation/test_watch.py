@@ -18,7 +18,7 @@ from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.stores import StoreFault
 from simulation.recovery.scenarios import HOURLY_SURVIVOR
 from simulation.swim.simulation import PropertyViolated
-from tests.options import LONG, long, thorough
+from tests.options import LONG, long, slow, thorough
 from tests.simulation.cloud_stories import (
     SHORT,
     SINGLE,
@@ -201,6 +201,7 @@ class WatchTests(SynchronousTestCase):
 
     timeout = 3600.0
 
+    @slow
     def test_scenarios(self):
         """Each ends with one cluster."""
         failed = [

@@ -20,6 +20,7 @@ from e2d.snapshots.stores.remembering import (
 )
 from e2d.snapshots.stores.wrappers import LazyStore
 from simulation.snapshot_store import MemorySnapshotStore
+from tests.options import slow
 from tests.snapshots.saved import at_once
 from tests.snapshots.writing.changes.cases import PointCase
 from tests.snapshots.writing.changes.logged import result
@@ -67,6 +68,7 @@ class IdleTests(RequestCase):
         self.saving.pass_seconds(200)
         self.folder = self.saving.names()[0].folder
 
+    @slow
     def test_three_nodes(self) -> None:
         """The requests of ten minutes, without the snapshots' listing each minute."""
         self.store.calls.clear()
@@ -106,6 +108,7 @@ class IdleTests(RequestCase):
 class BatchTests(RequestCase):
     """The store deletes in batches."""
 
+    @slow
     def test_merge(self) -> None:
         """Only the parts that a batch has left are removed one by one."""
         store, parts = self.remembering(), []
@@ -127,6 +130,7 @@ class BatchTests(RequestCase):
 class RememberingTests(RequestCase):
     """`RememberingStore`."""
 
+    @slow
     def test_merge(self) -> None:
         """It downloads only its result, before the parts are removed."""
         node = self.log.nodes[0]

@@ -18,7 +18,7 @@ from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing import heartbeats
 from e2d.snapshots.writing import scheduler as service
 from tests.harness.monitoring.trends import Sample, growth, table
-from tests.options import LONG, examples
+from tests.options import LONG, examples, slow
 from tests.snapshots.restoring.drill.cases import PLENTY, DrillCase
 from tests.snapshots.saved import Saving
 
@@ -45,6 +45,7 @@ class YearsTests(DrillCase):
         self.patch(drills, "POLL_SECONDS", INTERVAL / 2)
         return Saving(interval=INTERVAL, retention=RETENTION)
 
+    @slow
     def test_flat(self) -> None:
         """Each day ends with a new backup and no warning, and nothing grows."""
         self.random = Random(400)

@@ -43,6 +43,7 @@ from tests.cluster.builders import (
 )
 from tests.cluster.restores import ordered
 from tests.docs.pages import DOCS
+from tests.options import slow
 from tests.tap.backups.samples import parts
 
 WELL = cluster()
@@ -195,6 +196,7 @@ class MemberTests(EventCase):
         )
         self.assertEqual(self.sent[2].details, {"leader": name(1), "previous": name(3)})
 
+    @slow
     def test_flapping(self) -> None:
         """An hour of elections is a few events, the last of which has the leader."""
         self.turn()

@@ -23,6 +23,7 @@ from simulation.fake_daemon import FakeDaemon
 from tests.api.page.samples import HEALTHY
 from tests.api.page.shown import Shown, beside
 from tests.cluster.builders import NOON
+from tests.options import slow
 from tests.tap.backups.samples import parts
 
 
@@ -47,6 +48,7 @@ class VerdictTests(SynchronousTestCase):
         self.assertEqual("healthy" in line, "healthy" in Shown(report)["h1"], line)
         return line
 
+    @slow
     def test_every_warning(self) -> None:
         """Only one about settings leaves the cluster healthy, on whichever node."""
         settings = {*STANDING, "E2D-W37", "E2D-W43", "E2D-W64"}

@@ -14,7 +14,7 @@ from e2d.support.files import NoRoom, require_room, spare_bytes
 from tests.etcd.on_disk import at_once
 from tests.harness.machines.disks import mount_disk
 from tests.harness.nodes.daemon import ROOT
-from tests.options import thorough
+from tests.options import slow
 
 MIB = 1024 * 1024
 
@@ -82,7 +82,7 @@ class RoomTests(SynchronousTestCase):
         self.assertGreater(spare_bytes(str(self.disk)), MIB)
         self.assertTrue(copy.read_bytes().endswith(b"last\n"))
 
-    @thorough
+    @slow
     def test_sorting(self) -> None:
         """The index by which keys are put back needs room, too."""
         done = subprocess.run(  # noqa: S603 - SQLite reads the variable only once

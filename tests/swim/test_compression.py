@@ -8,6 +8,7 @@ from e2d.swim.compression import compress_message, decompress_message
 from e2d.swim.errors import Fault
 from e2d.swim.fields import Fields, pack_fields
 from e2d.swim.limits import DEFAULT_LIMITS
+from tests.options import slow
 from tests.swim.codes import zeros
 from tests.swim.outcomes import refusal
 
@@ -65,6 +66,7 @@ class InflateTests(SynchronousTestCase):
         self.assertEqual(refusal(decompress_message, body, 100).fault, Fault.LIMIT)
         self.assertEqual(decompress_message(body, 101), bytes(101))
 
+    @slow
     def test_limit_of_a_stream(self) -> None:
         """20 MiB and a byte are accepted, 40 MiB and a byte are not."""
         most = DEFAULT_LIMITS.inflated_bytes

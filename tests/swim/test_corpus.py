@@ -12,6 +12,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.options import slow
 from tests.swim.outcomes import lines
 from tests.swim.targets import TARGETS
 
@@ -41,6 +42,7 @@ class CorpusTests(SynchronousTestCase):
         """Packets."""
         self.replay("packets")
 
+    @slow
     def test_streams(self) -> None:
         """Streams."""
         self.replay("streams")

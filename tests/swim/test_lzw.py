@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.swim import lzw
 from e2d.swim.errors import Fault, WireError
-from tests.options import examples
+from tests.options import examples, slow
 from tests.swim.codes import noise, packed, strangers, zeros
 from tests.swim.outcomes import lines, peak_bytes, refusal
 
@@ -160,6 +160,7 @@ class DecompressTests(SynchronousTestCase):
         widths += [12] * (len(codes) - len(widths))
         self.assertEqual(lzw.decompress(packed(codes, widths), MOST), plain)
 
+    @slow
     def test_full_table_does_not_grow(self) -> None:
         """400,000 literals, and no clear, take the memory of one table."""
         endless = bytes(600_000)

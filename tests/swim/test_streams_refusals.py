@@ -22,7 +22,7 @@ from e2d.swim.messages import (
 )
 from e2d.swim.packets import Framing
 from e2d.swim.streams import StreamReader
-from tests.options import examples
+from tests.options import examples, slow
 from tests.swim.framed import (
     ACK,
     BLUE,
@@ -242,6 +242,7 @@ class LimitTests(SynchronousTestCase):
         self.assertEqual(error.fault, Fault.LIMIT)
         self.assertEqual(DEFAULT_LIMITS.inflated_bytes, 40 * MIB)
 
+    @slow
     def test_large_user_message(self) -> None:
         """A megabyte goes through all layers."""
         message = UserMessage(bytes(MIB))

@@ -12,7 +12,7 @@ from attrs import frozen
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.tap.footprint import clean_up_after_start
-from tests.options import thorough
+from tests.options import slow
 from tests.packaging.tree import ROOT
 
 TRIMMING = """
@@ -41,7 +41,7 @@ class HeapTrimmerTests(SynchronousTestCase):
     if platform.libc_ver()[0] != "glibc":
         skip = "needs glibc"
 
-    @thorough
+    @slow
     def test_returns_freed_memory(self) -> None:
         """Memory below a buffer that is still in use goes back to the system."""
         output = subprocess.check_output([sys.executable, "-c", TRIMMING], cwd=ROOT)  # noqa: S603

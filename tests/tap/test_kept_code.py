@@ -25,7 +25,7 @@ from e2d.tap.kept_code import (
     SKIPPED_PACKAGES,
     KeptCode,
 )
-from tests.options import thorough
+from tests.options import slow
 from tests.packaging.tree import ROOT
 
 _NAMED = {
@@ -99,7 +99,7 @@ def brought_by(module: str) -> frozenset[str]:
 class CoverageTests(SynchronousTestCase):
     """New code must not read a file that an upgrade may have replaced."""
 
-    @thorough
+    @slow
     def test_late_imports(self) -> None:
         """If this fails, add the library to `KEPT_LIBRARIES` or `PRELOADED_MODULES`."""
         first = (
@@ -166,7 +166,7 @@ class KeptCodeTests(SynchronousTestCase):
         import_module("upgraded.late")
         self.assertEqual(list(self.site.rglob("late*.pyc")), [])
 
-    @thorough
+    @slow
     def test_compiled(self) -> None:
         """A compiled module loads from the old file after that was replaced."""
         compiled = Path(shutil.copy(find_spec("_cffi_backend").origin, self.site))

@@ -12,7 +12,7 @@ from e2d.undo.kubernetes import incidents as grouping
 from e2d.undo.kubernetes.envelope import read_envelope
 from e2d.undo.kubernetes.keys import Kubernetes
 from tests.harness.kubernetes.scenes import recording
-from tests.options import examples, thorough
+from tests.options import examples, slow, thorough
 from tests.undo.clusters import (
     ROOT,
     SECONDS,
@@ -115,6 +115,7 @@ class MixTests(SynchronousTestCase):
             doubts = [text for text in incident["doubts"] if "app0/web-*" not in text]
             self.assertEqual(doubts, [], seed)
 
+    @slow
     def test_seeds(self) -> None:
         """Each command puts back what its mistake deleted, as it was before."""
         for seed in range(examples(20)):
@@ -132,7 +133,7 @@ class MixTests(SynchronousTestCase):
             self.assertRaises(self.failureException, list, map(self.check, range(20)))
             patch.restore()
 
-    @thorough
+    @slow
     def test_recorded(self) -> None:
         """The same holds for the writes of a real control plane."""
         real = recording.recorded()

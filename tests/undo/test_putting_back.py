@@ -14,7 +14,7 @@ from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.undo import putting_back
 from e2d.undo.putting_back import MAX_NAMED_KEYS, RETRIES, Fate, Quota, UndoPlan, Writer
 from e2d.undo.temporary_files import UndoError
-from tests.options import LONG, examples, thorough
+from tests.options import LONG, examples, slow, thorough
 from tests.simulation.changed import load_changed
 from tests.undo.samples import compared
 from tests.undo.simulated import Story, now, one_etcd
@@ -257,6 +257,7 @@ class WriterTests(SynchronousTestCase):
 class SimulationTests(SynchronousTestCase):
     """Restores among racing writers, lost answers, low limits and interrupts."""
 
+    @slow
     def test_seeds(self) -> None:
         """No write of another client is lost, and all other keys come back."""
         fates, reruns = Counter(), 0

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.undo.kubernetes import order, writing
-from tests.options import LONG, QUICK, thorough
+from tests.options import LONG, QUICK, slow, thorough
 from tests.simulation.changed import load_changed
 from tests.undo.controllers import Story
 
@@ -14,6 +14,7 @@ MODULES = [f"undo.kubernetes.{name}" for name in ("order", "transactions", "writ
 class SimulationTests(SynchronousTestCase):
     """With lost answers, small transactions, slow operators and interrupts."""
 
+    @slow
     def test_seeds(self) -> None:
         """All objects keep their UIDs, and one pod at a time has the volume."""
         for seed in SEEDS:

@@ -17,6 +17,7 @@ from e2d.status.report import AgentReport, MemberSpace, SpaceReport
 from simulation.fake_daemon import MEMBER, gossiping_report, ring_member, serving_report
 from tests.api.page.samples import HEALTHY, waiting
 from tests.api.page.shown import NOW, Shown, before, beside
+from tests.options import slow
 from tests.status.samples import three
 
 
@@ -252,6 +253,7 @@ class TextTests(SynchronousTestCase):
         self.assertIn("a?b??", page["members"])
         self.assertTrue(page["body"].isprintable())
 
+    @slow
     def test_runbook(self):
         """No page of it has markup left."""
         for code in read_pages():

@@ -7,11 +7,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.archive.bbolt.layout import BRANCH_PAGE, PAGE
 from tests.archive.bbolt.databases import appended, checked, rows_after, rows_of
 from tests.archive.samples import DATABASE
+from tests.options import slow
 
 
 class WriterTests(SynchronousTestCase):
     """`BboltWriter`."""
 
+    @slow
     def test_again_and_again(self) -> None:
         """Each result is a sound tree, with all rows and the other buckets."""
         random, content, expected = Random(1), DATABASE, rows_of(DATABASE)

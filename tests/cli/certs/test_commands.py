@@ -13,6 +13,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from e2d.cli.program import program
 from e2d.pki.derived_keys import derive_original_key
+from tests.options import slow
 from tests.packaging.tree import ROOT
 
 
@@ -75,6 +76,7 @@ class InitTests(CertsTestCase):
         self.certs("init", "--renew", code=2)
         self.assertIn("PRIVATE KEY", key.read_text())
 
+    @slow
     def test_for_the_original(self) -> None:
         """An RSA key is in the form that the original reads."""
         self.certs("init", "--key-type", "rsa2048")
@@ -107,6 +109,7 @@ class GenerateTests(CertsTestCase):
         self.assertIn("role root", self.certs(*words, "admin"))
         self.assertNotIn("warning", self.certs(*words, "e2d"))
 
+    @slow
     def test_as_the_original(self) -> None:
         """Subjects and usages are those of its files, and its CA signs here."""
         theirs = self.pki.parent / "original/pki"

@@ -8,7 +8,7 @@ from e2d.undo.kubernetes.order import Order
 from e2d.undo.kubernetes.references import Harm, References
 from e2d.undo.past import Past
 from tests.harness.kubernetes.scenes.recording import DERIVED, ROOT, recorded
-from tests.options import thorough
+from tests.options import slow
 from tests.undo.simulated import now
 
 BLUE = ROOT.encode()
@@ -47,7 +47,7 @@ def chosen(name, *namespaces):
 class RecordedTests(SynchronousTestCase):
     """Restores of a span."""
 
-    @thorough
+    @slow
     def test_exact(self) -> None:
         """They have what the mistake deleted, and raise no false alarm."""
         for name, mistake in recorded().mistakes.items():
@@ -60,6 +60,7 @@ class RecordedTests(SynchronousTestCase):
                 all(found.harm is Harm.SUPERSEDED for found in broken), broken
             )
 
+    @slow
     def test_order(self) -> None:
         """A CRD precedes its resources, and an owner even precedes a namespace."""
         objects, keys = chosen("crd")

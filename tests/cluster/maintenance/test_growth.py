@@ -7,7 +7,7 @@ from random import Random
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.maintenance.growth import DAY, HOUR, Growth, Sample
-from tests.options import thorough
+from tests.options import slow
 
 MB = 1_000_000
 
@@ -85,6 +85,7 @@ class EstimateTests(SynchronousTestCase):
         found = estimates(lambda now: 5 * min(100, max(0, now - 1800)), 2 * HOUR)
         self.assertEqual(set(found[1930 // 5 :]), {inf})
 
+    @slow
     def test_steps(self) -> None:
         """An import, a large delete and a defragmentation are no growth."""
         for before, after in ((0, 900), (900, 0), (100, 80)):
@@ -100,7 +101,7 @@ class EstimateTests(SynchronousTestCase):
         found = estimates(lambda now: now / 5 if now < 7200 else 50, 7200)
         self.assertEqual((round(found[-2]), found[-1]), (2805, inf))
 
-    @thorough
+    @slow
     def test_slow_growth(self) -> None:
         """20 MB a day show beneath teeth of 150 MB."""
         found = estimates(lambda now: saw(now) + 20 * now / DAY, 4 * DAY, every=200)
@@ -111,6 +112,7 @@ class EstimateTests(SynchronousTestCase):
         found = estimates(lambda now: None if 1000 < now < 4600 else now / 10, 4700)
         self.assertIsNone(found[-1])
 
+    @slow
     def test_bounded(self) -> None:
         """Neither time nor frequent turns fill the memory."""
         *_, old = follow(saw, 10 * DAY, every=300)
@@ -119,6 +121,7 @@ class EstimateTests(SynchronousTestCase):
         self.assertLess(len(busy._samples), 200)
 
 
+@slow
 class WarningTests(SynchronousTestCase):
     """`Growth.nearly_full` and `Growth.full_soon`."""
 

@@ -33,6 +33,7 @@ from tests.cluster.builders import (
     with_node,
 )
 from tests.cluster.maintenance.filled import QUOTA, ROOM, seen_by
+from tests.options import slow
 
 PARTIAL = [Compact(12, 1 / 2), Compact(12, 1 / 2), Compact(12, 1 / 4)]
 
@@ -100,6 +101,7 @@ class StepTests(SynchronousTestCase):
         found = follow([*[seen] * 6, later(seen_by(in_use=100), 60, 12)])
         self.assertEqual(found[5:], [Defragment(12), Defragment(12)])
 
+    @slow
     def test_leases_expire(self) -> None:
         """An hour of small deletes does not stall the member all the time."""
         seen = seen_by()

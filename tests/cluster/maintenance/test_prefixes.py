@@ -19,6 +19,7 @@ from e2d.cluster.maintenance.prefixes import (
     escape_key,
     unescape_key,
 )
+from tests.options import slow
 
 
 def top_of(
@@ -82,6 +83,7 @@ class CountingTests(SynchronousTestCase):
             top.others.size_bytes, sum(n for _, n in expected[MAX_LISTED_PREFIXES:])
         )
 
+    @slow
     def test_memory(self) -> None:
         """Memory does not grow with the number of prefixes."""
         counter = PrefixCounter(b"", None)

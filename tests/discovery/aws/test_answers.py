@@ -14,6 +14,7 @@ from e2d.discovery.aws.credentials import sign
 from e2d.discovery.aws.settings import find_endpoint, read_settings
 from e2d.interfaces import DiscoveryFailed
 from tests.discovery.aws.samples import PAGE
+from tests.options import slow
 
 
 class SignatureTests(SynchronousTestCase):
@@ -58,6 +59,7 @@ class SettingsTests(SynchronousTestCase):
         files = ("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE")
         self.patch(os, "environ", {**dict.fromkeys(files, os.devnull), **variables})
 
+    @slow
     def test_endpoints(self) -> None:
         """They follow the partition, and the wish for FIPS."""
         self.only()

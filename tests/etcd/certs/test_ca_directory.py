@@ -21,6 +21,7 @@ from e2d.support.loop_state import LoopState
 from tests.cluster.builders import SERVING
 from tests.etcd.certs.samples import NOW, RELEASED, make_files
 from tests.etcd.on_disk import at_once
+from tests.options import slow
 
 
 class DirectoryTests(SynchronousTestCase):
@@ -45,6 +46,7 @@ class DirectoryTests(SynchronousTestCase):
             self.assertEqual(self.files.stage(self.order), stage)
             self.assertIsNone(first_defect(self.files.configuration, NOW))
 
+    @slow
     def test_backups(self) -> None:
         """Each stage opens and trusts what any has written; the original did not."""
         keys = [load_keys(self.files.configuration)]
@@ -63,12 +65,14 @@ class DirectoryTests(SynchronousTestCase):
                 )
                 self.assertIn(writer.signing_key, reader.trusted_keys)
 
+    @slow
     def test_abort(self) -> None:
         """The old CA comes back, and the new key is kept for what it has sealed."""
         self.go(1, 2, 3, 2, 1, 0)
         self.assertEqual(self.files.issuer(), self.order.old)
         self.assertTrue((self.pki / "aside" / self.order.new / "ca.key").exists())
 
+    @slow
     def test_undone(self) -> None:
         """After the end, both CAs come from ``aside``, with or without ``caKey``."""
         with_key = self.files.configuration
@@ -93,6 +97,7 @@ class DirectoryTests(SynchronousTestCase):
         )
         self.assertIn(f"aside/{self.order.old}/ca.key does not exist", str(error))
 
+    @slow
     def test_killed_between_key_and_certificate(self) -> None:
         """Without the CA's key, the pair is completed, and the old one stays whole."""
         self.files = CADirectory(evolve(self.files.configuration, ca_key=None))

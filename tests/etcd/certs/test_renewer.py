@@ -19,7 +19,7 @@ from e2d.pki.issuing import certificate_pem, make_authority
 from e2d.pki.keys import KEY_TYPES, key_pem
 from e2d.pki.renewal import MAX_NAMES, renews_at
 from tests.etcd.on_disk import at_once
-from tests.options import thorough
+from tests.options import slow
 
 NOW = datetime(2026, 3, 1, 12, tzinfo=UTC)
 CERTIFICATES = {"client.crt", "peer.crt", "server.crt"}
@@ -127,7 +127,7 @@ class RenewerTests(SynchronousTestCase):
             times.add(renews_at(self.certificate("peer"), timedelta(30)))
         self.assertGreater(len(times), 1)
 
-    @thorough
+    @slow
     def test_short_lived(self) -> None:
         """Those of 30 seconds never come as far as a warning."""
         self.configure("certs: {lifetime: 30s}")
@@ -156,6 +156,7 @@ class RenewerTests(SynchronousTestCase):
         self.assertLessEqual({"n1.example", "10.0.0.7", "10.0.0.9", "127.0.0.1"}, names)
         self.assertNotIn("fe80::1", names)
 
+    @slow
     def test_many_addresses(self) -> None:
         """New ones are added up to a limit, and once."""
         self.addresses = [f"10.1.0.{each}" for each in range(200)]

@@ -16,7 +16,7 @@ from e2d.etcd.data.wal_tail import TAIL_RECORDS, read_tail
 from e2d.model import LogPosition
 from tests.etcd import original
 from tests.etcd.written_logs import FILE_BYTES, WrittenLog
-from tests.options import examples, thorough
+from tests.options import examples, slow
 
 
 def at(term: int, index: int) -> LogPosition:
@@ -98,7 +98,7 @@ class ReadTailTests(Tails):
         self.path.mkdir()
         self.assertIsNone(self.tail())
 
-    @thorough
+    @slow
     def test_many_records(self) -> None:
         """The last entry is found in a log of several blocks."""
         log = WrittenLog()
@@ -106,7 +106,7 @@ class ReadTailTests(Tails):
             log.entry(1, index, b"v" * 300)
         self.assertEqual(self.tail(log), at(1, TAIL_RECORDS * 2 - 1))
 
-    @thorough
+    @slow
     def test_large_record(self) -> None:
         """A record that is larger than a block is skipped."""
         log = WrittenLog().entry(1, 1, b"v" * (3 << 20)).entry(1, 2)
@@ -163,6 +163,7 @@ class DamagedTests(Tails):
         (self.path / "0000000000000000-0000000000000000.wal").mkdir(parents=True)
         self.assertIsNone(self.tail())
 
+    @slow
     def test_thousands_of_elections(self) -> None:
         """So it is if too many other records come after the last entry."""
         log = three()

@@ -20,7 +20,7 @@ from e2d.gossip.codec.metadata import (
 )
 from e2d.model import NodeMeta, NodeStatus
 from tests.gossip.samples import META, NEWBORN, metas
-from tests.options import examples
+from tests.options import examples, slow
 
 _GOLDEN = (
     "9c01"
@@ -111,6 +111,7 @@ class FormatTests(SynchronousTestCase):
             [field.name for field in fields(NodeMeta)],
         )
 
+    @slow
     @settings(max_examples=examples(300))
     @given(metas())
     def test_round_trip(self, meta: NodeMeta) -> None:

@@ -24,7 +24,7 @@ from e2d.model import (
 from e2d.model.maintenance import MaintenanceReport, ReportedRestart
 from e2d.model.summary import NodeSummary
 from tests.gossip.samples import INVITATION, PEER_STATE, PROPOSAL, peer_states
-from tests.options import examples
+from tests.options import examples, slow
 
 NAMES = [
     *("data", "member", "size", "bootstrap_record", "store", "paused", "unanswered"),
@@ -60,6 +60,7 @@ class ReadingTests(SynchronousTestCase):
         reason: str = str(error)
         return reason
 
+    @slow
     @settings(max_examples=examples(200))
     @given(peer_states())
     def test_round_trip(self, state: PeerState) -> None:
@@ -284,6 +285,7 @@ class ReadingTests(SynchronousTestCase):
         ):
             self.refused(invitation_with(position, value))
 
+    @slow
     @settings(max_examples=examples(200))
     @given(
         st.recursive(

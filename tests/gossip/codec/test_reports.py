@@ -19,7 +19,7 @@ from e2d.gossip.codec.reports import (
 )
 from e2d.model import MemberID, NodeID, NodeName, PeerReport, Voter
 from tests.gossip.samples import INVITATION, LARGEST, PEER_STATE, REPORT, reports
-from tests.options import examples
+from tests.options import examples, slow
 
 _GOLDEN = "9601c40800112233445566ff0301a26e31a4626c7565"
 _OLDER_STANDING = (
@@ -79,6 +79,7 @@ class FormatTests(SynchronousTestCase):
         other = bytes.fromhex(_GOLDEN.replace("9601", "9602"))
         self.assertRaisesRegex(PayloadError, "in format 2", decode_report, other)
 
+    @slow
     @settings(max_examples=examples(200))
     @given(reports())
     def test_round_trip(self, report: PeerReport) -> None:

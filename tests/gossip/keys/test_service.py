@@ -18,7 +18,7 @@ from e2d.gossip.keys.service import RingKeysService
 from e2d.interfaces import IRingKeys, KeyChangeRefused
 from e2d.model import KeyName, KeySurvey, name_key
 from tests.gossip.key_nodes import GRACE, KeyNode, KeyRing
-from tests.options import LONG, examples
+from tests.options import LONG, examples, slow
 
 T = TypeVar("T")
 
@@ -294,6 +294,7 @@ class SimulationTests(SynchronousTestCase):
         ):
             ring.add(*known.keyring.keys)
 
+    @slow
     def test_seeds(self) -> None:
         """No packet is lost, whatever happens."""
         for seed in range(400 if LONG else examples(25)):

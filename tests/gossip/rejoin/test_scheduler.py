@@ -29,6 +29,7 @@ from tests.gossip.rejoin.scheduled import (
     SchedulerTestCase,
     known,
 )
+from tests.options import slow
 
 
 def literal(address: Address) -> Resolution:
@@ -272,6 +273,7 @@ class PartitionTests(SchedulerTestCase):
         """Both are contacted for a day."""
         self.assertEqual({N2, N3}, self.asked_after(23.9))
 
+    @slow
     def test_longer(self) -> None:
         """After that only the seed is, for ever."""
         self.assertEqual({N3}, self.asked_after(24))

@@ -26,6 +26,7 @@ from simulation.contracts.membership import announcement
 from simulation.network.reactor import MemoryNames
 from tests.gossip.peers import Listening
 from tests.gossip.rings import PORT, Node, Pool, RingTestCase, where
+from tests.options import slow
 
 
 def seed(number: int) -> Address:
@@ -200,6 +201,7 @@ class RejoinServiceTests(RejoinTestCase):
         self.network.advance(0.2)
         self.assertEqual(two.node.outcomes, [(one.address, None)])
 
+    @slow
     def test_only_said_to_be_there(self) -> None:
         """Another node that advertises a seed's address does not make it reached."""
         two = self.joining(2, seed(1))
@@ -323,6 +325,7 @@ class RejoinServiceTests(RejoinTestCase):
         self.stop_joining(two)
 
 
+@slow
 class HealedPartitionTests(RejoinTestCase):
     """A ring merges again after a partition so long that each part forgot the other."""
 

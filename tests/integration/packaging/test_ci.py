@@ -37,6 +37,11 @@ class RunTests(ScriptTestCase):
         self.assertNotIn("needs root", done.out)
         self.assertEqual(done.code, 0)
 
+    def test_slow_tests(self) -> None:
+        """CI includes the tests that a developer's ``make test`` leaves out."""
+        done = self.ci(f'echo "$2 with slow tests: $E2D_SLOW"; {PASSED}')
+        self.assertIn("test with slow tests: 1", done.out.splitlines())
+
     def test_without_root(self) -> None:
         """The output says that the package was not tested."""
         self.assertIn("needs root", must(self.ci(PASSED)).out)

@@ -12,7 +12,10 @@ from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
 from tests.suites import REAL, long_parts
 
-UNSET = ("env", *(f"-uE2D_{name}" for name in ("LONG", "QUICK", "TIME_SCALE", "ETCD")))
+UNSET = (
+    "env",
+    *(f"-uE2D_{name}" for name in ("LONG", "QUICK", "SLOW", "TIME_SCALE", "ETCD")),
+)
 
 REASONS = """
 import json, sys, unittest
@@ -128,6 +131,13 @@ class VariableTests(SynchronousTestCase):
         values = ("0", "", "no", "1", "yes", "10")
         found = [self.evaluate("LONG", f"E2D_LONG={value}").out for value in values]
         self.assertEqual(found, ["False\n"] * 3 + ["True\n"] * 3)
+
+    def test_slow(self):
+        """Only the quick run skips a slow test, and not when CI asks for it."""
+        skipped = "hasattr(slow(lambda: None), 'skip')"
+        settings = ([], ["E2D_QUICK=1"], ["E2D_QUICK=1", "E2D_SLOW=1"])
+        found = [self.evaluate(skipped, *variables).out for variables in settings]
+        self.assertEqual(found, ["False\n", "True\n", "False\n"])
 
     def test_time_scale(self):
         """It multiplies a limit."""

@@ -27,6 +27,7 @@ from e2d.snapshots.writing.claiming import StoreClaims
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.cluster.builders import LINEAGE
 from tests.cluster.restores import PROPOSAL
+from tests.options import slow
 from tests.pki.samples import ca_key
 
 FIXTURE = Path(__file__).parents[2] / "fixtures/released/restore-claim-signed-1.json"
@@ -74,6 +75,7 @@ class SignedClaimTests(SynchronousTestCase):
         self.assertTrue(stops(content, RSA, ESCROW_PUBLIC))
         self.assertFalse(stops(content, RSA, SECRET))
 
+    @slow
     def test_released(self):
         """Each kind of key verifies the signatures of format 1."""
         content = FIXTURE.read_bytes()

@@ -27,6 +27,7 @@ from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.writing.rekeying import Rekeyer
 from tests.archive.passphrases import lower_scrypt_cost
 from tests.archive.samples import DATABASE, SNAPSHOT
+from tests.options import slow
 from tests.snapshots.released import REVISIONS, unpack
 from tests.snapshots.saved import at_once
 
@@ -98,6 +99,7 @@ class ReleasedTests(FetchingTestCase):
         self.assertEqual([self.verified(each) for each in self.versions()], REVISIONS)
         self.assertEqual(self.verified(None), REVISIONS[-1])
 
+    @slow
     def test_either_key(self) -> None:
         """Each recipient's key opens a sealed snapshot."""
         only_words = self.keys(keyFiles=[])

@@ -27,6 +27,7 @@ from e2d.snapshots.writing.claiming import StoreClaims, mark_as_used
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.key_history import KeyHistory
 from e2d.undo.sources import Backups
+from tests.options import slow
 from tests.snapshots.reading.samples import CLAIM
 from tests.snapshots.saved import Saving
 from tests.snapshots.writing.changes.cases import PointCase
@@ -229,6 +230,7 @@ class TruncatedTests(SynchronousTestCase):
         self.assertIsNone(offer.version)
         self.assertEqual(self.logging.restorable(offer.revision), offer.revision)
 
+    @slow
     def test_log(self) -> None:
         """Wherever it is cut, the offer works, and is not after that time."""
         parts = self.logging.names()

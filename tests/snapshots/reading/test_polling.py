@@ -14,6 +14,7 @@ from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.stores.directory import DirectoryStore
 from simulation.snapshot_store import MemorySnapshotStore
+from tests.options import slow
 from tests.snapshots.saved import at_once
 from tests.snapshots.writing.copy.copied import Copied
 
@@ -206,6 +207,7 @@ class NewerCopyTests(SynchronousTestCase):
         self.world.copy_back()
         self.assertEqual(self.look().newest.revision, self.world.copied_revision())
 
+    @slow
     def test_heartbeat_copied_back(self) -> None:
         """It delays a restore, but only the next one proves that the cluster runs."""
         before = dict(self.world.store.content)

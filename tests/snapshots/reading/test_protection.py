@@ -33,7 +33,7 @@ from e2d.snapshots.writing.rekeying import Rekeyer
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.passphrases import lower_scrypt_cost
 from tests.archive.private_keys import CURVE
-from tests.options import thorough
+from tests.options import slow, thorough
 from tests.snapshots.reading.protected import StoreCase
 from tests.snapshots.saved import at_once
 from tests.snapshots.writing.changes.logged import result
@@ -111,6 +111,7 @@ class MisreadTests(StoreCase):
             self.assertEqual((self.rekey(old), self.verify()), ([], []))
             self.open_alone()
 
+    @slow
     def test_upload_without_effect(self) -> None:
         """A store's word is not enough to drop the old snapshot's key."""
         self.use("cp1251")
@@ -123,7 +124,7 @@ class MisreadTests(StoreCase):
         self.assertRaises(StoreError, self.rekey, store=store)
         self.verify()
 
-    @thorough
+    @slow
     def test_no_room(self) -> None:
         """All gets the new key, and a second rekey encrypts the snapshot again."""
         self.use("cp1251")
@@ -147,6 +148,7 @@ class MisreadTests(StoreCase):
         self.assertRaises(StoreError, result, rekeying)
         return name
 
+    @slow
     def test_drill(self) -> None:
         """A rekey just before a drill writes its mark is not undone."""
         self.use("plain")
@@ -173,6 +175,7 @@ class MisreadTests(StoreCase):
         fetcher = SnapshotFetcher(self.store, self.keys())
         self.assertIsNotNone(result(fetcher._auth_in(self.interrupt())))
 
+    @slow
     def test_also_unsigned(self) -> None:
         """One weakness does not hide another. A restore finds them without a replay."""
         self.use("mark")
@@ -255,6 +258,7 @@ class SignatureTests(StoreCase):
         lower_scrypt_cost(self)
         self.use("plain", "passphrase-signed-1")
 
+    @slow
     def test_signed(self) -> None:
         """The check needs no scrypt but that which decrypts."""
         _scrypt.cache_clear()
@@ -278,6 +282,7 @@ class SignatureTests(StoreCase):
         log.write_bytes(log.read_bytes().replace(b'"began_at": "2', b'"began_at": "1'))
         self.assertIn("edited", str(self.assertRaises(ArchiveError, self.verify)))
 
+    @slow
     def test_changed_passphrase(self) -> None:
         """The old one is asked for, and then checks the signature."""
         old = self.replace_secret(b"new\n")

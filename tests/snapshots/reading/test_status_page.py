@@ -12,6 +12,7 @@ from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_p
 from e2d.interfaces import StoreError
 from e2d.snapshots.reading.status_page import TimelineReader
 from e2d.status.timeline import Timeline
+from tests.options import slow
 from tests.snapshots.writing.changes.logged import Logging, result
 
 
@@ -158,6 +159,7 @@ class TimelineTests(SynchronousTestCase):
         self.assertEqual(self.reader.current().problem, "the store does not answer")
         self.assertEqual(self.store.listings, 1)
 
+    @slow
     def test_huge_store(self):
         """The listing gives up, and is not repeated soon."""
         self.cluster.store.content.update({f"other/{n:05}": b"" for n in range(12_000)})

@@ -15,6 +15,7 @@ from e2d.tap.backups.building import backup_parts
 from e2d.tap.clock import wall_clock
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.config.loading import loaded
+from tests.options import slow
 from tests.snapshots.saved import at_once
 
 
@@ -92,6 +93,7 @@ class LargeDirectoryTests(SynchronousTestCase):
         self.names(self.ticks, "a/18", 2)
         self.assertEqual(self.names(self.ticks, "a/28"), ["a/29", "a/30"])
 
+    @slow
     def test_own_changes(self):
         """After any changes of its own, each page is that of a whole listing."""
         self.freeze_times()

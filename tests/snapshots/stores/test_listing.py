@@ -30,7 +30,7 @@ from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.stores.listing import all_catalogues
 from e2d.snapshots.writing.pruning import Pruner
 from tests.archive.snapshot_names import FOLDER
-from tests.options import examples, long, thorough
+from tests.options import examples, long, slow, thorough
 from tests.snapshots.crowded import CrowdedStore, old_backup
 from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
 from tests.snapshots.stores.listings import (
@@ -91,6 +91,7 @@ class CostTests(CrowdedCase):
         self.assertEqual(self.costs(choose), (5, 1005))
 
 
+@slow
 class SearchTests(CrowdedCase):
     """The newest of a million objects is found, whatever the heartbeat says."""
 
@@ -187,6 +188,7 @@ class PageTests(SynchronousTestCase):
 class ManifestTests(CrowdedCase):
     """The manifest that describes a snapshot in a file."""
 
+    @slow
     def test_in_the_middle(self):
         """It is found although the search for the newest backup skips it."""
         store = self.run_after(0)

@@ -16,6 +16,7 @@ from e2d.config.problems import ConfigurationError
 from e2d.snapshots.stores.s3.client import S3Location, S3Timeouts, connect
 from e2d.snapshots.stores.s3.session import create_loader
 from tests.config.loading import loaded
+from tests.options import slow
 
 SPACE = "https://nyc3.digitaloceanspaces.com/backups/etcd/"
 OF_SPACE = {"SPACES_ACCESS_KEY": "space", "SPACES_SECRET_KEY": "x"}
@@ -71,6 +72,7 @@ class ClientTests(SynchronousTestCase):
         _, signer = self.asked(SPACE, **OF_AMAZON)
         self.assertEqual(signer, "amazon")
 
+    @slow
     def test_amazon(self) -> None:
         """DigitalOcean's credentials are not sent to Amazon."""
         url, signer = self.asked(
@@ -79,6 +81,7 @@ class ClientTests(SynchronousTestCase):
         self.assertEqual(url, "https://backups.s3.eu-central-1.amazonaws.com/a/b")
         self.assertEqual(signer, "amazon")
 
+    @slow
     def test_path_style(self) -> None:
         """Path style is used if configured, and for other endpoints."""
         url, _ = self.asked("s3://backups/etcd/", "pathStyle: true", **OF_AMAZON)

@@ -14,7 +14,7 @@ from e2d.cluster.backups.scheduling import Pace
 from e2d.interfaces import StoreError
 from e2d.snapshots.stores.s3.client import MultipartUpload
 from e2d.snapshots.stores.stalls import StallWatch, WatchedUpload
-from tests.options import thorough
+from tests.options import slow, thorough
 from tests.snapshots.saved import INTERVAL
 from tests.snapshots.writing.cases import DAY, SavingCase
 
@@ -103,6 +103,7 @@ class StallTests(SavingCase):
         held.callback(None)
         self.assertEqual(self.saving.ages(), [0, INTERVAL])
 
+    @slow
     def test_slow(self) -> None:
         """A slow store gets its snapshots, each at the third attempt."""
         self.slow_down(50)
@@ -113,6 +114,7 @@ class StallTests(SavingCase):
         self.assertEqual((self.service.report().taken, self.etcd.sent), (3, 7))
         self.assertEqual(self.said(LogLevel.error), [])
 
+    @slow
     def test_hangs_after_a_slow_spell(self) -> None:
         """The stream is closed after five seconds, however slow the last one was."""
         self.slow_down(100)
@@ -177,6 +179,7 @@ class StallTests(SavingCase):
         held.callback(None)
         self.assertIsNone(heartbeats.problem)
 
+    @slow
     def test_logged_once_an_hour(self) -> None:
         """A failure that differs only in the name of the object is not repeated."""
         for number in range(61):

@@ -14,7 +14,7 @@ from e2d.archive.retention import RetentionPolicy, expired_snapshots
 from e2d.interfaces import RemovalDenied
 from e2d.snapshots.writing.pruning import Pruner
 from tests.archive.snapshot_names import FOLDER
-from tests.options import examples, thorough
+from tests.options import examples, slow
 from tests.snapshots.crowded import CrowdedStore, old_backup
 from tests.snapshots.stores.listings import ShortPages
 from tests.snapshots.writing.troubled import Troubled, objects_of
@@ -131,7 +131,7 @@ class PageTests(SynchronousTestCase):
         if clock_is_right:
             self.assertEqual(kept, set(store.content))
 
-    @thorough
+    @slow
     def test_catches_up(self):
         """Once removals are allowed again, each attempt removes a page."""
         policy = RetentionPolicy(last=10, hourly=24, daily=7, weekly=4)

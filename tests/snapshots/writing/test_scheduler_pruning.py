@@ -12,6 +12,7 @@ from e2d.interfaces import ObjectMissing, RemovalDenied, StoreError
 from e2d.model.warning_codes import WarningCode
 from e2d.tap.backups.parts import BackupParts
 from tests.convergence.one_node import OneNode
+from tests.options import slow
 from tests.snapshots.saved import INTERVAL
 from tests.snapshots.writing.cases import DAY, FULL, PruningCase
 from tests.snapshots.writing.troubled import objects_of
@@ -86,6 +87,7 @@ class PruningTests(PruningCase):
         self.assertEqual((failed.code, still), (WarningCode.BACKUP, unpruned))
         self.assertIn(str(FULL), failed.text)
 
+    @slow
     def test_forbidden(self) -> None:
         """A store that is to keep everything is no warning, and is seldom asked."""
         self.store.refused = {"remove": RemovalDenied("403")}
@@ -177,6 +179,7 @@ class FailingTests(PruningCase):
         self.assertEqual(set(self.store.content), before)
 
 
+@slow
 class SteadyWarningTests(PruningCase):
     """The warning stays as long as one snapshot cannot be removed."""
 

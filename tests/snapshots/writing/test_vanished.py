@@ -21,7 +21,7 @@ from e2d.snapshots.writing.pruning import Pruner, pruned_by_command
 from e2d.snapshots.writing.scheduler import REVIEW_SECONDS
 from e2d.snapshots.writing.vanished import check
 from e2d.tap.backups.parts import store_warnings
-from tests.options import thorough
+from tests.options import slow, thorough
 from tests.snapshots.saved import OURS
 from tests.snapshots.writing.changes.logged import Logging, result
 
@@ -148,6 +148,7 @@ class LossTests(Case):
         self.saving.pass_seconds(3)
         self.assertIsNotNone(self.loss())
 
+    @slow
     def test_lasts_until_accepted(self) -> None:
         """A loss outlives the retention, restarts and a writer with e2d 1.1."""
         self.remove("")
@@ -420,6 +421,7 @@ class RemovalTests(Case):
         self.take(1, apart=1)
         self.assertEqual(self.codes(), [])
 
+    @slow
     def test_snapshots_denied(self) -> None:
         """Without a log it is a warning too, which also ends in an idle cluster."""
         self.logging.writers.clear()

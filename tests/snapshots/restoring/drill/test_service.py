@@ -20,7 +20,7 @@ from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.restoring.drill.room import RESERVE, Room
 from e2d.snapshots.restoring.drill.workspace import Workspace
 from simulation.snapshot_store import MemorySnapshotStore
-from tests.options import thorough
+from tests.options import slow, thorough
 from tests.snapshots.restoring.drill.cases import DELAY, PERIOD, PLENTY, DrillCase
 from tests.snapshots.saved import INTERVAL, OURS, Saving
 from tests.snapshots.writing.cases import DAY
@@ -88,6 +88,7 @@ class ScheduleTests(DrillCase):
         self.saving.pass_seconds(2)
         self.assertEqual(self.drills.report().passed, 2)
 
+    @slow
     def test_retention(self) -> None:
         """A backup is kept during its drill, and until a newer one has passed."""
         self.tools.lasts = 200
@@ -517,7 +518,7 @@ class WaitTests(DrillCase):
         self.assertEqual(self.saving.etcd.sent, 2)
         self.assertFalse(self.service.report().taking)
 
-    @thorough
+    @slow
     def test_passed_elsewhere(self) -> None:
         """After another node's pass, old failures don't lengthen the wait."""
         self.fail_four_times()

@@ -9,7 +9,7 @@ from attrs import evolve
 from e2d.archive.errors import ArchiveError
 from e2d.interfaces import EtcdUnavailable, RemovalDenied, StoreError
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
-from tests.options import thorough
+from tests.options import slow, thorough
 from tests.snapshots.writing.changes.cases import AWAY, LogCase, sealing
 from tests.snapshots.writing.changes.logged import result
 
@@ -42,6 +42,7 @@ class BadDayTests(LogCase):
         self.log.write(65)
         self.assertEqual(self.log.restorable(), self.revision)
 
+    @slow
     def test_hole_and_removals_fail(self) -> None:
         """The log is examined although it cannot be merged."""
         self.store.refused["remove"] = StoreError("locked")
@@ -50,6 +51,7 @@ class BadDayTests(LogCase):
         self.log.write(65)
         self.assertEqual(self.saving.etcd.sent, 2)
 
+    @slow
     def test_removals_allowed_again(self) -> None:
         """Merging goes on after the next snapshot."""
         self.store.refused["remove"] = RemovalDenied("no")
@@ -97,6 +99,7 @@ class BadDayTests(LogCase):
         self.assertFalse(self.successResultOf(self.log.stop(0)))
         self.assertEqual(self.log.restorable(), self.revision)
 
+    @slow
     def test_old_cluster_goes_on(self) -> None:
         """Its log shows that, long before its next snapshot."""
         self.log.write(200)

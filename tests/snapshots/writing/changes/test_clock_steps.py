@@ -14,7 +14,7 @@ from e2d.snapshots.writing.pruning import Pruner
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.key_history import KeyHistory
 from e2d.undo.sources import Backups
-from tests.options import thorough
+from tests.options import slow, thorough
 from tests.snapshots.writing.changes.cases import PointCase
 from tests.snapshots.writing.changes.logged import result
 
@@ -64,6 +64,7 @@ class StepCase(PointCase):
 class SearchTests(StepCase):
     """The state at a time."""
 
+    @slow
     def test_ahead(self) -> None:
         """One write is dated two hours later. Merging changes nothing."""
         before = self.moment()
@@ -107,6 +108,7 @@ class SearchTests(StepCase):
         time, revision = self.quiet(40)
         self.assertEqual(self.chosen(time).revision, revision)
 
+    @slow
     def test_quiet(self) -> None:
         """The wrong write is dated into the long pause before it."""
         self.moment()
@@ -123,6 +125,7 @@ class SearchTests(StepCase):
         self.saving.off = -20.0
         self.assert_found(before, self.quiet(100), self.moment())
 
+    @slow
     def test_pause_is_no_leap(self) -> None:
         """The clock is set back for good, by the length of the last pause."""
         self.moment()
@@ -132,6 +135,7 @@ class SearchTests(StepCase):
         self.log.write(70)
         self.assertIn(revision, self.offered(time))
 
+    @slow
     def test_long_pause_is_no_leap(self) -> None:
         """The same after eleven minutes without writes."""
         self.moment()
@@ -157,6 +161,7 @@ class SearchTests(StepCase):
         self.assertIn(revision, self.offered(time))
         self.assert_found(self.moment())
 
+    @slow
     def test_unread_is_no_return(self) -> None:
         """The clock catches up in objects of the log that the search skips."""
         self.set_back()
@@ -166,6 +171,7 @@ class SearchTests(StepCase):
             self.log.write(4)
             self.assertIn(revision, self.offered(time))
 
+    @slow
     def test_only_snapshot(self) -> None:
         """The log has not seen the leap that a snapshot is dated by."""
         before = self.moment()
@@ -192,6 +198,7 @@ class SearchTests(StepCase):
         self.saving.off = 0.0
         self.assert_found(self.moment())
 
+    @slow
     def test_shown_twice(self) -> None:
         """The clock is set back for good, and nothing tells which time was right."""
         self.log.write(20)

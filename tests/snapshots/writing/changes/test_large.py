@@ -20,7 +20,7 @@ from e2d.snapshots.writing.changes.recording import BacklogLimit
 from e2d.snapshots.writing.rekeying import Rekeyer
 from e2d.support import files
 from tests.archive.snapshot_names import START
-from tests.options import thorough
+from tests.options import slow
 from tests.snapshots.writing.changes.cases import AWAY, LogCase, sealing
 from tests.snapshots.writing.changes.logged import result
 
@@ -54,6 +54,7 @@ class LargeCase(LogCase):
 class LargeTests(LargeCase):
     """The disk has room."""
 
+    @slow
     def test_one_watch(self) -> None:
         """Etcd reads a burst once, and no revision is divided."""
         before = len(self.log.names())
@@ -63,7 +64,7 @@ class LargeTests(LargeCase):
         self.assertEqual((sizes[before:], self.log.history.watches), ([6, 12, 1], 1))
         self.assert_no_gap()
 
-    @thorough
+    @slow
     def test_damage(self) -> None:
         """It is found anywhere in a streamed segment, also behind the target."""
         for keys in sealing(b"a"), type(self.log.keys)():
@@ -79,6 +80,7 @@ class LargeTests(LargeCase):
             for self.store.content[name] in (*flipped, whole[:-1], whole[: 5 * MB]):
                 self.assertRaises(LogBroken, self.log.restorable, self.revision - 1)
 
+    @slow
     def test_damaged_row(self) -> None:
         """It is reported as damage of the log, and not of the snapshot."""
         self.burst(9)
@@ -100,6 +102,7 @@ class LargeTests(LargeCase):
         self.log.write(30)
         self.assertEqual(self.log.history.watches, 2)
 
+    @slow
     def test_restart(self) -> None:
         """A huge segment in the spool is stored by the next e2d."""
         self.store.refusal = AWAY
@@ -130,6 +133,7 @@ class NoRoomTests(LargeCase):
         """From now on."""
         self.patch(files, "_LEAST_RESERVE_BYTES", 1 << 60)
 
+    @slow
     def test_goes_on(self) -> None:
         """A burst passes through memory, at the pace of the store."""
         self.fill_disk()
@@ -147,6 +151,7 @@ class NoRoomTests(LargeCase):
         with self.assertRaisesRegex(StoreError, "TMPDIR"):
             result(rekeyer.rekey_all())
 
+    @slow
     def test_stop(self) -> None:
         """A clean stop stores the rest."""
         self.fill_disk()
@@ -154,6 +159,7 @@ class NoRoomTests(LargeCase):
         self.assertTrue(self.successResultOf(self.log.stop(0)))
         self.assert_no_gap()
 
+    @slow
     def test_pauses(self) -> None:
         """Without the store it says so, leaves etcd alone, and catches up later."""
         self.fill_disk()
@@ -181,6 +187,7 @@ class NoRoomTests(LargeCase):
         self.log.write(5)
         self.assert_no_gap()
 
+    @slow
     def test_huge_revision(self) -> None:
         """A snapshot takes its place, and etcd is not asked for it again and again."""
         self.fill_disk()

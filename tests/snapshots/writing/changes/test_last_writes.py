@@ -21,7 +21,7 @@ from simulation.backups.running import moves_of, run
 from simulation.backups.states import Users
 from simulation.backups.stores import keys_of
 from simulation.backups.world import World
-from tests.options import thorough
+from tests.options import slow, thorough
 
 
 class LastWritesTests(SynchronousTestCase):
@@ -78,6 +78,7 @@ class LastWritesTests(SynchronousTestCase):
         self.life.become(self.life.state.granted(7, 900))
         self.assert_stored(self.stop(lambda: self.put(lease=7)))
 
+    @slow
     def test_large(self) -> None:
         """Revisions are larger than a piece, and fill several segments."""
         for _ in range(3):

@@ -26,7 +26,7 @@ from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.pruning import Pruner
 from tests.archive.passphrases import lower_scrypt_cost
 from tests.cluster.restores import PROPOSAL
-from tests.options import thorough
+from tests.options import slow, thorough
 from tests.snapshots.saved import OURS
 from tests.snapshots.writing.changes.cases import AWAY, PointCase, sealing
 from tests.snapshots.writing.changes.logged import result
@@ -103,6 +103,7 @@ class MomentTests(PointCase):
         self.saving.pass_seconds(3)
         self.assertIsNotNone(result(self.saving.taker.observe()).last_snapshot)
 
+    @slow
     def test_users_never_rest(self) -> None:
         """Neither they nor deletes of the record keep etcd busy with snapshots."""
         for _ in range(500):
@@ -207,6 +208,7 @@ class GenerationTests(PointCase):
         self.store.content[str(evolve(last, first=99, last=99))] = b""
         self.assertRaisesRegex(NotRestorable, "side by side", self.chosen, None)
 
+    @slow
     def test_parent_unread(self) -> None:
         """A failure to read its heartbeat makes no rival of it."""
         self.store.refused["read"] = AWAY
@@ -389,6 +391,7 @@ class KeyTests(PointCase):
         self.saving.pass_seconds(3)
         self.assertEqual(self.newest(sealing(b"a")), before)
 
+    @slow
     def test_writers_overlap(self) -> None:
         """The one with the old keys goes on behind the other's first snapshot."""
         old, new = sealing(b"a"), sealing(b"b")
@@ -417,6 +420,7 @@ class KeyTests(PointCase):
         self.log.write(6)
         self.assertEqual(self.newest(phrase("new")), self.revision)
 
+    @slow
     def test_signing_key(self) -> None:
         """A merge joins segments of both keys, and the new one needs only its own."""
         old, new = sealing(b"a"), sealing(b"b")
@@ -428,6 +432,7 @@ class KeyTests(PointCase):
         self.assertEqual(self.newest(new), self.revision)
 
 
+@slow
 class GapTests(PointCase):
     """Gaps recur."""
 

@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.backups import scheduling
 from e2d.interfaces import EtcdUnavailable, StoreError
-from tests.options import thorough
+from tests.options import slow, thorough
 from tests.snapshots.writing.changes.logged import Logging
 
 
@@ -37,6 +37,7 @@ class RareSnapshotTests(SynchronousTestCase):
         self.log.start(0)
         self.assertEqual([self.after(29), self.after(3)], [1, 2])
 
+    @slow
     def test_log_fails(self) -> None:
         """Then there is one each minute, until it works again."""
         self.begin()
@@ -52,7 +53,7 @@ class RareSnapshotTests(SynchronousTestCase):
         self.assertGreaterEqual(failing, 5)
         self.assertEqual(self.after(10), recovered)
 
-    @thorough
+    @slow
     def test_outweighed(self) -> None:
         """A log that is larger than the snapshot brings the next one early."""
         self.patch(scheduling, "LIGHT_BYTES", 100_000)

@@ -16,7 +16,7 @@ from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.writing.changes.upkeep import log_bases
 from e2d.snapshots.writing.pruning import Pruner
 from e2d.snapshots.writing.rekeying import Rekeyer
-from tests.options import LONG, examples, thorough
+from tests.options import LONG, examples, slow, thorough
 from tests.simulation.changed import load_changed
 from tests.snapshots.writing.changes.cases import AWAY, LogCase, sealing
 from tests.snapshots.writing.changes.logged import Logging, result
@@ -180,6 +180,7 @@ class RecordingTests(LogCase):
         self.log.write(3)
         self.assertEqual(self.log.restorable(), self.revision)
 
+    @slow
     def test_time(self) -> None:
         """It errs towards earlier, by less than an interval."""
         self.log.write(70)
@@ -389,6 +390,7 @@ def violation(seed, directory, **options):
 class SimulationTests(SynchronousTestCase):
     """Kills, handovers, outages and compactions, in any order."""
 
+    @slow
     def test_seeds(self) -> None:
         """The newest state can always be restored, and the lag tells the truth."""
         self.assertEqual(

@@ -9,7 +9,7 @@ from e2d.archive.catalogue import catalogue_of
 from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
 from simulation.snapshot_store import MemorySnapshotStore
-from tests.options import ROUNDS, examples, long
+from tests.options import ROUNDS, examples, long, slow
 from tests.simulation.changed import load_changed
 from tests.snapshots.writing.copy.copied import Copied
 
@@ -101,6 +101,7 @@ class OrderTests(SynchronousTestCase):
         self.assertGreaterEqual(revision, reached)
         return revision
 
+    @slow
     def test_seeds(self) -> None:
         """No state is refused, and a whole run has all that the source had before."""
         kind = edited(SMALL_BATCHES)

@@ -14,7 +14,7 @@ from e2d.snapshots.writing.copy import folder, transfers
 from e2d.tap.backups import retention
 from e2d.tap.backups.retention import make_copy_retention
 from tests.config.loading import beta, loaded
-from tests.options import long
+from tests.options import long, slow
 from tests.snapshots.saved import NOON, OURS, at_once
 from tests.snapshots.writing.changes.logged import result
 from tests.snapshots.writing.copy.copied import Copied, ending
@@ -63,6 +63,7 @@ class Case(SynchronousTestCase):
 class SourceTests(Case):
     """Nothing that happens to the source spoils the copy."""
 
+    @slow
     def test_one_object_for_each_run(self) -> None:
         """Small objects are joined, and a merged one is not copied again."""
         self.world.copy()
@@ -250,6 +251,7 @@ class RetentionTests(Case):
         self.target.content = self.source.content
         self.assertFalse(self.world.copy(prune=self.fail).advanced)
 
+    @slow
     def test_years_without_removals(self) -> None:
         """Old objects in both stores add no requests."""
         self.target.refused["remove"] = RemovalDenied("denied")
@@ -323,6 +325,7 @@ class WayBackTests(Case):
         past = evolve(self.source, content=ever | self.source.content)
         return self.world.copy(past, is_way_back=True)
 
+    @slow
     def test_long_period(self) -> None:
         """The parts of merged objects do not count towards the limit."""
         self.assert_whole(self.undo(130))
