@@ -43,17 +43,18 @@ def module_of(test):
     return test.rsplit(".", 2)[0]
 
 
+def skip_reasons(name, *variables, root=ROOT):
+    """For each test that a name stands for, why it is skipped, or None."""
+    done = run(*UNSET, *variables, sys.executable, "-c", REASONS, name, cwd=root)
+    return json.loads(must(done).out)
+
+
 class SelectionTests(SynchronousTestCase):
     """``trial`` and ``scripts/run-tests`` agree."""
 
-    def reasons(self, name, *variables, root=ROOT):
-        """For each test that a name stands for, why it is skipped, or None."""
-        done = run(*UNSET, *variables, sys.executable, "-c", REASONS, name, cwd=root)
-        return json.loads(must(done).out)
-
     def test_trial_tests(self):
         """``trial tests`` runs what ``make test`` runs, and ``full`` has the rest."""
-        reasons = self.reasons("tests")
+        reasons = skip_reasons("tests")
         running = {module_of(test) for test, why in reasons.items() if why is None}
         self.assertEqual(
             {name for name in running if name.startswith(REAL)},
@@ -69,7 +70,7 @@ class SelectionTests(SynchronousTestCase):
             "tests.system.clusters.test_spares",
             "tests.simulation.test_mutants",
         ):
-            self.assertEqual(set(self.reasons(name).values()), {None})
+            self.assertEqual(set(skip_reasons(name).values()), {None})
 
     def test_without_etcd(self):
         """All modules load, and the smoke tests say what is missing."""
@@ -78,11 +79,15 @@ class SelectionTests(SynchronousTestCase):
         for path in ROOT.iterdir():
             if path.name not in {"tests", "build"}:
                 (root / path.name).symlink_to(path)
-        self.reasons("tests", "PATH=/nowhere", root=root)
+        skip_reasons("tests", "PATH=/nowhere", root=root)
         smoke = [name for name in named_by("quick") if name.startswith(REAL)]
         trial = (sys.executable, "-m", "twisted.trial", "--temp-directory=skipped")
         done = must(run(*UNSET, "PATH=/nowhere", *trial, *smoke, cwd=root))
         self.assertRegex(done.out, r"(?s)no etcd.*PASSED \(skips=\d+\)")
+
+
+class ListTests(SynchronousTestCase):
+    """The suites leave no test out, and name none that is gone."""
 
     def test_lists(self):
         """Each name in ``tests/release.txt`` and ``tests/short.txt`` exists."""
@@ -111,7 +116,7 @@ class SelectionTests(SynchronousTestCase):
 
     def test_stories(self):
         """Each folder of system tests that are not long has a story in CI."""
-        reasons = self.reasons("tests.system")
+        reasons = skip_reasons("tests.system")
         folders = {test.split(".")[2] for test, why in reasons.items() if why is None}
         self.assertIn("clusters", folders)
         stories = {f"tests.system.{folder}.test_story" for folder in folders}
