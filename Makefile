@@ -66,7 +66,6 @@ coverage: $(for_test)  ## the lines that CI's unit tests run, in build/coverage
 	@$(bin)/coverage report && $(bin)/coverage html
 check: $(for_check)  ## style, types, layers, documentation
 	@scripts/check
-	@$(MAKE) --no-print-directory docs
 docs: $(for_check)  ## build/docs and build/apidocs; warnings are errors
 	$(bin)/python -m sphinx -W --keep-going -q -b html docs build/docs
 	$(bin)/python -m pydoctor -q -W
