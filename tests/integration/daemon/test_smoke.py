@@ -114,7 +114,7 @@ class SmokeTests(DaemonTestCase):
 
     @step
     def answers_over_http(self, node: Daemon) -> None:
-        """Each path of the API tells how it is, before etcd serves and after."""
+        """Each path of the API reports that etcd serves."""
         self.assertEqual(node.get("/healthz"), (200, HEALTHY))
         code, body = node.get("/readyz")
         self.assertEqual((code, json.loads(body)["ready"]), (200, True))

@@ -47,4 +47,4 @@ class NewestTests(SynchronousTestCase):
             seconds=scaled(900),
         )
         self.assertEqual(done.code, 0, versions + done.out + done.err)
-        self.assertRegex(done.out, r"test_serves_on_an_empty_directory.*\[OK\]")
+        self.assertRegex(done.out, r"step stops_cleanly_and_keeps_data: .*\s+\[OK\]")

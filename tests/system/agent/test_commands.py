@@ -10,8 +10,7 @@ from tests.harness.nodes.agent_commands import ALL, CommandCase
 from tests.harness.nodes.agents import keys_of, restore, wipe
 from tests.harness.nodes.daemon import E2D
 from tests.options import long
-
-BOTH = {"first": "1", "second": "2"}
+from tests.system.agent.cases import BOTH
 
 
 @long

@@ -40,6 +40,7 @@ class StoryTests(CommandCase, StatusCase, StoreCase):
         self.refused_as_other(agent, "snapshot save", "keys diff --revision 2")
         self.assertIn("--mark-compacted", agent.e2d("recover").err)
 
+    @step
     def forget_backups(self) -> None:
         """Leave an empty store, and an etcd with one key and no lineage."""
         shutil.rmtree(self.store)

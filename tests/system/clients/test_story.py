@@ -13,10 +13,15 @@ class StoryTests(RestoreTestCase):
 
     def test_story(self) -> None:
         """A restored cluster names no former primary, and its leases still work."""
-        cluster, node = self.alone()
+        cluster, node = self.node_serves()
         lease = node.ctl("lease", "grant", "3600").split()[1]
         self.restore_leaves_out_the_leader(cluster, node, lease)
         self.restored_lease_holds_its_key(node, lease)
+
+    @step
+    def node_serves(self) -> tuple[Cluster, Node]:
+        """An empty node creates a cluster of one, and takes a snapshot."""
+        return self.alone()
 
     @step
     def restore_leaves_out_the_leader(

@@ -1,4 +1,4 @@
-"""The members of one cluster are restarted, and then rebooted, in turn."""
+"""The members of one cluster are rebooted, and then restarted, in turn."""
 
 from __future__ import annotations
 
@@ -6,10 +6,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.harness.clients.failover import write
-from tests.harness.etcd.etcds import STEADY
 from tests.harness.nodes.cluster_node import Node
-from tests.harness.nodes.clusters import Cluster
-from tests.harness.snapshots.restores import command
+from tests.harness.nodes.clusters import FORMING, Cluster
 from tests.harness.stories import step
 from tests.harness.watching import until
 from tests.options import scaled
@@ -32,33 +30,13 @@ class StoryTests(RebootCase):
         """The cluster serves during each kind of maintenance, and loses no write."""
         cluster = self.cluster()
         nodes = self.cluster_forms(cluster)
-        self.rolling_restart_under_load(cluster, nodes)
         self.reboots_take_turns(nodes)
+        self.rolling_restart_under_load(cluster, nodes)
 
     @step
     def cluster_forms(self, cluster: Cluster) -> list[Node]:
         """Three empty nodes create one cluster."""
         return cluster.found()
-
-    @step
-    def rolling_restart_under_load(self, cluster: Cluster, nodes: list[Node]) -> None:
-        """All get the new configuration, and no request needs a second retry."""
-        for node in nodes:
-            extra = {**STEADY, "max-txn-ops": 256}
-            node.configure(etcd={**node.keys["etcd"], "extraArgs": extra})
-        stop = threading.Event()
-        with ThreadPoolExecutor(3) as pool:
-            clients = [pool.submit(write, nodes, each, stop) for each in range(3)]
-            try:
-                done = command(nodes[0], "restart", "--rolling", "--yes")
-            finally:
-                stop.set()
-        self.assertEqual(done.out, "all members were restarted\n", done)
-        flags = [node.etcd_arguments().get("max-txn-ops") for node in nodes]
-        self.assertEqual(flags, ["256"] * 3)
-        for each in clients:
-            cluster.written.update(each.result())
-        cluster.check(*nodes)
 
     @step
     def reboots_take_turns(self, nodes: list[Node]) -> None:
@@ -78,3 +56,28 @@ class StoryTests(RebootCase):
             other.ctl("put", "without", holder.name)
             self.assertEqual(answered(), [])
             boot(holder)
+
+    @step
+    def rolling_restart_under_load(self, cluster: Cluster, nodes: list[Node]) -> None:
+        """All get the new configuration, and no request needs a second retry."""
+        cluster.await_voters(*cluster.nodes)
+        for node in nodes:  # This also brings back etcd's default election timeout.
+            node.configure(
+                etcd={**node.keys["etcd"], "extraArgs": {"max-txn-ops": 256}}
+            )
+        roll = ("restart", "--rolling", "--yes", "-c", str(nodes[0].config))
+        stop = threading.Event()
+        with ThreadPoolExecutor(3) as pool:
+            clients = [pool.submit(write, nodes, each, stop) for each in range(3)]
+            try:
+                done = nodes[0].run(*nodes[0].program, *roll, seconds=2 * FORMING)
+            finally:
+                stop.set()
+        self.assertEqual(
+            (done.code, done.out), (0, "all members were restarted\n"), done
+        )
+        flags = [node.etcd_arguments().get("max-txn-ops") for node in nodes]
+        self.assertEqual(flags, ["256"] * 3)
+        for each in clients:
+            cluster.written.update(each.result())
+        cluster.check(*nodes)

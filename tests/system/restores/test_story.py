@@ -17,14 +17,19 @@ class StoryTests(ChoiceCase):
     """Three nodes without backups, and later one node with a change log."""
 
     def test_story(self) -> None:
-        """Each step is a method below, since a cluster takes long to form."""
+        """A survivor recovers the cluster, and a rollback of its disk is repaired."""
         cluster = self.cluster(evictAfter="1h")
-        cluster.found()
-        *dead, self.node = cluster.leader_first()
+        *dead, self.node = self.cluster_forms(cluster)
         self.survivor_keeps_clients_out(cluster, dead)
         self.survivor_serves_when_told(cluster)
-        self.go_on_alone()
+        self.cluster_shrinks_to_survivor()
         self.disk_image_is_rolled_back()
+
+    @step
+    def cluster_forms(self, cluster) -> list:
+        """Three empty nodes create a cluster. They are returned, the leader first."""
+        cluster.found()
+        return cluster.leader_first()
 
     @step
     def survivor_keeps_clients_out(self, cluster, dead) -> None:
@@ -74,7 +79,8 @@ class StoryTests(ChoiceCase):
         self.assertEqual(node.e2d(*advised(refused.err, f"generation {old}")).code, 0)
         self.assertEqual(self.content(b"/k/"), dict.fromkeys(numbered(5), b"old"))
 
-    def go_on_alone(self) -> None:
+    @step
+    def cluster_shrinks_to_survivor(self) -> None:
         """Make the survivor a cluster of one, which has its first snapshot."""
         node, snapshot = self.node, {**self.directory(), **LOGGED}
         node.stop()

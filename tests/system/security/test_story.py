@@ -25,14 +25,14 @@ class StoryTests(RestoreTestCase):
     """Three nodes that have the CA's key, and later one."""
 
     def test_story(self) -> None:
-        """Each step is a method below, since a cluster takes long to form."""
+        """The certificates and the CA are replaced while the cluster serves."""
         cluster = self.cluster()
         nodes = first, second, _ = cluster.prepare(3)
         give_ca(nodes)
         self.certificates_are_issued(cluster, first, second)
         self.peer_ports_refuse_clients(nodes)
         self.issued_again_while_running(cluster, first)
-        self.shrink(cluster, second)
+        self.cluster_shrinks(cluster, second)
         client = StaleClient(second)
         self.addCleanup(client.close)
         self.ca_is_rotated(second, client)
@@ -101,8 +101,9 @@ class StoryTests(RestoreTestCase):
         client.put("served", "again")
         cluster.check(node)
 
-    def shrink(self, cluster: Cluster, node: Node) -> None:
-        """Leave one node, which gets encrypted backups and etcd's JSON gateway."""
+    @step
+    def cluster_shrinks(self, cluster: Cluster, node: Node) -> None:
+        """One node remains, and gets encrypted backups and etcd's JSON gateway."""
         others = [each for each in cluster.running() if each is not node]
         removals = (f"--remove={each.name}" for each in others)
         command(node, "scale", "1", *removals, "--yes")

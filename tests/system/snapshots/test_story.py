@@ -16,13 +16,18 @@ class StoryTests(ReplayCase, OfferCase, StopCase):
     doubts = "keep that data|(?<!has restored this cluster )as generation"
 
     def test_story(self) -> None:
-        """Each step is a method below, since a cluster takes long to form."""
-        cluster, self.node = self.one(newest())
+        """The backups have every write, after each kind of loss and stop."""
+        cluster, self.node = self.first_node_serves()
         moment = self.any_revision_is_fetched()
         self.newest_revision_is_restored(moment)
         self.truncated_snapshot_is_bypassed()
-        self.grow(cluster)
+        self.cluster_grows(cluster)
         self.all_stop_at_once(cluster.running())
+
+    @step
+    def first_node_serves(self) -> tuple:
+        """An empty node creates a cluster of one, with a change log."""
+        return self.one(newest())
 
     @step
     def any_revision_is_fetched(self) -> str:
@@ -56,8 +61,9 @@ class StoryTests(ReplayCase, OfferCase, StopCase):
             self.stop(sorted(nodes, key=lambda node: node is not writer), 0.1)
         self.assert_nothing_lost(nodes)
 
-    def grow(self, cluster) -> None:
-        """Make it a cluster of three. The first node begins a new log."""
+    @step
+    def cluster_grows(self, cluster) -> None:
+        """Two nodes join, and the first node begins a new log."""
         first = self.node
         first.stop()
         seeds = {"initialPeers": [f"127.0.0.1:{first.places.gossip}"]}

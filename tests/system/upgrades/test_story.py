@@ -15,7 +15,7 @@ class StoryTests(LinesCase):
     """Three nodes whose e2d has etcd 3.4, 3.5 and 3.7."""
 
     def test_story(self) -> None:
-        """Each step is a method below, since a cluster takes long to form."""
+        """The cluster keeps its line of etcd until a rolling restart upgrades it."""
         cluster = self.bundled(self.package("3.4", "3.5", "3.7"), None)
         nodes = cluster.prepare(3)
         self.oldest_line_wins(cluster, nodes)
@@ -34,7 +34,7 @@ class StoryTests(LinesCase):
 
     @step
     def restore_keeps_the_line(self, cluster, nodes) -> None:
-        """So do joins and a reboot, although ``etcd.version`` asks for a newer one."""
+        """A restore, joins and a reboot ignore a newer ``etcd.version``."""
         save(cluster, nodes[0])
         lose(*nodes)
         set_version("3.7", *nodes)

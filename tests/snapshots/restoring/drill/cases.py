@@ -127,7 +127,7 @@ class DrillCase(SavingCase):
     drill_interval: float = PERIOD
     is_agent = False
     copy = None
-    _read_at: int | None = None
+    _read_at: tuple | None = None
 
     def setUp(self) -> None:
         """The services are not started yet."""
@@ -174,12 +174,12 @@ class DrillCase(SavingCase):
         saving.pass_seconds(seconds)
 
     def view(self) -> DrillView:
-        """What the loop would see. The keys are read again only after a write."""
-        revision = self.saving.member.replica.store.revision
-        if revision != self._read_at:
+        """What the loop would see. The keys are read again only after a change."""
+        state = self.saving.member.replica.store.revision, self.saving.taker._unrecorded
+        if state != self._read_at:
             observing = Deferred.fromCoroutine(self.saving.taker.observe())
             self._etcd_keys = self.successResultOf(observing).keys
-            self._read_at = revision
+            self._read_at = state
         return DrillView(
             keys=self._etcd_keys,
             leads_others=self.leads,
