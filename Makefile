@@ -100,7 +100,7 @@ long-programs: short-programs
 venv: $(for_run)  ## the virtual environment alone
 wheels:
 	@cmp -s tests/constraints.txt build/wheels/made-of || { scripts/make-venv $(VENV) \
-		&& $(pip) wheel -q -w build/wheels -r tests/constraints.txt \
+		&& $(pip) wheel -q --use-pep517 -w build/wheels -r tests/constraints.txt \
 		&& cp tests/constraints.txt build/wheels/made-of; }
 # Everything at once, for targets that run side by side.
 setup: $(for_check)
