@@ -98,13 +98,12 @@ long-programs: short-programs
 		haproxy patroni debian-12 guest
 
 venv: $(for_run)  ## the virtual environment alone
+setup: $(for_check)  ## that, with the libraries for all tests and checks
+	@touch $(for_test)
 wheels:
 	@cmp -s tests/constraints.txt build/wheels/made-of || { scripts/make-venv $(VENV) \
 		&& $(pip) wheel -q --use-pep517 -w build/wheels -r tests/constraints.txt \
 		&& cp tests/constraints.txt build/wheels/made-of; }
-# Everything at once, for targets that run side by side.
-setup: $(for_check)
-	@touch $(for_test)
 # One stamp for each set of packages, so that `make run` need not wait for linters.
 $(for_test): extras := [test]
 $(for_check): extras := [test,check]

@@ -257,20 +257,25 @@ _SUITES = {
 }
 
 
+def _is_in_module(name: str) -> bool:
+    """Whether a dotted name is that of a module, or begins with one."""
+    return any(f"{name}.".startswith(f"{module}.") for module in _modules("tests"))
+
+
 def _expand(word: str) -> list[str]:
     """The modules of a subject, a path or a package; else the test that is named."""
-    path = Path(word).resolve()
-    if "/" in word and path.is_relative_to(ROOT / "tests"):
-        word = ".".join(path.relative_to(ROOT).with_suffix("").parts)
-    if word.partition(".")[0] == "tests":
-        return _modules(word) or [word]
     subjects = sorted({*_folders("system"), *_folders("integration")})
-    if word not in subjects:
-        raise Unknown(
-            f"{word} is not known: name one suite ({', '.join(_SUITES)}, long-PART),"
-            f" tests such as tests.model, or folders ({', '.join(subjects)})"
-        )
-    return _subject(word)
+    if word in subjects:
+        return _subject(word)
+    name, path = word, Path(word).resolve()
+    if path.is_relative_to(ROOT / "tests") and path.exists():
+        name = ".".join(path.relative_to(ROOT).with_suffix("").parts)
+    if name.partition(".")[0] == "tests" and (_modules(name) or _is_in_module(name)):
+        return _modules(name) or [name]
+    raise Unknown(
+        f"{word} names no tests: give a suite by itself ({', '.join(_SUITES)},"
+        f" long-PART), names such as tests.model, or folders ({', '.join(subjects)})"
+    )
 
 
 def choose(words: list[str]) -> Suite:

@@ -20,18 +20,19 @@ def step(method: Callable[P, T]) -> Callable[P, T]:
 
     @functools.wraps(method)
     def run(*arguments: P.args, **keywords: P.kwargs) -> T:
-        began = perf_counter()
+        began, verdict = perf_counter(), ""
         try:
             return method(*arguments, **keywords)
         except SkipTest as skip:
             raise SkipTest(f"from step {method.__name__} on: {skip}") from None
         except Exception as error:  # noqa: BLE001 - raised again
+            verdict = ", failed"
             failure = FailTest(
                 f"in step {method.__name__}: {type(error).__name__}: {error}"
             )
             raise failure.with_traceback(error.__traceback__) from None
         finally:
             took = perf_counter() - began
-            print(f"\nstep {method.__name__}: {took:.1f} s", flush=True)  # noqa: T201
+            print(f"\nstep {method.__name__}: {took:.1f} s{verdict}", flush=True)  # noqa: T201
 
     return run

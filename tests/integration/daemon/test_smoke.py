@@ -27,7 +27,7 @@ class SmokeTests(DaemonTestCase):
 
     def test_story(self, etcd: EtcdLine) -> None:
         """One node serves, reports, survives its etcd, and restarts."""
-        node = self.serving(etcd)
+        node = step(self.serving)(etcd)
         self.serves_on_an_empty_directory(node)
         self.answers_over_http(node)
         self.status_tells_the_truth(node)

@@ -44,6 +44,12 @@ class Tests(SynchronousTestCase):
 
 SKIPS = f"{PASSES}    skip = 'takes root'"
 
+NEVER_ENDS = """
+import os, signal
+os.kill(os.getppid(), signal.SIGINT)
+signal.pause()
+"""
+
 STORY = f"""
 from tests.stories import step
 {PASSES}
@@ -146,6 +152,19 @@ class ResultTests(RunnerTestCase):
         self.assertIn("takes root", done.out)
         self.assertEqual(done.out.splitlines()[-1], "1 passed, 1 failed, 1 skipped")
 
+    def test_all_skipped(self) -> None:
+        """A process that ran no test says why."""
+        self.assertIn("test_a: skipped: takes root\n", self.run_modules(a=SKIPS).out)
+
+    def test_ctrl_c(self) -> None:
+        """Unit tests end at once, and are not reported as failures."""
+        self.write_modules("model", a=NEVER_ENDS)
+        script = (sys.executable, copy_runner(self.directory), "tests.model")
+        # A shell's background jobs, as in CI, inherit an ignored SIGINT.
+        done = self.run_here("env", "--default-signal=INT", *script)
+        self.assertEqual((done.code, done.out), (1, ""))
+        self.assertIn("interrupted", done.err)
+
     def test_one_cluster_for_each_core(self) -> None:
         """On one core, clusters take turns, and other modules run beside them."""
         cores = os.sched_getaffinity(0)
@@ -202,7 +221,7 @@ class ChoiceTests(RunnerTestCase):
 
     def test_unknown(self) -> None:
         """One line has the names that exist."""
-        for word in ("backup", "long-backup"):
+        for word in ("backup", "long-backup", "tests.sytem", "tests/system/test_x.py"):
             done = self.run_tests(word)
             self.assertEqual((done.code, done.err.count("\n")), (2, 1))
             self.assertIn("backups", done.err)

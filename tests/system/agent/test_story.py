@@ -18,7 +18,7 @@ class StoryTests(CommandCase, StatusCase, StoreCase):
 
     def test_story(self) -> None:
         """The backups outlive everything that happens to etcd."""
-        (member,) = self.plain()
+        (member,) = step(self.plain)()
         self.commands_refuse_a_wiped_etcd(member)
         self.forget_backups()
         agent = self.agent(member)
