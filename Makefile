@@ -59,7 +59,7 @@ deb-test: $(for_test)  ## the packages on Debian machines under systemd (as root
 	@scripts/make-debian-root && $(run_tests) debian
 fuzz: $(for_test)  ## fuzz the gossip decoders (RUNS=3000000)
 	@scripts/fuzz $(VENV) $(RUNS)
-coverage: export E2D_SLOW = 1
+coverage: export SLOW_TESTS = 1
 coverage: export COVERAGE_FILE = $(CURDIR)/build/coverage/data
 coverage: $(for_test)  ## the lines that CI's unit tests run, in build/coverage
 	@$(call with_etcd,--all) && $(bin)/coverage run -m twisted.trial --reporter=text tests

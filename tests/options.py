@@ -63,7 +63,8 @@ def _names_all_tests(argument: str) -> bool:
 
 _TESTS = Path(__file__).resolve().parent
 _TIME_SCALE = _time_scale()
-_SLOW = _count("E2D_SLOW") > 0
+# No prefix here: e2d warns of an E2D_ variable that it does not know.
+_SLOW = _count("SLOW_TESTS") > 0
 
 if any(map(_names_all_tests, sys.argv[1:])):
     # The workers of ``trial --jobs`` inherit the environment, but not the arguments.
@@ -106,7 +107,7 @@ def long(test: T) -> T:
 def slow(test: T) -> T:
     """Leave a test or a class out of the quick run, unless CI asks for it."""
     if QUICK and not _SLOW:
-        test.skip = "a slow test: set E2D_SLOW=1, as CI does"  # type: ignore[attr-defined]
+        test.skip = "a slow test: set SLOW_TESTS=1, as CI does"  # type: ignore[attr-defined]
     return test
 
 

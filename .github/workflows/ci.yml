@@ -37,7 +37,7 @@ jobs:
       DEBIAN_FRONTEND: noninteractive
       E2D_TIME_SCALE: "3"
       LC_ALL: C.UTF-8
-      E2D_CACHE: /var/cache/e2d-ci
+      CI_CACHE: /var/cache/e2d-ci
       TARGETS: >-
         ${{ inputs.targets
         || (github.event.schedule == '17 3 * * 0' && 'test-release coverage')
@@ -72,7 +72,7 @@ jobs:
         if: env.TARGETS == ''
         uses: actions/cache@v4
         with:
-          path: ${{ env.E2D_CACHE }}
+          path: ${{ env.CI_CACHE }}
           # GitHub never replaces a key's content. .ci/cached chooses what it can use.
           key: e2d-ci-${{ env.WEEK }}-${{ hashFiles('scripts/*', 'tests/constraints.txt') }}
           restore-keys: e2d-ci-

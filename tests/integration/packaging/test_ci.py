@@ -23,7 +23,7 @@ class RunTests(ScriptTestCase):
         self.command("make", body)
         self.command("id", f"echo {uid}")
         self.command("apt-get", "true")
-        cache = f"E2D_CACHE={self.directory}/cache"
+        cache = f"CI_CACHE={self.directory}/cache"
         return self.run_here("env", cache, *variables, self.directory / ".ci/run")
 
     def last_line(self, outcome: Outcome) -> str:
@@ -39,7 +39,7 @@ class RunTests(ScriptTestCase):
 
     def test_slow_tests(self) -> None:
         """CI includes the tests that a developer's ``make test`` leaves out."""
-        done = self.ci(f'echo "$2 with slow tests: $E2D_SLOW"; {PASSED}')
+        done = self.ci(f'echo "$2 with slow tests: $SLOW_TESTS"; {PASSED}')
         self.assertIn("test with slow tests: 1", done.out.splitlines())
 
     def test_without_root(self) -> None:
@@ -111,7 +111,7 @@ class CacheTests(ScriptTestCase):
         build = f"mkdir build/etcd 2>/dev/null && echo {clone.name} >build/etcd/by"
         script = (clone / ".ci/cached", "programs")
         command = ("sh", "-c", f"{build}; cat build/etcd/by; {then}")
-        return run(*script, *command, env={"E2D_CACHE": str(self.cache)})
+        return run(*script, *command, env={"CI_CACHE": str(self.cache)})
 
     def builder(self, clone: Path) -> str:
         """The clone that built the etcd which this one gets."""
@@ -159,7 +159,7 @@ class CacheTests(ScriptTestCase):
     def test_unusable(self) -> None:
         """A cache that cannot be written is reported, and the command succeeds."""
         self.cache.touch()
-        self.assertIn("E2D_CACHE", must(self.cached(self.clone("first"))).err)
+        self.assertIn("CI_CACHE", must(self.cached(self.clone("first"))).err)
 
     def test_all_programs(self) -> None:
         """The cache has each program that CI fetches."""

@@ -13,8 +13,8 @@ from tests.packaging.tree import ROOT
 from tests.suites import REAL, long_parts
 
 UNSET = (
-    "env",
-    *(f"-uE2D_{name}" for name in ("LONG", "QUICK", "SLOW", "TIME_SCALE", "ETCD")),
+    *("env", "-uSLOW_TESTS"),
+    *(f"-uE2D_{name}" for name in ("LONG", "QUICK", "TIME_SCALE", "ETCD")),
 )
 
 REASONS = """
@@ -140,7 +140,7 @@ class VariableTests(SynchronousTestCase):
     def test_slow(self):
         """Only the quick run skips a slow test, and not when CI asks for it."""
         skipped = "hasattr(slow(lambda: None), 'skip')"
-        settings = ([], ["E2D_QUICK=1"], ["E2D_QUICK=1", "E2D_SLOW=1"])
+        settings = ([], ["E2D_QUICK=1"], ["E2D_QUICK=1", "SLOW_TESTS=1"])
         found = [self.evaluate(skipped, *variables).out for variables in settings]
         self.assertEqual(found, ["False\n", "True\n", "False\n"])
 
