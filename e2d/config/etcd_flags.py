@@ -89,6 +89,41 @@ The etcd flags that operators may not pass, because e2d sets them or needs them 
 each with what to use instead.
 """
 
+SWITCHES = frozenset(
+    {
+        "compact-hash-check-enabled",
+        "discovery-insecure-skip-tls-verify",
+        "discovery-insecure-transport",
+        "enable-distributed-tracing",
+        "enable-grpc-gateway",
+        "enable-lease-checkpoint",
+        "enable-lease-checkpoint-persist",
+        "enable-pprof",
+        "initial-corrupt-check",
+        "initial-election-tick-advance",
+        "memory-mlock",
+        "next-cluster-version-compatible",
+        "peer-skip-client-san-verification",
+        "socket-reuse-address",
+        "socket-reuse-port",
+        "stop-grpc-service-on-defrag",
+        "txn-mode-write-with-shared-buffer",
+    }
+)
+"""
+The boolean flags that operators may pass, without the prefix ``experimental-``.
+
+Any other flag takes the next argument as its value if it has none. See ``BoolVar`` in
+``server/embed/config.go`` of etcd 3.6 and 3.7, and in ``etcdmain/config.go`` before.
+"""
+
+PEER_ACCESS_FLAGS = frozenset({"peer-cert-allowed-cn", "peer-cert-allowed-hostname"})
+"""
+The flags that restrict which peer certificates etcd accepts. It refuses both at once.
+
+Without a value, they keep the peer port open.
+"""
+
 _FLAG = re.compile("[a-z][a-z0-9-]{0,99}", re.ASCII)
 _VARIABLE = re.compile("[A-Za-z_][A-Za-z0-9_]{0,99}", re.ASCII)
 _MAXIMUM_FLAGS = 200
@@ -119,6 +154,15 @@ def environment_refusal(name: str) -> str:
     return ""
 
 
+def _is_given(name: str, value: str | None) -> bool:
+    """Whether a flag has a value, or needs none."""
+    return (
+        value is not None
+        or name.removeprefix(EXPERIMENTAL) in SWITCHES
+        or name in PEER_ACCESS_FLAGS
+    )
+
+
 @frozen
 class FlagArguments(Kind[tuple[tuple[str, str | None], ...]]):
     """Flags of etcd: a list of ``--flag=value``, or a mapping of flag to value."""
@@ -130,7 +174,7 @@ class FlagArguments(Kind[tuple[tuple[str, str | None], ...]]):
     ) -> tuple[tuple[str, str | None], ...] | None:
         """
         Parse extra etcd flags into names and values, in the written order. A repeated
-        flag is an error.
+        flag is an error. A flag that lacks its value is left out.
         """
         match node:
             case ListNode(items=items):
@@ -148,7 +192,9 @@ class FlagArguments(Kind[tuple[tuple[str, str | None], ...]]):
             )
         valid = tuple(pair for pair in pairs if pair is not None)
         self._refuse_repeated(node.place, key, [name for name, _ in valid], findings)
-        return valid if len(valid) == len(pairs) else None
+        if len(valid) < len(pairs):
+            return None
+        return tuple(pair for pair in valid if _is_given(*pair))
 
     def _from_item(
         self, item: Node, key: str, findings: Findings
@@ -163,7 +209,15 @@ class FlagArguments(Kind[tuple[tuple[str, str | None], ...]]):
             return None
         name, equals, value = item.text.partition("=")
         node = Scalar(place=item.place, value=value if equals else None, text=value)
-        return self._pair(item.place, name, node, key, findings)
+        pair = self._pair(item.place, name, node, key, findings)
+        if pair is not None and not _is_given(*pair):
+            findings.warn(
+                item.place,
+                key,
+                f"`{key}`: `--{pair[0]}` has no value, so it is not passed to etcd",
+                f"write `--{pair[0]}=VALUE`",
+            )
+        return pair
 
     def _pair(
         self, place: Place, written: str, node: Node, key: str, findings: Findings

@@ -19,6 +19,25 @@ class FlagTests(SynchronousTestCase):
         self.assertEqual(flags, listed.etcd.extra_args)
         self.assertEqual(flags, mapped.etcd.extra_args)
 
+    def test_null(self) -> None:
+        """A flag that is left empty is not given, so it cannot take the next one."""
+        made = loaded("etcd: {extraArgs: {cors: , max-txn-ops: 9, host-whitelist: ''}}")
+        flags = (("max-txn-ops", "9"), ("host-whitelist", ""))
+        self.assertEqual(flags, made.etcd.extra_args)
+
+    def test_listed_without_value(self) -> None:
+        """In a list, a flag that lacks its value is left out with a warning."""
+        text = "etcd: {extraArgs: [--cors, --experimental-memory-mlock]}"
+        (warning,) = warned(text)
+        self.assertIn("`--cors=VALUE`", warning)
+        flags = (("experimental-memory-mlock", None),)
+        self.assertEqual(flags, loaded(text).etcd.extra_args)
+
+    def test_open_peer_port(self) -> None:
+        """An empty name for peers keeps its meaning."""
+        made = loaded("etcd: {extraArgs: {peer-cert-allowed-cn: }}")
+        self.assertEqual((("peer-cert-allowed-cn", None),), made.etcd.extra_args)
+
     def test_value_with_equals(self) -> None:
         """Only the first ``=`` ends the flag."""
         made = loaded("etcd: {extraArgs: ['--cors=a=b']}")

@@ -105,7 +105,8 @@ class EtcdOptions:
         default=(),
         about="Further flags of etcd, and its feature gates, by the name that they "
         "have in any version: e2d translates them for the etcd that runs. Flags "
-        "that e2d manages are refused.",
+        "that e2d manages are refused. A flag without a value is left out, unless it "
+        "is a switch such as `enable-pprof`, which is then on.",
     )
     env: tuple[tuple[str, str], ...] = key(
         "etcd.env",

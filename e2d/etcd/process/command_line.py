@@ -38,7 +38,7 @@ from attrs import frozen
 from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.config.configuration import Configuration
 from e2d.config.endpoints import Endpoint
-from e2d.config.etcd_flags import OWNED_FLAGS, known_as
+from e2d.config.etcd_flags import OWNED_FLAGS, PEER_ACCESS_FLAGS, known_as
 from e2d.config.sections.certificates import CertificatePair
 from e2d.config.sections.etcd import EtcdOptions, Metrics
 from e2d.config.sections.membership import MOST_SPARES
@@ -82,11 +82,6 @@ GATEWAY_FLAG = "enable-grpc-gateway"
 _MAX_LEARNERS_FLAG = "max-learners"
 
 _PEER_NAME_FLAG = "peer-cert-allowed-cn"
-
-_PEER_ACCESS_FLAGS = frozenset({_PEER_NAME_FLAG, "peer-cert-allowed-hostname"})
-"""
-The flags that restrict which peer certificates etcd accepts. It refuses both at once.
-"""
 
 # The variables that etcd inherits. The others are not for it: credentials of the
 # snapshot store, systemd's sockets, and ETCD_... variables, which etcd reads as flags.
@@ -391,11 +386,11 @@ def flags_in(command: Sequence[str]) -> dict[str, str]:
 def peer_access_in(command: Sequence[str], settings: EtcdSettings) -> PeerAccess:
     """Which certificates the peer port accepts, for an etcd with this command line."""
     flags = flags_in(command)
-    names = [flags[flag] for flag in _PEER_ACCESS_FLAGS & flags.keys()]
+    names = [flags[flag] for flag in PEER_ACCESS_FLAGS & flags.keys()]
     given = dict(settings.options.extra_args)
-    is_pinned = any(map(given.get, _PEER_ACCESS_FLAGS))
+    is_pinned = any(map(given.get, PEER_ACCESS_FLAGS))
     if not any(names):
-        is_wanted = is_pinned or _PEER_ACCESS_FLAGS.isdisjoint(given)
+        is_wanted = is_pinned or PEER_ACCESS_FLAGS.isdisjoint(given)
         return PeerAccess.OPEN if is_wanted else PeerAccess.OPEN_BY_OPERATOR
     if not is_pinned and names == [PEER_NAME]:
         return PeerAccess.RESTRICTED
@@ -483,7 +478,7 @@ def etcd_arguments(
         **(NO_QUOTA if start.quarantined else {}),
         **dict(corruption_check_flags(version)),
     }
-    if settings.restricts_peers and _PEER_ACCESS_FLAGS.isdisjoint(extra):
+    if settings.restricts_peers and PEER_ACCESS_FLAGS.isdisjoint(extra):
         flags[_PEER_NAME_FLAG] = PEER_NAME
     is_alone = start.quarantined and settings.cluster_size == 1
     if is_alone and QUICK_ELECTION.keys().isdisjoint(extra):
@@ -503,7 +498,7 @@ def etcd_arguments(
         for flag, value in flags.items()
         # To etcd 3.5.16 an empty name is one that peers must have: see ``Set`` in its
         # ``pkg/flags/strings.go``.
-        if value or flag not in _PEER_ACCESS_FLAGS
+        if value or flag not in PEER_ACCESS_FLAGS
     )
 
 

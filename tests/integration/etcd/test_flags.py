@@ -1,4 +1,4 @@
-"""The table of etcd's renamed flags agrees with the flags of real etcds."""
+"""The tables of etcd's flags agree with the flags of real etcds."""
 
 from __future__ import annotations
 
@@ -7,7 +7,14 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from e2d.config.etcd_flags import EXPERIMENTAL, GATES, GRADUATED, OWNED_FLAGS, known_as
+from e2d.config.etcd_flags import (
+    EXPERIMENTAL,
+    GATES,
+    GRADUATED,
+    OWNED_FLAGS,
+    SWITCHES,
+    known_as,
+)
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import number, on_each_line
@@ -29,6 +36,12 @@ def _help(line: EtcdLine) -> str:
         command, capture_output=True, text=True, timeout=scaled(30), check=False
     )
     return done.stdout + done.stderr
+
+
+def _is_boolean(line: EtcdLine, flag: str) -> bool:
+    command = [line.binary("etcd"), f"--{flag}=maybe", "--version"]
+    done = subprocess.run(command, capture_output=True, timeout=scaled(30), check=False)
+    return b"invalid boolean value" in done.stderr
 
 
 def _flags(text: str) -> set[str]:
@@ -61,6 +74,14 @@ class HelpTests(SynchronousTestCase):
         }
         renamed = {EXPERIMENTAL + name for name in GRADUATED} | GATES.keys() | _ENDED
         self.assertLessEqual(experimental, renamed | OWNED_FLAGS.keys())
+
+    def test_switches(self, line: EtcdLine) -> None:
+        """The flags that e2d passes without a value are those that need none."""
+        flags = _flags(_help(line)) - OWNED_FLAGS.keys()
+        self.assertEqual(
+            {flag for flag in flags if _is_boolean(line, flag)},
+            {flag for flag in flags if flag.removeprefix(EXPERIMENTAL) in SWITCHES},
+        )
 
 
 class RecordedTests(SynchronousTestCase):
