@@ -22,6 +22,9 @@ class Migration(Enum):
 NEXT_DIRECTORY = "next"
 """The directory beside ``caCert`` in which an operator puts the CA to rotate to."""
 
+USED_NEXT_PREFIX = "next-"
+"""The start of the name under which a finished rotation moves ``next`` aside."""
+
 ASIDE_DIRECTORY = "aside"
 """
 The directory beside ``caCert`` with a subdirectory for each CA that a rotation has

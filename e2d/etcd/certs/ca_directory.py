@@ -21,7 +21,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from e2d.config.configuration import Configuration
-from e2d.config.sections.certificates import ASIDE_DIRECTORY, NEXT_DIRECTORY
+from e2d.config.sections.certificates import (
+    ASIDE_DIRECTORY,
+    NEXT_DIRECTORY,
+    USED_NEXT_PREFIX,
+)
 from e2d.etcd.certs.leaves import Leaf, leaves_of
 from e2d.etcd.certs.pem_files import (
     CertificateError,
@@ -212,7 +216,8 @@ class CADirectory:
         used = self.path(NEXT_DIRECTORY)
         with suppress(OSError, CertificateError):  # it may be gone, or mounted
             if ca_id(read_certificates(f"{used}/ca.crt")[0]) == self.issuer():
-                os.rename(used, self.path(ASIDE_DIRECTORY, f"next-{order.serial}"))
+                name = f"{USED_NEXT_PREFIX}{order.serial}"
+                os.rename(used, self.path(ASIDE_DIRECTORY, name))
         self._write_record(order, finished=True)
 
     # -- the steps --------------------------------------------------------------------

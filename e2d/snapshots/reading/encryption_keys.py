@@ -22,7 +22,11 @@ from e2d.archive.recipients import (
 )
 from e2d.archive.sealing import WrappedKey
 from e2d.config.configuration import Configuration
-from e2d.config.sections.certificates import ASIDE_DIRECTORY, NEXT_DIRECTORY
+from e2d.config.sections.certificates import (
+    ASIDE_DIRECTORY,
+    NEXT_DIRECTORY,
+    USED_NEXT_PREFIX,
+)
 from e2d.interfaces import StoreError
 from e2d.model.text_files import MAX_SECRET_BYTES, SecretLine, bytes_of, text_of
 from e2d.pki.derived_keys import (
@@ -173,6 +177,7 @@ def load_keys(
     signing = {
         path: _derived_signing_key(content, keys.get(path))
         for path, content in readable.items()
+        if path in contents or not _is_second_copy(path)
     }
     own = [signing[path] for path in configured if path in readable]
     signers = [
@@ -284,6 +289,16 @@ def _other_ca_keys(configuration: Configuration) -> Iterator[tuple[str, bytes]]:
             path = str(directory / name)
             with suppress(StoreError):
                 yield path, _plain_pem(_read(path))
+
+
+def _is_second_copy(path: str) -> bool:
+    """
+    Whether a CA's key is the copy that a finished rotation has moved out of ``next``.
+
+    Such a copy only decrypts. Otherwise a stolen key would still be trusted after the
+    operator has removed it from the directory that is named after its CA.
+    """
+    return Path(path).parent.name.startswith(USED_NEXT_PREFIX)
 
 
 def _sealing_files(configuration: Configuration) -> tuple[str, ...]:

@@ -66,6 +66,21 @@ class DirectoryTests(SynchronousTestCase):
                 self.assertIn(writer.signing_key, reader.trusted_keys)
 
     @slow
+    def test_stolen_key(self) -> None:
+        """A CA that an earlier rotation brought is not trusted once it is moved out."""
+        self.go(1, 2, 3)
+        self.files.finish(self.order)
+        stolen = load_keys(self.files.configuration).signing_key
+        self.order = evolve(self.next_order(), serial=2)
+        self.go(1, 2, 3)
+        self.files.finish(self.order)
+        self.assertIn(stolen, load_keys(self.files.configuration).trusted_keys)
+        (self.pki / "aside" / self.order.old).rename(self.mktemp())
+        self.assertNotIn(stolen, load_keys(self.files.configuration).trusted_keys)
+        named = load_keys(self.files.configuration, [f"{self.pki}/aside/next-1/ca.key"])
+        self.assertIn(stolen, named.trusted_keys)
+
+    @slow
     def test_abort(self) -> None:
         """The old CA comes back, and the new key is kept for what it has sealed."""
         self.go(1, 2, 3, 2, 1, 0)
