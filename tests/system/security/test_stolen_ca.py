@@ -32,7 +32,7 @@ class StolenKeyTests(RestoreTestCase):
 
     def test_procedure(self) -> None:
         """The stolen key's signatures are refused, and the node still restores."""
-        snapshot = {**self.directory(), "encryption": True}
+        snapshot = {**self.directory(), "encryption": True, "retention": {"last": 99}}
         cluster = self.backed_up(
             requiredClusterSize=1, discovery=None, snapshot=snapshot
         )
