@@ -19,3 +19,9 @@ def gone_option(voters: Sequence[str]) -> tuple[str, ...]:
 def restore_command(*arguments: str) -> Command:
     """The command that restores a backup."""
     return Command("e2d snapshot restore", *arguments, selector=UNKNOWN_CONFIG)
+
+
+KEEP_LATER_WRITES = (
+    "(if the preview names a --revision, add it to keep the later writes)"
+)
+"""Follows advice to name a snapshot, which is restored without the change log."""

@@ -27,12 +27,15 @@ with a warning, since half a copy of such a release's store may look the same.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 
 from attrs import evolve, frozen
 
 from e2d.advice import Advice, Command
+from e2d.advice.recovery import KEEP_LATER_WRITES
 from e2d.archive.contents import Contents
+from e2d.archive.errors import ArchiveError
 from e2d.archive.history import History, Point
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder, SnapshotName
@@ -349,7 +352,8 @@ class Histories:
                     " shows them; ",
                     Command("e2d snapshot show VERSION"),
                     " shows the cluster's name). If the newer cluster was created"
-                    " empty by mistake, restore a snapshot of the older one",
+                    " empty by mistake, restore a snapshot of the older one"
+                    f" {KEEP_LATER_WRITES}",
                 )
             )
         if generation is not None:
@@ -398,9 +402,10 @@ class Histories:
             what = f"generation {number}{where} ({details})"
             name = history.last_listed
             if name and generations.count(number) > 1:
-                choices.append(
-                    Alternative(f"the last snapshot of {what}", name.version)
-                )
+                revision = None
+                with suppress(ArchiveError):  # the restore says what is wrong with it
+                    revision = history.from_snapshot(name).revision
+                choices.append(Alternative(what, name.version, revision))
             else:
                 choices.append(Alternative(what, generation=number))
         return NotRestorable(f"{reason}, so you have to name one", choices)

@@ -78,6 +78,12 @@ class SnapshotSource:
         return self.snapshot.rpartition("-")[2]
 
     @property
+    def arguments(self) -> tuple[str, ...]:
+        """The command-line arguments that select the snapshot and these changes."""
+        changes = () if self.revision is None else ("--revision", str(self.revision))
+        return (self.version, *changes)
+
+    @property
     def title(self) -> str:
         """A description of the snapshot and its replayed changes, for messages."""
         title = f"snapshot {self.version}"

@@ -227,6 +227,31 @@ class StoreAnswer:
     asked_at: float = field(default=0.0, kw_only=True, eq=False)
     watched_for: float = field(default=0.0, kw_only=True, eq=False)
 
+    @property
+    def heartbeat_name(self) -> str | None:
+        """The ``cluster.name`` in the last heartbeat of the newest backup's lineage."""
+        names = {cluster.lineage: cluster.cluster_name for cluster in self.clusters}
+        return names.get(self.newest.lineage or "") if self.newest else None
+
+    def name_problem(self, own: str) -> str | None:
+        """
+        Why nodes with the ``cluster.name`` ``own`` do not restore the newest backup.
+
+        The heartbeat's name counts too. A restore does not fence a cluster of another
+        name, which may be the same one after it was renamed.
+        """
+        for name in (self.heartbeat_name, self.newest and self.newest.cluster_name):
+            if name not in (None, own):
+                return f"the newest backup has cluster.name {name!a}, not {own!a}"
+        return None
+
+    def is_older_than(self, max_age: float | None, now_at: datetime) -> bool:
+        """Whether there is a newest backup, and it may exceed ``recovery.maxAge``."""
+        if max_age is None or self.newest is None:
+            return False
+        taken_at = self.newest.taken_at
+        return taken_at is None or (now_at - taken_at).total_seconds() > max_age
+
 
 # -- names of backups: see `e2d.archive.names` ---------------------------------------
 

@@ -38,6 +38,7 @@ class StopTests(SynchronousTestCase):
             run_in_pool=execute,
             observe=None,
             users=None,
+            cluster_name="e2d",
         )
         check = KeyCheck(
             clock=clock,

@@ -147,6 +147,7 @@ class Saving:
     taker: SnapshotTaker = field(init=False)
     service: SnapshotService = field(init=False)
     heartbeats: HeartbeatService = field(init=False)
+    cluster_name: str = "e2d"
     seen: object = None
     limit_rate: int | None = None
     interval: float = INTERVAL
@@ -162,7 +163,18 @@ class Saving:
         machine = self.world.add("n1")
         self.world.found("n1")
         self.etcd = SavedEtcd(world=self.world, origin=machine, url=machine.client_url)
-        random = Random(2)
+        self._make_services(Random(2))
+
+    def restart(self) -> None:
+        """Stop the services, and start new ones with the present name and store."""
+        for service in (self.service, self.heartbeats):
+            if service.running:
+                service.stopService()
+        self._make_services(Random(self.clock.seconds()))
+        self.heartbeats.startService()
+        self.service.startService()
+
+    def _make_services(self, random: Random) -> None:
         self.pruner = Pruner(self.store, self.retention)
         self.taker = SnapshotTaker(
             inventory=InventoryCheck(
@@ -177,7 +189,7 @@ class Saving:
             client=self.etcd,
             store=self.store,
             settings=SnapshotSettings(
-                cluster_name="e2d",
+                cluster_name=self.cluster_name,
                 e2d_version="1.0",
                 compression=Compression.NONE,
                 limit_rate=self.limit_rate,
@@ -196,7 +208,7 @@ class Saving:
                 run_in_pool=at_once,
                 wall_clock=self.wall_clock,
                 nonce=random.randbytes,
-                cluster_name="e2d",
+                cluster_name=self.cluster_name,
                 interval=self.interval,
             ),
             is_responsible=lambda: self.appointed,

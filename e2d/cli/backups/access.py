@@ -337,7 +337,7 @@ def store_errors() -> Iterator[None]:
         raise Failed(Advice(error.reason, "; ", error.advice(again))) from None
     except NotRestorable as error:
         usable = filter(_can_take, error.choices)
-        advice = (choice.offer.advice(_command_for(choice)) for choice in usable)
+        advice = (choice.offer.advice(command_for(choice)) for choice in usable)
         raise Failed(joined("; ", [error.reason, *advice])) from None
     except (ArchiveError, StoreError, SnapshotFailed) as error:
         raise Failed(str(error)) from None
@@ -350,7 +350,7 @@ def _can_take(choice: Alternative) -> bool:
     return all(name in known for name in needed if getattr(choice, name) is not None)
 
 
-def _command_for(choice: Alternative) -> Command:
+def command_for(choice: Alternative) -> Command:
     """The command line that the user typed, changed to select another restore point."""
     replaced = {"--generation"} if choice.version or choice.generation else set()
     if choice.version or choice.revision:

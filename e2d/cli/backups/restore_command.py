@@ -10,8 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from e2d.advice import Advice
 from e2d.archive.errors import ArchiveError
+from e2d.archive.refusals import Alternative
 from e2d.cli.backups.access import (
+    command_for,
     with_backup,
 )
 from e2d.cli.backups.options import (
@@ -27,6 +30,7 @@ from e2d.cli.backups.recover import RecoveryOptions, recovery_options
 from e2d.cli.config import load_or_refuse
 from e2d.cli.options import path_option
 from e2d.cli.terminal import (
+    Failed,
     WrongUsage,
 )
 from e2d.config import needs
@@ -109,9 +113,13 @@ def restore(
     ) -> dict[str, Any]:
         name = None if backup.manifest is None else backup.manifest.cluster_name
         if version is None and name not in (None, loaded.configuration.cluster_name):
-            raise click.ClickException(
-                f"the newest snapshot belongs to another cluster, {name!a}; to "
-                f"restore it anyway, give its version ({backup.title})"
+            same = Alternative("", backup.source.version, backup.up_to)
+            raise Failed(
+                Advice(
+                    f"the backup has another cluster.name, {name!a}; to restore it"
+                    " anyway, run ",
+                    command_for(same),
+                )
             )
         fetcher.check_opens(backup)
         if is_agent and to_dir is None:

@@ -199,6 +199,8 @@ def total_loss(
     if problem := _store_problem(observation):
         # The store is only unreadable, so the loss is known.
         return evolve(cost, no_promise=problem)
+    if problem := situation.recovery.store.name_problem(situation.policy.cluster_name):
+        return evolve(cost, no_promise=_not_restored(observation, problem))
     if observation.agents is not None:
         # An operator restores, so there is no time to promise.
         return cost
@@ -226,8 +228,13 @@ def _not_restored(observation: Observation, reason: str | None) -> str:
 def _needs_operator(situation: Situation) -> str | None:
     if not situation.policy.restores_snapshots:
         return f"{_NOT_RESTORED}recovery.mode is manual"
-    if situation.recovery.store.only_seals:
+    store = situation.recovery.store
+    if store.only_seals:
         return f"{_NOT_RESTORED}this node has no private key"
+    if store.is_older_than(
+        situation.policy.max_backup_age, situation.observation.now_at
+    ):
+        return f"{_NOT_RESTORED}the newest backup is older than recovery.maxAge"
     return None
 
 

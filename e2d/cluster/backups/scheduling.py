@@ -33,6 +33,7 @@ class Reason(Enum):
     MISSING = "backups are missing from the store"
     USERS = "users or roles have changed"
     KEYS = "the keys for backups have changed"
+    NAME = "the last one has another cluster.name"
     UNUSABLE = "etcd's minor version has changed, or the last one's record was deleted"
     MEMBERS = "members or users have changed"
     GAP = "the change log has missed changes"
@@ -46,7 +47,7 @@ class Reason(Enum):
 
 
 _AWAITED_BY_LOG = (Reason.FIRST, Reason.GAP, Reason.KEYS)
-_UNLOGGED = (Reason.USERS, Reason.KEYS, Reason.UNUSABLE)
+_UNLOGGED = (Reason.USERS, Reason.KEYS, Reason.NAME, Reason.UNUSABLE)
 
 
 @frozen

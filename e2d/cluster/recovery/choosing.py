@@ -18,7 +18,7 @@ from collections.abc import Iterable
 from attrs import frozen
 
 from e2d.advice import Advice, Command, joined
-from e2d.advice.recovery import gone_option, restore_command
+from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
 from e2d.cluster.bootstrap.preconditions import restore_forbidden
 from e2d.cluster.bootstrap.rivals import cluster_exists, withdrawal_check
 from e2d.cluster.codes import Code
@@ -155,6 +155,7 @@ _CHOOSE_SNAPSHOT = Advice(
     Command("e2d snapshot list"),
     " and run ",
     restore_command("VERSION"),
+    f" {KEEP_LATER_WRITES}",
 )
 
 
@@ -180,7 +181,19 @@ def store_advice(situation: Situation) -> str | None:
     :return: None if the snapshot store offers no such backup.
     """
     store = situation.recovery.store
-    return offers_advice(situation, filter(None, (*store.choices, store.advice)))
+    own = situation.policy.cluster_name
+    if store.newest is None or not store.name_problem(own):
+        return offers_advice(situation, filter(None, (*store.choices, store.advice)))
+    offer = RestoreOffer("to restore it under this name", store.newest.source.arguments)
+    advice = offers_advice(situation, [offer])
+    if store.heartbeat_name in (None, own):
+        return advice
+    # Only under that name does a restore fence the old cluster, and keep its lineage.
+    return Advice(
+        f"to replace that cluster, set cluster.name to {store.heartbeat_name!a} on all"
+        " nodes and restart e2d; or, ",
+        advice,
+    )
 
 
 def offers_advice(situation: Situation, offers: Iterable[RestoreOffer]) -> str | None:
@@ -222,7 +235,6 @@ def _needs_operator(situation: Situation) -> Halt | None:
     view = situation.recovery
     policy = situation.policy
     order = view.order
-    newest = view.store.newest
     if view.store.doubt is not None and not _is_listed_elsewhere(view):
         offers = store_advice(situation)
         advice = offers or _CHOOSE_SNAPSHOT
@@ -231,9 +243,9 @@ def _needs_operator(situation: Situation) -> Halt | None:
         if view.store.unlisted or view.store.has_lost:
             advice = "if the store is still being copied, wait; otherwise, " + advice
         return halt_for_operator(view, view.store.doubt, advice)
-    if newest is not None and newest.cluster_name not in (None, policy.cluster_name):
-        reason = f"the snapshots belong to the cluster {newest.cluster_name!a}"
-        return halt_for_operator(view, reason, _CHOOSE_SNAPSHOT)
+    if problem := view.store.name_problem(policy.cluster_name):
+        advice = store_advice(situation) or _CHOOSE_SNAPSHOT
+        return halt_for_operator(view, problem, advice)
     if order is not None and order.kind is OrderKind.STOP:
         reason = order.problem or f"{order.by} ran `e2d recover --stop`"
         advice = failure_advice(situation, order.cause) or _RECOVER
@@ -275,15 +287,8 @@ def _has_newest(view: RecoveryView) -> bool:
 def _is_too_old(situation: Situation) -> bool:
     view = situation.recovery
     max_age = situation.policy.max_backup_age
-    if (
-        max_age is None
-        or (newest := view.store.newest) is None
-        or not _has_newest(view)
-    ):
-        return False
-    taken_at = newest.taken_at
     now_at = situation.observation.now_at
-    return taken_at is None or (now_at - taken_at).total_seconds() > max_age
+    return view.store.is_older_than(max_age, now_at) and _has_newest(view)
 
 
 def _newest_backup(view: RecoveryView) -> Choice | Halt:

@@ -8,7 +8,7 @@ from hashlib import sha256
 from attrs import evolve, frozen
 
 from e2d.advice import Advice, Command, joined
-from e2d.advice.recovery import gone_option, restore_command
+from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
 from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.membership.requests import Refusal
@@ -376,17 +376,18 @@ def _order_from_newest_backup(
     for node in view.others:
         if (node.state.newest_backup or "") > own:
             return Refusal(f"{node.name} has a newer snapshot: run the command there")
-    if newest is not None and newest.cluster_name in (None, policy.cluster_name):
+    problem = view.store.name_problem(policy.cluster_name)
+    if newest is not None and problem is None:
         return evolve(order, snapshot=newest.source, lineage=newest.lineage)
     reason = view.store.doubt or view.store.words or "the snapshot store is empty"
     if policy.store is None:
         reason = "snapshot.file is not set"
-    elif newest is not None:
-        reason = f"the snapshots belong to the cluster {newest.cluster_name!a}"
+    elif problem is not None:
+        reason = problem
     advice = store_advice(situation) or Advice(
         "name one with ",
         restore_command("VERSION"),
-        ", or give a file in place of VERSION",
+        f" {KEEP_LATER_WRITES}, or give a file in place of VERSION",
     )
     advice = joined("; or ", (*view.store.elsewhere.ways, advice))
     return Refusal(

@@ -20,7 +20,7 @@ from math import inf
 from attrs import evolve
 
 from e2d.advice import Advice, Command, on_nodes
-from e2d.advice.recovery import gone_option, restore_command
+from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import PromisesAwaited, QuorumUnheard, SeemsLost
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
@@ -358,7 +358,7 @@ def _failed(situation: Situation, name: str, problem: str, cause: FailureCause) 
             Command("e2d snapshot list"),
             " and run ",
             restore_command("VERSION"),
-            " (if the preview names a --revision, add it to keep the later writes)",
+            f" {KEEP_LATER_WRITES}",
         )
     )
     return Halt(

@@ -21,7 +21,6 @@ from zope.interface import implementer
 from e2d.advice import Advice
 from e2d.advice.recovery import restore_command
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.refusals import Alternative
 from e2d.archive.segments import Segment
 from e2d.interfaces import (
     FirstMember,
@@ -225,8 +224,7 @@ class Restorer:
         except ArchiveError as error:
             failure = error.failure
             if isinstance(error, KeyMissing):
-                point = Alternative("", source.version, source.revision).arguments
-                offers = (error.offer(*point),)
+                offers = (error.offer(*source.arguments),)
                 failure = evolve(failure, reason=error.reason, offers=offers)
             unread = f"; {keys.missing[0]}" if keys.missing else ""
             failure = evolve(failure, reason=failure.reason + unread)

@@ -252,6 +252,7 @@ class SnapshotTaker:
             run_in_pool=self._run_in_pool,
             observe=self.observe,
             users=self._users,
+            cluster_name=self._settings.cluster_name,
         )
 
     @property

@@ -109,8 +109,8 @@ class UnloggedChanges:
     """
     Detects changes that only a snapshot can save, because the change log lacks them.
 
-    These are changes of users, authentication, encryption or signing keys, and etcd's
-    minor version.
+    These are changes of users, authentication, encryption or signing keys,
+    ``cluster.name``, and etcd's minor version.
 
     :ivar keys_differ: whether the last snapshot was encrypted or signed with other
         keys.
@@ -126,6 +126,7 @@ class UnloggedChanges:
     _run_in_pool: RunInPool
     _observe: Callable[[], Awaitable[ClusterState]]
     _users: UsersWatch
+    cluster_name: str
     _sealed: _SnapshotWithKeys = field(factory=_SnapshotWithKeys, init=False)
     keys_differ: bool = field(default=False, init=False)
     unrestorable: str | None = field(default=None, init=False)
@@ -142,6 +143,7 @@ class UnloggedChanges:
     _saved_auth: AuthState | None = field(default=None, init=False)
     _saved_at: float | None = field(default=None, init=False)
     _users_differ: bool = field(default=False, init=False)
+    _name_differs: bool = field(default=False, init=False)
     _is_unusable: bool = field(default=False, init=False)
     _observed: _CachedState | None = field(default=None, init=False)
     _revision: int = field(default=0, init=False)
@@ -170,6 +172,8 @@ class UnloggedChanges:
             return Reason.KEYS
         if self._users_differ:
             return Reason.USERS
+        if self._name_differs:
+            return Reason.NAME
         return Reason.UNUSABLE if self._is_unusable else None
 
     def note_snapshot(
@@ -197,7 +201,7 @@ class UnloggedChanges:
         because another node takes the snapshots now.
         """
         self._users_differ = self.keys_differ = self._is_unusable = False
-        self.users_unknown = False
+        self.users_unknown = self._name_differs = False
         self._raft_index = self._saved_at = self.unrestorable = self._observed = None
         self._compared = _SnapshotWithKeys()
         self._log_checks = []
@@ -339,7 +343,8 @@ class UnloggedChanges:
         """
         Compare a snapshot's encryption and signing keys with the configured keys.
 
-        The result is stored in `keys_differ` and `unrestorable`.
+        The result is stored in `keys_differ` and `unrestorable`. Another
+        ``cluster.name`` in the snapshot only changes `reason`: the change log goes on.
         """
         keys = await self._run_in_pool(self._keys)
         pair = _SnapshotWithKeys(snapshot, keys.identity)
@@ -347,12 +352,13 @@ class UnloggedChanges:
             return
         # Keys that were changed and changed back may have sealed waiting segments.
         differ = self._compared.name == snapshot
-        problem = None
+        problem = manifest = None
         if pair != self._sealed:
             if self._sealed.name == snapshot:  # known even if the store does not answer
                 self.keys_differ = True
                 self.unrestorable = _OTHER_KEYS
             stored = await BackupStore(self._store).manifest_file(snapshot)
+            manifest = stored.if_valid()
             if not await self._run_in_pool(lambda: _has_exactly_keys(stored, keys)):
                 differ = True
                 problem = await self._run_in_pool(lambda: _why_not_opened(stored, keys))
@@ -364,6 +370,9 @@ class UnloggedChanges:
             self._keys_have_changed = self.keys_differ or bool(self._compared.name)
         self.keys_differ = differ
         self.unrestorable = problem
+        self._name_differs = bool(
+            manifest and manifest.cluster_name != self.cluster_name
+        )
         self._compared = pair
 
     async def _check_log(self, last: LastSnapshot) -> None:

@@ -125,4 +125,6 @@ class BackupChecks:
             return "cannot read the snapshot store: " + answer.words
         if answer is None or self._clock.seconds() - answer.asked_at > max_age:
             return "the snapshot store has not answered yet"
+        if problem := answer.name_problem(self._taker.unlogged.cluster_name):
+            return problem
         return answer.newest or answer.doubt or "the snapshot store has no backup"

@@ -342,7 +342,9 @@ class Rechecks:
         signs = (own_snapshot(observation), works)
         if works and signs != self._signs:
             self._snapshots.retry()
-            if backup_conditions(observation):
+            name = situation.policy.cluster_name
+            is_renamed = situation.recovery.store.name_problem(name)
+            if backup_conditions(observation) or is_renamed:
                 self._store_check.current_answer(max_age=0.0)
         self._signs = signs
 

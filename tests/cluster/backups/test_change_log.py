@@ -246,6 +246,29 @@ class NoPromiseTests(SynchronousTestCase):
         why = f"{NOT_RESTORED}recovery.mode is manual"
         self.assertEqual(said, evolve(cost(seeing(OLD, WRITES)), no_promise=why))
 
+    def test_other_name(self) -> None:
+        """Each node compares its own ``cluster.name`` with the newest backup's."""
+        seen = evolve(OLD, store=self.stored())
+        self.assertIsNone(cost(seeing(seen, WRITES)).no_promise)
+        said = cost(seeing(seen, WRITES, policy=evolve(RARE, cluster_name="blue")))
+        why = f"{NOT_RESTORED}the newest backup has cluster.name 'e2d', not 'blue'"
+        self.assertEqual((said.no_promise, said.restore_seconds), (why, None))
+
+    def test_max_age(self) -> None:
+        """The backups of an idle cluster may exceed ``recovery.maxAge``."""
+        seen = evolve(OLD, store=self.stored())
+        said = [
+            cost(seeing(seen, WRITES, policy=evolve(RARE, max_backup_age=age)))
+            for age in (301, 299)
+        ]
+        why = f"{NOT_RESTORED}the newest backup is older than recovery.maxAge"
+        self.assertEqual([each.no_promise for each in said], [None, why])
+
+    def stored(self) -> StoreAnswer:
+        """A store whose newest backup is the cluster's, and five minutes old."""
+        newest = evolve(restores.store().newest, revision=OLD.keys.snapshot.revision)
+        return StoreAnswer(StoreState.HOLDS, newest=newest)
+
     def test_other_cluster(self) -> None:
         """The store has a later generation."""
         later = StoredCluster(lineage=LINEAGE, generation=2, cluster_id=ClusterID(99))

@@ -15,6 +15,7 @@ from e2d.model import (
     RecoveryState,
     RestoreClaim,
     RestorePhase,
+    SnapshotSource,
     StoreAnswer,
     StoreState,
     format_id,
@@ -192,6 +193,29 @@ class RefusalTests(SynchronousTestCase):
         )
         other = evolve(IN_PLACE.newest, cluster_name="staging")
         self.halts("'staging'", evolve(IN_PLACE, newest=other))
+
+    def test_renamed(self):
+        """The command for a snapshot of the earlier name includes the change log."""
+        source = SnapshotSource.up_to(SOURCE.name, 9)
+        newest = evolve(IN_PLACE.newest, cluster_name="old", source=source)
+        seen = lost(evolve(IN_PLACE, newest=newest))
+        for advice in (step(seen, POLICY).remedy, typed(seen).reason):
+            self.assertIn("snapshot restore 0badf00d --revision 9", advice)
+            self.assertNotIn("set cluster.name", advice)
+
+    def test_renamed_without_these_nodes(self):
+        """The cluster under its new name may be alive, and would not be fenced."""
+        seen = lost(store(1, 2, 3, cluster_name="new"))
+        self.assertEqual(code(seen, POLICY), Code.STORE_HOLDS)
+        for advice in (step(seen, POLICY).remedy, typed(seen).reason):
+            self.assertIn("set cluster.name to 'new'", advice)
+
+    def test_any_snapshot(self):
+        """Advice to choose a snapshot says how to get the change log too."""
+        seen = lost(evolve(IN_PLACE, newest=None, doubt="why"))
+        seen = without_node(without_node(seen, 2), 3)
+        for advice in (step(seen, POLICY).remedy, typed(seen).reason):
+            self.assertRegex(advice, "restore VERSION.* --revision")
 
     def test_nodes_start_together(self):
         """Nobody is told to start the last node in the first seconds."""

@@ -2,8 +2,11 @@
 
 from types import SimpleNamespace
 
+from attrs import evolve
+
 from e2d.tap.backups import parts
-from tests.cluster.backups.builders import OLD, doubting
+from tests.cluster import restores
+from tests.cluster.backups.builders import OLD, doubting, seeing
 from tests.snapshots.writing.cases import PruningCase
 
 
@@ -36,6 +39,15 @@ class RetryTests(PruningCase):
             self.saving.pass_seconds(1)
             self.assertEqual(bool(self.service.report().problem), bool(problem))
         self.assertEqual(looks, [0])
+
+    def test_renamed(self) -> None:
+        """After a snapshot, a store that had another ``cluster.name`` is read again."""
+        looks = []
+        check = SimpleNamespace(current_answer=lambda **given: looks.append(given))
+        rechecks = parts.Rechecks(SimpleNamespace(problem=None), self.service, check)
+        answer = evolve(restores.store(cluster_name="old"), asked_at=0)
+        rechecks.follow(seeing(evolve(OLD, store=answer), None), None)
+        self.assertEqual(looks, [{"max_age": 0}])
 
     def test_flapping(self) -> None:
         """A store that fills up with each attempt gets only one more in a minute."""

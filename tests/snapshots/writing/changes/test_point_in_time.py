@@ -181,6 +181,18 @@ class GenerationTests(PointCase):
         *_, own = result(answer(Histories(contents).lines))
         self.assertEqual({each.folder.generation for each in own}, {3})
 
+    def test_same_generation(self) -> None:
+        """The command that names one of two such clusters includes its change log."""
+        self.saving.pass_seconds(2)
+        (own,) = self.saving.names()
+        other = evolve(own, folder=evolve(self.first, cluster_id=1), version="0" * 8)
+        self.store.content |= {other.snapshot: b"x", other.manifest: b"{}"}
+        error = self.assertRaises(NotRestorable, self.chosen, self.revision)
+        self.assertEqual(
+            [each.arguments for each in error.choices],
+            [["00000000"], [own.version, "--revision", str(self.revision)]],
+        )
+
     def test_other_address(self) -> None:
         """The only voter may be a copy there, although it is not behind the store."""
         generations, found = self.saving.taker.generations, []
