@@ -74,6 +74,13 @@ require a new snapshot.
 This interval applies while etcd's only activity seems to be clients writing keys.
 """
 
+_NAME_PAUSE_SECONDS = 600.0
+"""
+The least time between two of a node's snapshots that answer another ``cluster.name``.
+
+Two nodes of one cluster with different names may both take snapshots.
+"""
+
 _log = Logger()
 
 
@@ -144,6 +151,7 @@ class UnloggedChanges:
     _saved_at: float | None = field(default=None, init=False)
     _users_differ: bool = field(default=False, init=False)
     _name_differs: bool = field(default=False, init=False)
+    _name_waits_until: float = field(default=-inf, init=False)
     _is_unusable: bool = field(default=False, init=False)
     _observed: _CachedState | None = field(default=None, init=False)
     _revision: int = field(default=0, init=False)
@@ -172,7 +180,7 @@ class UnloggedChanges:
             return Reason.KEYS
         if self._users_differ:
             return Reason.USERS
-        if self._name_differs:
+        if self._name_differs and self._clock.seconds() >= self._name_waits_until:
             return Reason.NAME
         return Reason.UNUSABLE if self._is_unusable else None
 
@@ -182,6 +190,8 @@ class UnloggedChanges:
         """Remember the keys and the users of a snapshot that this node has taken."""
         self._sealed = _SnapshotWithKeys(name, keys.identity)
         self._snapshot_auth = name, auth
+        if self._name_differs:
+            self._name_waits_until = self._clock.seconds() + _NAME_PAUSE_SECONDS
 
     def auth_was_on(self, folder: ClusterFolder) -> int:
         """

@@ -10,7 +10,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.interfaces import StoreError
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.writing.waiting import BackupChecks
+from simulation.backups.stores import keys_of
 from simulation.snapshot_store import MemorySnapshotStore
+from tests.options import slow
 from tests.snapshots.writing.changes.logged import Logging, result
 
 FULL = StoreError("the disk is full")
@@ -81,15 +83,24 @@ class ChangedSettingTests(SynchronousTestCase):
         self.saving.pass_seconds(3)
         self.assertIsNone(self.lack())
 
+    @slow
     def test_two_writers(self) -> None:
-        """Each snapshot of a node with the old name is answered, up to a limit."""
+        """The snapshots of a node with the old name are answered only rarely."""
         old = evolve(self.saving.taker)
         self.restart(cluster_name="blue")
         for _ in range(15):
             result(old.take(result(old.read_state())))
             self.saving.pass_seconds(2)
-        self.assertEqual(self.saving.service.report().taken, 10)
+        self.assertEqual(self.saving.service.report().taken, 1)
         self.assertIn("cluster.name", self.lack())
+        self.saving.pass_seconds(600)
+        self.assertEqual((self.saving.service.report().taken, self.lack()), (2, None))
+
+    def test_signing_key(self) -> None:
+        """Backups that a new secret or CA has not signed do not end the wait."""
+        self.saving.appointed = False
+        self.restart(keys=keys_of(["secret"]))
+        self.assertIn("sign", self.lack())
 
     def test_store(self) -> None:
         """A new ``snapshot.file`` gets a snapshot at once."""
@@ -108,3 +119,12 @@ class ChangedSettingTests(SynchronousTestCase):
         self.log.kill(0)
         self.log.write(3)
         self.assertIn("the store has revision", self.lack())
+
+    def test_log_on_again(self) -> None:
+        """A snapshot covers the changes that etcd has compacted in the meantime."""
+        self.log.kill(0)
+        self.log.write(3)
+        self.saving.forget_history()
+        self.log.start(0)
+        self.saving.pass_seconds(5)
+        self.assertEqual((len(self.saving.names()), self.lack()), (2, None))
