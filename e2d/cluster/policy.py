@@ -132,6 +132,11 @@ class Policy:
     def _cluster(self) -> bytes:
         return mark_cluster(self.cluster_name, None).name
 
+    @property
+    def is_standalone(self) -> bool:
+        """Whether an empty node with these settings looks for no other node."""
+        return self.required_size == 1 and not self.discovery_keys
+
 
 INITIAL_PAUSE = Pause(until_at=datetime.max.replace(tzinfo=UTC), by="recovery.observe")
 """The pause that a node starts in with ``recovery.observe``. It never expires."""

@@ -17,6 +17,7 @@ from e2d.cluster.etcd_keys import (
     encode_size,
     removal_request_key,
 )
+from e2d.cluster.membership.joining import how_to_grow
 from e2d.cluster.membership.members import title
 from e2d.cluster.membership.requests import (
     find_member,
@@ -87,6 +88,7 @@ class OperatorRequests:
         )
         if refused is not None:
             raise ClusterChangeRefused(refused.reason)
+        self._require_gossip(size, cluster)
         members = members_to_remove(
             size,
             chosen,
@@ -123,10 +125,29 @@ class OperatorRequests:
         ]
         if before is None or len(voters) >= size:
             return f"the cluster's target size is now {size}"
-        return (
+        added = (
             "nodes with empty disks will be added one at a time until the cluster has"
             f" {size} members"
         )
+        if (
+            situation := self._loop.last_situation()
+        ) and situation.policy.is_standalone:
+            added += (
+                "; give them this node's address in discovery.initialPeers, or they"
+                " could create a separate cluster"
+            )
+        return added
+
+    def _require_gossip(self, size: int, cluster: ClusterReport) -> None:
+        """Refuse a size that needs new nodes, if they could not find this one."""
+        situation = self._loop.last_situation()
+        if situation is None or size <= len(cluster.members or ()):
+            return
+        if situation.policy.is_standalone and situation.observation.gossip is None:
+            raise ClusterChangeRefused(
+                "nothing was changed, because new nodes cannot find a node that does"
+                f" not gossip: {how_to_grow(size)}"
+            )
 
     def _cluster(self) -> ClusterReport:
         return cluster_report(self._loop.last_situation(), {})

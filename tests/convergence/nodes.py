@@ -53,6 +53,7 @@ class Node:
     ring: MemoryRing
     host: str
     policy: Policy
+    gossips: bool = True
     membership: MemoryMembership = field(init=False)
     server: WorldServer = field(init=False)
     handover: Handover = field(init=False)
@@ -66,6 +67,7 @@ class Node:
     def __attrs_post_init__(self) -> None:
         number = int(self.host.rpartition(".")[2])
         self.membership = self.ring.make_node(number=number)
+        ring = self.membership if self.gossips else None
         self.server = self.world.server(self.host)
         clock, client = self.world.clock, self.world.client(self.host)
         self.handover = Handover(clock=clock, client=client)
@@ -81,7 +83,7 @@ class Node:
             override=None,
             fresh_name=NodeName(f"n-{self.host}"),
             nonce=self.world.random.randbytes,
-            ring=self.membership,
+            ring=ring,
         )
         step_runner = StepRunner(
             clock=clock,
@@ -100,7 +102,7 @@ class Node:
             "wall_clock": self.wall_clock,
             "step_runner": step_runner,
             "server": self.server,
-            "ring": self.membership,
+            "ring": ring,
         }
         self.service = ConvergenceService(
             **shared,
@@ -133,6 +135,8 @@ class Node:
 class NodesCase(SynchronousTestCase):
     """Machines whose addresses are those that the ring tells."""
 
+    gossips = True
+
     def setUp(self) -> None:
         """None so far."""
         self.clock = Clock()
@@ -161,7 +165,7 @@ class NodesCase(SynchronousTestCase):
         return host
 
     def _begin(self, host: str, policy: Policy) -> None:
-        self.nodes[host] = Node(self.world, self.ring, host, policy)
+        self.nodes[host] = Node(self.world, self.ring, host, policy, self.gossips)
         self.nodes[host].service.startService()
 
     def start_again(self, host: str, **changes: object) -> None:

@@ -206,6 +206,34 @@ class ReplaceTests(RequestsCase):
         self.assertIn(other, self.voters())
 
 
+class SingleNodeTests(NodesCase):
+    """``e2d scale`` on a node whose configuration names no other node."""
+
+    def scale(self, size: int) -> Deferred[str]:
+        """Start such a node, and ask it for a size."""
+        host = self.start(required_size=1, discovery_keys=())
+        self.run_for(10)
+        return Deferred.fromCoroutine(self.nodes[host].requests.scale(size, "uid 0"))
+
+    def test_without_gossip(self) -> None:
+        """Nothing is written, and the refusal says what to change."""
+        self.gossips = False
+        refusal = self.failureResultOf(self.scale(3), ClusterChangeRefused)
+        self.assertIn("requiredClusterSize to 3", str(refusal.value))
+        self.assertEqual(
+            self.value(SIZE), encode_size(SizeInForce(size=1, configured=1))
+        )
+
+    def test_stays_alone(self) -> None:
+        """A size of one is accepted, which undoes a larger one on record."""
+        self.gossips = False
+        self.assertIn("1", self.successResultOf(self.scale(1)))
+
+    def test_with_gossip(self) -> None:
+        """With ``gossipAddr`` it grows, but not by copies of its configuration."""
+        self.assertIn("initialPeers", self.successResultOf(self.scale(3)))
+
+
 class ScaleTests(RequestsCase):
     """``e2d scale``."""
 

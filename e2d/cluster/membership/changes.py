@@ -27,6 +27,7 @@ from e2d.cluster.membership.joining import (
     can_add_learner,
     candidate_in_backoff,
     candidates,
+    how_to_add_nodes,
     pending_offer,
     refused_candidate,
     spare_learners,
@@ -397,20 +398,13 @@ def _no_candidate(membership: Membership) -> Wait | None:
                 " then names",
             ),
         )
+    cause = "the gossip ring has no node with an empty disk that could be added"
     if membership.observation.gossip is None:
-        return Wait(
-            code=Code.CHANGING,
-            reason=f"{shortage}, and new nodes cannot find it because this node is in"
-            " no gossip ring",
-            remedy="set gossipAddr in this node's configuration, restart e2d, and"
-            " start new nodes with that address in discovery.initialPeers",
-        )
+        cause = "new nodes cannot find it because this node is in no gossip ring"
     return Wait(
         code=Code.CHANGING,
-        reason=f"{shortage}, and the gossip ring has no node with an empty disk that"
-        " could be added",
-        remedy="start a new node with this cluster's discovery settings; e2d adds it"
-        " automatically",
+        reason=f"{shortage}, and {cause}",
+        remedy=how_to_add_nodes(membership),
     )
 
 

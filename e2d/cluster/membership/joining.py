@@ -143,6 +143,28 @@ def candidates(membership: Membership) -> tuple[Peer, ...]:
     )
 
 
+def how_to_grow(size: int) -> str:
+    """What to do for more members, if the configuration names no other node."""
+    return (
+        f"set requiredClusterSize to {size}, list all machines in"
+        " discovery.initialPeers, restart e2d, and start the new nodes with the changed"
+        " configuration; with the present one they could create a separate cluster"
+    )
+
+
+def how_to_add_nodes(membership: Membership) -> str:
+    """What to do if the cluster lacks voters, and no node waits to join."""
+    if not membership.policy.is_standalone:
+        return (
+            "start a new node with this cluster's discovery settings; e2d adds it"
+            " automatically"
+        )
+    remedy = how_to_grow(membership.size)
+    if len(membership.members) > 1:
+        return remedy
+    return Advice(remedy, ". To stay a single node, run ", Command("e2d scale 1"))
+
+
 def untaken_seats(peer: Peer, membership: Membership) -> int:
     """
     The number of times in a row that a node was added as a member, but failed to join.

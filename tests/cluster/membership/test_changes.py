@@ -674,15 +674,23 @@ class DepartedTests(MembershipTests):
 class NoRingTests(MembershipTests):
     """The cluster is to grow, and this node does not gossip."""
 
-    def test_is_told(self) -> None:
-        """The message says that other nodes cannot find this one."""
-        alone = evolve(cluster(1), gossip=None, listening_since=None)
+    def growing(self, alone: Observation) -> Wait:
+        """The wait of a single node whose target size is three."""
         assert alone.keys is not None
         three = SizeInForce(size=3, configured=1)
         step = decided(evolve(alone, keys=evolve(alone.keys, size=three)), ALONE)
         assert isinstance(step, Wait), step
+        return step
+
+    def test_is_told(self) -> None:
+        """The message says that other nodes cannot find this one, and both ways out."""
+        step = self.growing(evolve(cluster(1), gossip=None, listening_since=None))
         self.assertIn("no gossip ring", step.reason)
-        self.assertIn("gossipAddr", step.remedy or "")
+        self.assertRegex(step.remedy, "Size to 3.*initialPeers.*`e2d scale 1`")
+
+    def test_gossip_without_discovery(self) -> None:
+        """With only ``gossipAddr``, a copy of the configuration would not join."""
+        self.assertIn("separate cluster", self.growing(cluster(1)).remedy)
 
 
 class NewPeerURLTests(SynchronousTestCase):
