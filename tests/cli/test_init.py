@@ -70,6 +70,24 @@ class InitTests(SynchronousTestCase):
         self.assertEqual(node.certs.client_common_name, "e2d")
         self.assertTrue(node.certs.json_gateway)
 
+    def test_purpose(self):
+        """The files say for how many machines they are, and what a loss leads to."""
+        for words, is_single in (("", True), ("--peers 10.0.0.1", False)):
+            self.out /= "next"
+            said = self.init(words).output
+            text = (self.out / "node/e2d.yaml").read_text()
+            readme = (self.out / "keep/README").read_text()
+            for told in (said, text, readme):
+                self.assertEqual("ONE machine" in told, is_single)
+            self.assertEqual("every machine" in text, not is_single)
+            self.assertIn("EMPTY", readme)
+
+    def test_readme_with_store(self):
+        """With backups, it does not warn of an empty cluster."""
+        members = settings.members(None, None, None)
+        text = settings.cluster_text(None, members, {"file": "s3://bucket/a/"})
+        self.assertNotIn("EMPTY", instructions.after_a_loss(settings.checked(text)))
+
     def test_client_expiry(self):
         """The output and the README have the last day of the client's certificate."""
         said = self.init().output

@@ -77,6 +77,9 @@ def init(
 
     Run it once for the whole cluster. node/ is the same for every machine, and keep/
     has all that you need if they are lost. Nothing is overwritten or started.
+
+    Without --peers or --discovery, node/ is for one machine only. To add more later,
+    run e2d scale there.
     """
     if agent and {peers, discovery, size, network} != {None}:
         raise WrongUsage("--agent takes no --peers, --discovery, --size or --network")
@@ -96,6 +99,7 @@ def init(
         configuration = settings.checked(text)
         settings.require_peers_in_network(configuration)
         secrets = files.cluster_secrets()
+        secrets["keep/README"] += instructions.after_a_loss(configuration).encode()
         if url is not None:
             run_with_reactor(partial(_try_store, configuration))
     with _failing_with_store():

@@ -94,8 +94,10 @@ def next_steps(
     if configuration.gossip_ring.enabled:
         yield f"2. Copy {node}/ to each new machine. Beside that copy, run as root:"
         node = Path("node")
-    else:
+    elif configuration.is_agent:
         yield "2. Run as root:"
+    else:
+        yield "2. Run as root, on ONE machine (`e2d scale 3` says how to add more):"
     yield _pasted(_COPY, f"{node}/.", SERVICE_DIRECTORY)
     unit = ["e2d-agent"] if configuration.is_agent else ["--no-block", "e2d"]
     yield _pasted("systemctl enable --now", *unit)
@@ -132,7 +134,7 @@ def client_expiry(certificate: bytes) -> list[str]:
 
 
 def cluster_readme(client: bytes) -> str:
-    """The text of the ``keep/README`` that ``e2d init`` writes for a cluster."""
+    """The start of the ``keep/README`` that ``e2d init`` writes for a cluster."""
     issue = Command("e2d certs generate client --cert-dir node/pki").line
     expiry = "\n".join(client_expiry(client))
     return f"""\
@@ -151,13 +153,29 @@ To issue a certificate for another client:
 To test the backups:
 {_pasted(_VERIFY, "--drill")}
 {_pasted(_VERIFY, "--open-with", "escrow.key")}
+"""
 
+
+def after_a_loss(configuration: Configuration) -> str:
+    """The part of a cluster's ``keep/README`` about the loss of all machines."""
+    text = f"""
 If all machines are lost, do not run `e2d init` again. Correct the addresses in
 node/e2d.yaml, copy node/ to each new machine, and run there:
 {_pasted(_COPY, "node/.", SERVICE_DIRECTORY)}
 {_pasted("systemctl enable --now --no-block", "e2d")}
 They restore the cluster, or `e2d status` says what they need.
 """
+    if not configuration.gossip_ring.enabled:
+        text += """\
+As long as node/e2d.yaml has `requiredClusterSize: 1`, use only ONE machine. To add
+more, run `e2d scale 3` on that one: it prints the steps.
+"""
+    if configuration.snapshot.file is None:
+        text += """\
+As long as node/e2d.yaml has no section `snapshot`, there is nothing to restore:
+these steps then create an EMPTY cluster.
+"""
+    return text
 
 
 def agent_readme(kubernetes: Distribution | None) -> str:

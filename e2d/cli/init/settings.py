@@ -53,6 +53,12 @@ _OPTIONS = {
 }
 """The option of ``e2d init`` behind each setting, by a prefix of the setting's name."""
 
+_FOR_ALL = "# Use this directory on every machine of the cluster."
+_FOR_ONE = """\
+# This directory is for ONE machine. A second machine with this file does not join
+# the first, and could create a separate cluster. To add machines, run `e2d scale 3`
+# on the first: it prints the steps."""
+
 _RECOVERY = """
 # If most members are gone for good, the others restore the cluster by themselves.
 # Writes that neither they nor the backups have are then lost.
@@ -204,7 +210,7 @@ def cluster_text(
     keys = members.keys if network is None else {**members.keys, "network": network}
     backups = _backups(snapshot or {"file": "s3://bucket/path/"}, ESCROW)
     return f"""\
-{_head(KIND, name)}
+{_head(KIND, name, _FOR_ALL if "discovery" in keys else _FOR_ONE)}
 # How many members the cluster has, and how they find each other.
 {as_yaml(keys)}
 # Each node issues its own certificates, and clients need one too. The CA's key
@@ -223,16 +229,16 @@ def agent_text(name: str | None, etcd: Keys, snapshot: Keys) -> str:
     :param snapshot: the backup settings.
     """
     return f"""\
-{_head(AGENT_KIND, name)}
+{_head(AGENT_KIND, name, _FOR_ALL)}
 # How the agent reaches the member on its machine.
 {as_yaml(etcd)}
 # Backups. The key encrypts and signs them.
 {_backups(snapshot, BACKUP_KEY)}"""
 
 
-def _head(kind: str, name: str | None) -> str:
+def _head(kind: str, name: str | None, purpose: str) -> str:
     return f"""\
-# Use this directory on every machine of the cluster. `man e2d.yaml` has all keys.
+{purpose} `man e2d.yaml` has all keys.
 apiVersion: {BETA}
 kind: {kind}
 {as_yaml({"cluster": {"name": "e2d" if name is None else name}})}
