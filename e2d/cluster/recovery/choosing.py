@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from e2d.advice import Advice, Command, joined
 from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
@@ -147,6 +147,19 @@ def halt_for_operator(view: RecoveryView, reason: str, command: str) -> Halt:
             " location and restart e2d",
         ),
     )
+
+
+def halt_alone(view: RecoveryView, old: Iterable[str], recover: Command) -> Halt:
+    """The halt of a node without discovery, which has not looked for the old voters."""
+    remedy = Advice(
+        "to join that cluster, all its nodes need discovery.initialPeers (see `e2d"
+        " explain E2D-H23`); if it is gone for good, run ",
+        recover,
+    )
+    reason = f"the cluster of {list_names(old)} may still be serving"
+    halt = halt_for_operator(view, reason, remedy)
+    cause = "this configuration is for a single node, which looks for no other nodes; "
+    return evolve(halt, reason=cause + halt.reason)
 
 
 _RECOVER = Advice("run ", Command("e2d recover"), " to restore the newest snapshot")

@@ -32,6 +32,7 @@ from e2d.cluster.recovery.choosing import (
     choose,
     describe_source,
     failure_advice,
+    halt_alone,
     halt_for_operator,
 )
 from e2d.cluster.recovery.countdown import STORE_PATIENCE, countdown
@@ -274,6 +275,8 @@ def _not_fenced(situation: Situation, all_fences: Sequence[Fence]) -> Halt:
                 Command("e2d recover --stop"),
             ),
         )
+    if situation.policy.is_standalone:
+        return halt_alone(situation.recovery, unaccounted(all_fences), recover)
     return halt_for_operator(
         situation.recovery,
         reason,

@@ -112,6 +112,16 @@ class FenceTests(SynchronousTestCase):
         self.assertEqual(halt.code, Code.STORE_HOLDS)
         self.assertRegex(halt.remedy, "E2D-W06.*e2d recover --gone n5,n6")
 
+    def test_copy_of_a_single_node(self):
+        """A node without discovery does not call the old voter unreachable."""
+        alone = evolve(POLICY, required_size=1, discovery_keys=())
+        seen = evolve(PENDING, store=store(5), gossip=None, listening_since=None)
+        halt = step(seen, alone)
+        self.assertEqual(halt.code, Code.STORE_HOLDS)
+        self.assertRegex(halt.reason, "^this configuration is for a single node.*n5")
+        self.assertNotIn("unreachable", halt.reason + halt.remedy)
+        self.assertRegex(halt.remedy, "initialPeers.*e2d recover --gone n5")
+
     def test_announced(self):
         """With a majority replaced, the heartbeat is watched for three intervals."""
         self.assertRegex(
