@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -13,6 +14,7 @@ from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_at,
     daemon_options,
+    read_status,
     save_snapshot_first,
     socket_candidates,
 )
@@ -21,6 +23,7 @@ from e2d.cli.terminal import (
     WrongUsage,
     confirm,
     confirm_with_reactor,
+    echo,
     print_result,
     require_terminal,
     understood,
@@ -103,6 +106,9 @@ def scale(
     growing cluster waits for nodes to join. A shrinking one removes members one by one,
     the least useful first, unless you choose others with --remove. The command names
     them before it asks for confirmation.
+
+    A single node needs another configuration before it can grow. There the command
+    changes nothing, prints the steps, and exits with 1.
     """
     _check_size(size)
     body: Document = {"size": size}
@@ -111,6 +117,8 @@ def scale(
     sockets = socket_candidates(where)
     if not yes:
         require_terminal(f"resizing the cluster to {size} may remove members")
+    if size > 1:
+        _require_gossip(read_status(where), size)
 
     async def change(daemon: DaemonClient) -> Document:
         preview = await daemon.post("scale/leaving", body)
@@ -122,6 +130,16 @@ def scale(
         return await daemon.change("scale", body)
 
     _show_answer(ask_at(sockets, change), as_json)
+
+
+def _require_gossip(status: Status, size: int) -> None:
+    """If this is a single node that others cannot find, say how to grow it, and end."""
+    if status.gossip is None and len(status.cluster.members or ()) == 1:
+        from e2d.cli.growing import growing_steps
+
+        for line in growing_steps(status, size):
+            echo(line, err=True)
+        sys.exit(Failed.exit_code)
 
 
 @frozen

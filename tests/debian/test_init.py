@@ -3,8 +3,10 @@
 import re
 
 from tests.debian.hosts import SHARED, DebianTestCase
+from tests.harness.manual.growing import Steps
 from tests.options import long
 
+PASTED = r"(?m)^ +((?:cp|systemctl) .*)"
 COPIES = (
     "(umask 077; cp -r --backup=numbered node/. /etc/e2d)",
     "cp -a node/. /etc/e2d; chown -R 1000:1000 /etc/e2d",
@@ -24,7 +26,7 @@ class InitTests(DebianTestCase):
         work = f"{SHARED}/init"
         first.sh(f"mkdir -p {work}/store")
         said = first.sh(f"cd {work}; e2d init --peers {peers} --store store")
-        copy, start = re.findall(r"(?m)^ +((?:cp|systemctl) .*)", said)
+        copy, start = re.findall(PASTED, said)
         for host, other_copy in zip(hosts, COPIES, strict=True):
             host.sh(f"cd {work}; {other_copy}; {start}")
         for host in hosts:
@@ -43,6 +45,30 @@ class InitTests(DebianTestCase):
         for host in hosts:
             host.sh(f"cd {work}/keep; {copy}; {start}")
         first.wait("e2d etcdctl get kept | grep -x yes")
+
+    def test_growing(self) -> None:
+        """A single node grows by the steps that ``e2d scale`` prints."""
+        first, *others = hosts = [self.installed(number) for number in (1, 2, 3)]
+        work = f"{SHARED}/growing"
+        said = first.sh(f"mkdir {work}; cd {work}; e2d init")
+        first.sh("\n".join([f"cd {work}", *re.findall(PASTED, said)]))
+        first.wait_serving()
+        put = "e2d etcdctl put steady/$((++n)) x && echo steady/$n >>/root/written"
+        first.write("/root/writer", f"while sleep 0.5; do {put}; done")
+        first.sh("systemd-run -u writer bash /root/writer")
+        first.wait("test -s /root/written")
+        steps = Steps.read(first.attempt("e2d scale 3 --yes").out, "10.77.0.")
+        file = "/etc/e2d/e2d.yaml"
+        first.write(file, steps.edited(first.sh(f"cat {file}") + "\n"))
+        first.sh("\n".join([*steps.restart, f"cp -r /etc/e2d {work}/changed"]))
+        for host in others:
+            host.sh(f"cp -r {work}/changed/. /etc/e2d; {steps.start}")
+        first.wait(f"{steps.check} | grep '3 of 3 voters up'")
+        written = first.sh("systemctl stop writer; cat /root/written").split()
+        for host in hosts:
+            host.wait_serving()
+            found = host.sh("e2d etcdctl get --prefix steady/ --keys-only").split()
+            self.assertEqual(set(written) - set(found), set())
 
     def test_other_files(self) -> None:
         """Neither another configuration's keys nor a link's target change hands."""

@@ -354,11 +354,18 @@ class CommandTests(TestCase):
 
     async def test_scale(self) -> None:
         """The size is a person's word."""
+        self.daemon.current = gossiping_report()
         ended = await self.change("scale", "5")
         self.assertEqual(
             (ended.code, ended.out), (0, "the cluster is to have 5 members\n")
         )
         self.assertEqual(self.cluster.told, [("scale", 5, f"uid {os.getuid()}")])
+
+    async def test_scale_without_gossip(self) -> None:
+        """A single node's daemon is not asked, since an older one would accept it."""
+        ended = await self.change("scale", "3", "--json")
+        self.assertEqual((ended.code, ended.out, self.cluster.told), (1, "", []))
+        self.assertIn("requiredClusterSize: 3", ended.err)
 
     async def answer(self, answer: str, *arguments: str) -> str:
         """What a person reads who is asked, on a terminal of their own."""
