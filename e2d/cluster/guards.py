@@ -120,9 +120,9 @@ def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step
                 else two_clusters(situation)
             )
         case SetAside(replaced=True):
-            return _paused_data(step, situation)
+            return _data_stays(step, situation)
         case SetAside():
-            return _paused_data(step, situation) or two_clusters(situation)
+            return _data_stays(step, situation) or two_clusters(situation)
         case AddMember() | PromoteLearner() | RemoveMember() | MoveLeader():
             return _membership_forbidden(situation) or _wait_for_go_nodes(situation)
         case UpdatePeerURL() if _changes_own_scheme(step, situation):
@@ -241,11 +241,14 @@ def _paused_bootstrap(situation: Situation) -> Wait | None:
     )
 
 
-def _paused_data(step: SetAside, situation: Situation) -> Halt | None:
+def _data_stays(step: SetAside, situation: Situation) -> Halt | None:
+    code = Code.MEMBER_REMOVED if step.rollback is None else Code.ROLLED_BACK
+    if problem := situation.observation.aside_problem:
+        return Halt(code=code, reason=step.because, remedy=problem)
     if situation.pause is None:
         return None
     return Halt(
-        code=Code.MEMBER_REMOVED if step.rollback is None else Code.ROLLED_BACK,
+        code=code,
         reason=f"{step.because}; e2d is paused on this node, so the data is not set"
         " aside",
         remedy=Advice(

@@ -147,6 +147,7 @@ class Observation:
     :param recovery_record: this node's record of recoveries.
     :param recovery_problem: why ``recovery_record`` cannot be read; the record is empty
         then.
+    :param aside_problem: the mount or link that keeps data from being set aside.
     :param restore_files: whether an earlier e2d had left files of a restore behind.
     :param restart_reasons: why etcd wants a restart, as far as is known.
     :param reported_restart: the restart record, if etcd could not store it.
@@ -211,6 +212,7 @@ class Observation:
     early_claims: tuple[RestoreClaim, ...] = ()
     recovery_record: RecoveryRecord = RecoveryRecord()
     recovery_problem: str | None = None
+    aside_problem: str | None = None
     restore_files: bool = False
     restart_reasons: tuple[RestartReason, ...] = ()
     reported_restart: ReportedRestart | None = None

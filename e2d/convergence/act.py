@@ -317,6 +317,7 @@ class StepRunner:
             raise StepRefused(
                 "etcd's write-ahead log changed after this step was planned"
             )
+        await self._directory.check_can_set_aside()
         await self._server.stop()
         reason = "removed" if step.rollback is None else "set-back"
         await self._directory.set_aside("replaced" if step.replaced else reason)

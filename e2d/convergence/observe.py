@@ -92,6 +92,10 @@ it was removed. It may be waiting for a cluster that has moved to other addresse
 """
 
 
+_LAYOUT_CHECK_SECONDS = 60.0
+"""The seconds after a good result until the host's mounts are read again."""
+
+
 @define(eq=False, repr=False, kw_only=True)
 class Observer:
     """
@@ -168,6 +172,7 @@ class Observer:
     _started: float | None = field(default=None, init=False)
     _restore_files: bool | None = field(default=None, init=False)
     _had_members: bool = field(default=False, init=False)
+    _layout_check_due: float = field(default=0.0, init=False)
 
     def node_id(self) -> NodeID | None:
         """The node ID that was last read from the data directory, if any."""
@@ -256,6 +261,7 @@ class Observer:
             change_log=self._change_log(),
             recovery_record=recovery_record,
             recovery_problem=recovery_problem,
+            aside_problem=await self._aside_problem(data),
             restore_files=self._restore_files,
             # A defragmentation that has ended since makes all these answers old.
             jobs={**self._jobs(), **({JobKind.DEFRAG: defrag} if defrag else {})},
@@ -363,6 +369,18 @@ class Observer:
             return await self._directory.recovery_record(), None
         except DataDirectoryError as error:
             return RecoveryRecord(), error.message
+
+    async def _aside_problem(self, data: DataState | None) -> str | None:
+        now = self._clock.seconds()
+        # Unreadable data has advice of its own, which comes first.
+        if now < self._layout_check_due or isinstance(data, Unreadable):
+            return None
+        try:
+            await self._directory.check_layout()
+        except DataDirectoryError as error:
+            return error.message
+        self._layout_check_due = now + _LAYOUT_CHECK_SECONDS
+        return None
 
     def _gossip_members(
         self, ring: RingView | None, answers: Answers

@@ -141,6 +141,8 @@ class Reporter(BaseReporter):
             findings = certificate_warnings(situation.observation, report.plan.code)
             yield from coded(WarningCode.CERTIFICATE, *findings)
             yield from recovery_warnings(situation, report.plan.code)
+            problem = situation.observation.aside_problem
+            yield from coded(WarningCode.CANNOT_SET_ASIDE, problem)
 
     def _ring_report(
         self, view: RingView, now: float, observation: Observation | None

@@ -181,13 +181,19 @@ class IEtcdDataDirectory(Interface):
         :raises DataDirectoryError: also if too many directories are aside already.
         """
 
+    async def check_layout() -> None:
+        """
+        Check that no mount or symbolic link would keep data from being set aside.
+
+        :raises DataDirectoryError: one would; the message has the steps to remove it.
+        """
+
     async def check_can_set_aside() -> None:
         """
-        Check, while etcd runs, that the limit on old data directories allows
-        `set_aside` to keep another.
+        Check, while etcd runs, that `set_aside` would not be refused.
 
-        :raises DataDirectoryError: the limit is reached, so etcd must not be stopped
-            for it.
+        :raises DataDirectoryError: too many directories are aside, or a mount or link
+            is in the way. Etcd must then not be stopped for it.
         """
 
     async def finish_swap() -> None:

@@ -39,6 +39,7 @@ class WarningCode(Enum):
     APPEND_ONLY = "E2D-W61"
     COPY = "E2D-W62"
     REFUSED_CLIENTS = "E2D-W64"
+    CANNOT_SET_ASIDE = "E2D-W69"
 
 
 STANDING = {

@@ -40,7 +40,12 @@ from e2d.status.warnings import CONCERNS, urgency
 _NO_QUORUM = {Code.NO_QUORUM.value, Code.NOT_ENOUGH.value, Code.APART.value}
 _RESTORING = {Code.RESTORING.value, Code.RESTORE_FAILED.value}
 _RESTORE_JOB = "restore"  # to import JobKind would slow `e2d status` down
-_SETTINGS = {*STANDING, WarningCode.SIZE.value, WarningCode.API.value}
+_SETTINGS = {
+    *STANDING,
+    WarningCode.SIZE.value,
+    WarningCode.API.value,
+    WarningCode.CANNOT_SET_ASIDE.value,
+}
 _BACKUP = WarningCode.BACKUP.value
 _NOT_RELAYED = STANDING - {WarningCode.APPEND_ONLY.value}  # only the writer knows that
 _ABOUT_BACKUPS = {

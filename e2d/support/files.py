@@ -83,8 +83,14 @@ def explain_error(error: OSError, path: str, action: str) -> str:
     filename = error.filename if isinstance(error.filename, str) else path
     reason = error.strerror or type(error).__name__
     remedy = _REMEDIES.get(error.errno or 0)
+    if error.errno in (errno.ENOENT, errno.EEXIST) and _is_dangling(filename):
+        remedy = "this symbolic link leads to nothing: mount its disk, or remove it"
     line = f"{filename}: could not {action}: {reason}"
     return f"{line}; {remedy}" if remedy else line
+
+
+def _is_dangling(path: str) -> bool:
+    return os.path.islink(path) and not os.path.exists(path)
 
 
 def reserve_bytes(directory: str | int) -> int:

@@ -334,6 +334,9 @@ class FakeDataDirectory:
         disk.lose_member()
         return where
 
+    async def check_layout(self) -> None:
+        """`IEtcdDataDirectory.check_layout`: a disk in memory has no mounts inside."""
+
     async def check_can_set_aside(self) -> None:
         """`IEtcdDataDirectory.check_can_set_aside`."""
         self._check_room_aside(self._readable())

@@ -6,6 +6,7 @@ from attrs import evolve
 
 from twisted.internet.defer import Deferred
 
+from e2d.interfaces import DataDirectoryError
 from e2d.model import (
     BootstrapPhase,
     BootstrapRecord,
@@ -38,6 +39,14 @@ class RefusingDirectory(FakeDataDirectory):
         """Refused like every other call."""
         await self.node_id()
         return await super().examine(now)
+
+
+class MountedDirectory(FakeDataDirectory):
+    """Has a mount inside."""
+
+    async def check_layout(self) -> None:
+        """Refused."""
+        raise DataDirectoryError("wal is a mount point")
 
 
 class DiskTests(NodeCase):
@@ -205,6 +214,19 @@ class DiskTests(NodeCase):
             node.clock.advance(5.0)
         self.assertEqual(len(node.server.started), 1)
         self.assertEqual(node.view.report().plan.code, "E2D-H03")
+
+    def test_a_mount_in_the_way(self) -> None:
+        """The member starts, with a warning. Once it is removed, the node halts."""
+        node = self.node(kind_of_directory=MountedDirectory)
+        node.disk.write(node.holds)
+        node.run()
+        warnings = list(map(str, node.view.report().warnings))
+        self.assertEqual(warnings, ["E2D-W69: wal is a mount point"])
+        node.server.fail(ProblemKind.MEMBER_REMOVED)
+        node.turn()
+        plan = node.view.report().plan
+        self.assertEqual((plan.code, plan.remedy), ("E2D-H08", "wal is a mount point"))
+        self.assertEqual((len(node.server.started), node.disk.aside), (1, []))
 
     def test_a_removed_member_that_ends(self) -> None:
         """``onEviction: exit``: the daemon ends, and touches nothing."""

@@ -51,7 +51,7 @@ class VerdictTests(SynchronousTestCase):
     @slow
     def test_every_warning(self) -> None:
         """Only one about settings leaves the cluster healthy, on whichever node."""
-        settings = {*STANDING, "E2D-W37", "E2D-W43", "E2D-W64"}
+        settings = {*STANDING, "E2D-W37", "E2D-W43", "E2D-W64", "E2D-W69"}
         for code in WarningCode:
             here = evolve(HEALTHY, warnings=coded(code, "x"))
             there = beside(HEALTHY, n2={"warnings": (f"{code.value}: x",)})

@@ -22,6 +22,7 @@ from e2d.snapshots.restoring.drill.trial import DrillResult
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.status.text import printable
 from e2d.support.files import explain_error
+from e2d.support.mounts import is_mount_point
 from e2d.support.temporary import deleted_after_kill, temporary_directory
 from e2d.tap.backups.building import drill_directory, make_drill
 from e2d.tap.clock import wall_clock
@@ -92,7 +93,8 @@ def _directory(configuration: Configuration, stack: ExitStack) -> str:
     parent = os.path.dirname(directory)
     try:
         if os.path.isdir(parent) and os.stat(parent).st_uid == os.geteuid():
-            stack.enter_context(deleted_after_kill(directory))
+            if not is_mount_point(directory):  # that disk may have other files
+                stack.enter_context(deleted_after_kill(directory))
             return directory
         parent = stack.enter_context(temporary_directory(gettempdir()))
     except OSError as error:

@@ -43,7 +43,7 @@ knows. Unlike a shell variable, it survives `quoted`.
 _UNCHECKED = """\
 Check that the data directory exists, and belongs to etcd's user. If etcd has a
 --wal-dir that the next step does not name, also replace the files there with those of
-the new member/wal before etcd starts."""
+the new member/wal before etcd starts. Nothing may be mounted at or below member/."""
 
 _SWAP = """\
 If a line below fails, do not start etcd: fix the cause, and go on from that line.

@@ -46,8 +46,9 @@ from e2d.config.sections.etcd import EtcdLine
 from e2d.etcd.client.access import own_etcd_address
 from e2d.etcd.data.database import read_applied_index, read_stored_line
 from e2d.etcd.data.first_index import choose_first_index
+from e2d.etcd.data.layout import require_plain_tree
 from e2d.etcd.process.versions import LINES, RELEASES_URL
-from e2d.interfaces import SCRATCH_MEMBER, FirstMember, JobFailed
+from e2d.interfaces import SCRATCH_MEMBER, DataDirectoryError, FirstMember, JobFailed
 from e2d.model import GIVEN_FILE, NodeName, RestoredData, RestoreRequest, SnapshotSource
 from e2d.model.etcd import MinorVersion, line_text, parse_line
 from e2d.snapshots.reading.choosing import Backup
@@ -116,7 +117,7 @@ class RestoreToDirectory:
                     " restore"
                 )
             return await self._for_member(heartbeat, member, cluster, attempt)
-        except JobFailed as error:
+        except (DataDirectoryError, JobFailed) as error:
             raise Failed(str(error)) from None
         except OSError as error:
             raise Failed(explain_error(error, self._directory, "restore")) from None
@@ -131,6 +132,8 @@ class RestoreToDirectory:
         members = cluster or initial_cluster(heartbeat)
         setup = await self._find_setup(member, _peer_urls(members))
         own = _own_member(members, member, setup)
+        if data_dir := setup.flags.get("data-dir"):  # the steps rename its member/
+            await self._pool.run(partial(require_plain_tree, data_dir, "etcd"))
         problem = _other_address(own, setup)
         if problem and cluster is None:
             raise Failed(f"{problem}: {_LIST_MEMBERS}")

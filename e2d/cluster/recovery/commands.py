@@ -7,7 +7,7 @@ from hashlib import sha256
 
 from attrs import evolve, frozen
 
-from e2d.advice import Advice, Command, joined
+from e2d.advice import Advice, Command, joined, on_nodes
 from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
 from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
 from e2d.cluster.guards import recovery_forbidden
@@ -45,6 +45,7 @@ from e2d.model import (
     format_id,
 )
 from e2d.model.store import SHARED_LOG
+from e2d.model.warning_codes import WarningCode
 
 
 @frozen(kw_only=True)
@@ -133,7 +134,9 @@ def preview(
         return _preview_serve(situation, command)
     order = _order(situation, command)
     restores = isinstance(order, Refusal) or order.kind is not OrderKind.KEEP
-    refusal = _serves_elsewhere(situation) if restores else None
+    refusal = None
+    if restores:
+        refusal = _serves_elsewhere(situation) or _cannot_set_aside(situation)
     refusal = refusal or _temporary_refusal(situation)
     if refusal is not None:
         return refusal
@@ -151,6 +154,27 @@ def _serves_elsewhere(situation: Situation) -> Refusal | None:
     return Refusal(
         f"{serves}. What to do: {RECONNECT}. To replace that cluster anyway, run the"
         " command on one of those members, or stop them first"
+    )
+
+
+def _cannot_set_aside(situation: Situation) -> Refusal | None:
+    """Refuse a restore to which a node could not agree."""
+    if situation.observation.aside_problem is not None:
+        return Refusal(situation.observation.aside_problem)
+    names = [
+        peer.name
+        for peer in situation.peers
+        if peer.alive and peer.state and peer.state.summary
+        if peer.state.summary.has_warning(WarningCode.CANNOT_SET_ASIDE.value)
+    ]
+    if not names:
+        return None
+    return Refusal(
+        Advice(
+            f"etcd's data cannot be set aside on {list_names(names)}: run ",
+            Command("e2d status", where=on_nodes(names)),
+            " there, and follow its warning E2D-W69",
+        )
     )
 
 

@@ -188,9 +188,10 @@ class RecoveryView:
         has_backups = isinstance(data, Empty) and self.store.state is StoreState.HOLDS
         newest = self.store.newest if has_backups else None
         last_entry = data.last_entry if isinstance(data, HoldsMember) else None
+        problem = self._observation.recovery_problem or self._observation.aside_problem
         return RecoveryState(
             record=self.record,
-            willing=self.has_work and self._observation.recovery_problem is None,
+            willing=self.has_work and problem is None,
             lineage=own_lineage(self._observation) if self.has_work else None,
             last_entry=last_entry if self.has_work else None,
             newest_backup=None if newest is None else newest.source.name,

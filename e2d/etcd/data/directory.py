@@ -31,6 +31,7 @@ from e2d.etcd.data.first_start import (
     record_bootstrap,
     record_joining,
 )
+from e2d.etcd.data.layout import require_plain_tree
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.etcd.data.member_files import START_MARK, WAL, published_in_snapshot
 from e2d.etcd.data.record_store import (
@@ -355,8 +356,12 @@ class DataDirectory:
             self._write_if_changed(MEMBER, member_identity_to_json(state))
         return set_aside(self.path, reason, now_at)
 
+    async def check_layout(self) -> None:
+        """Check that no mount or link is in the way of renaming ``member/``."""
+        await self._run_in_pool(lambda: require_plain_tree(self.path))
+
     async def check_can_set_aside(self) -> None:
-        """Check that the limit of old data copies in ``e2d/aside/`` is not reached."""
+        """Check that nothing would keep ``member/`` from moving into ``e2d/aside/``."""
         await self._run_in_pool(lambda: check_can_set_aside(self.path))
 
     async def finish_swap(self) -> None:

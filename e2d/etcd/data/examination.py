@@ -43,6 +43,13 @@ from attrs import evolve, field, frozen
 from e2d.archive.bbolt.reader import BboltError
 from e2d.etcd.data.breadcrumb import find_breadcrumb
 from e2d.etcd.data.database import summarize_database
+from e2d.etcd.data.layout import (
+    require_link_targets,
+    require_listed_mounts,
+    require_no_moved_mount,
+    require_not_empty,
+    require_plain_tree,
+)
 from e2d.etcd.data.member_files import (
     WAL,
     WAL_TMP,
@@ -51,7 +58,13 @@ from e2d.etcd.data.member_files import (
     read_wal_head,
 )
 from e2d.etcd.data.membership import read_membership
-from e2d.etcd.data.records import LastStart, read_last_start, read_node_id, start_mark
+from e2d.etcd.data.records import (
+    LastStart,
+    read_last_start,
+    read_member_identity,
+    read_node_id,
+    start_mark,
+)
 from e2d.etcd.data.swap import last_set_aside, unfinished_swap
 from e2d.etcd.data.wal import CachedLogReader, WalError, WalHead
 from e2d.etcd.data.wal_tail import read_tail
@@ -136,10 +149,30 @@ class DirectoryExaminer:
         intent = unfinished_swap(self.path)
         if intent is not None:
             return Swapping(intent=intent)
+        require_link_targets(self.path)
         files = read_member_files(member)
         if files.wal_head is not None and not files.wal_head.unwritten:
+            # Etcd would make a new database, without the keys that are not in its log.
+            require_not_empty(os.path.join(member, "snap"))
+            if self._may_be_mixed(files.wal_head, files):
+                require_no_moved_mount(self.path)
             return self._holds(files.wal_head, files)
+        if files.wal_head is None:
+            require_listed_mounts(self.path)
+            if files.members:
+                require_not_empty(os.path.join(member, WAL))
         return self._without_entries(member, files, since)
+
+    def _may_be_mixed(self, log: WalHead, files: MemberFiles) -> bool:
+        """Whether the database or e2d's record is not that of the log's member."""
+        listed = {member.member_id for member in files.members or ()}
+        if listed and log.member_id not in listed:
+            return True
+        try:
+            recorded = read_member_identity(os.path.join(self.path, "e2d"))
+        except DataDirectoryError:
+            return False  # data counts, whatever the records say
+        return recorded is not None and recorded.member_id != log.member_id
 
     def _without_entries(
         self, member: str, files: MemberFiles, since: float
@@ -153,6 +186,8 @@ class DirectoryExaminer:
         if last.start is not None and _has_start_mark(files, last, e2d_directory):
             return self._never_served(member, files, last.start)
         if files.never_written and files.wal_head is None:
+            if files.has_etcd_files:  # a join would have to set them aside
+                require_plain_tree(self.path)
             return self._with_data_set_aside(last.lost_state)
         return _unreadable(member, files)
 
@@ -186,6 +221,7 @@ class DirectoryExaminer:
     ) -> DataState:
         # A file of etcd, even an empty snap/, shows that another program started it.
         if files.has_etcd_files or files.foreign_file is not None:
+            require_plain_tree(self.path)  # it may be just a mount point
             return _unreadable(member, files)
         found = find_breadcrumb(self.path, self.state_directory)
         if found is None:

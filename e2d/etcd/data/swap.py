@@ -5,8 +5,8 @@ See "Nothing is deleted" in docs/internals/safety.rst.
 
 A record of the intended move is written to disk before anything moves, and removed when
 the move is on disk. Each step can be repeated, so after a kill `finish_swap` does what
-the record says. The files stay in the data directory, on one file system, so the move
-is one rename.
+the record says. The move is one rename: see Note [One plain tree] of
+`e2d.etcd.data.layout`.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from datetime import datetime
 
 from e2d.advice import Advice, Command
 from e2d.etcd.data.disk import disk_errors, list_names
+from e2d.etcd.data.layout import require_plain_tree
 from e2d.etcd.data.record_store import (
     read_field,
     read_record,
@@ -47,8 +48,8 @@ def set_aside(data_directory: str, reason: str, now_at: datetime) -> str:
     :param reason: becomes a part of the directory's name.
     :param now_at: an aware datetime, in UTC.
     :return: the new path of ``member/``.
-    :raises DataDirectoryError: there is no ``member/``, too many directories are aside
-        already, a swap is unfinished, or the disk fails.
+    :raises DataDirectoryError: there is no ``member/``, a swap is unfinished, or as
+        `check_can_set_aside`.
     """
     e2d_directory = os.path.join(data_directory, "e2d")
     if read_record(e2d_directory, _INTENT) is not None:
@@ -61,6 +62,7 @@ def set_aside(data_directory: str, reason: str, now_at: datetime) -> str:
             f"{data_directory}: there is no member/ directory to set aside"
         )
     aside = os.path.join(e2d_directory, _ASIDE)
+    require_plain_tree(data_directory)
     count = _count_below_limit(aside)
     words = re.sub(r"[^a-z0-9]+", "-", reason.lower()).strip("-")[:40] or "unknown"
     name = f"{now_at:%Y%m%dT%H%M%SZ}-{words}-{count + 1}"
@@ -73,8 +75,10 @@ def check_can_set_aside(data_directory: str) -> None:
     """
     Check that one more ``member/`` may be set aside; their number is limited. Blocks.
 
-    :raises DataDirectoryError: `MAXIMUM_ASIDE` is reached, or the disk fails.
+    :raises DataDirectoryError: a mount or link is in the way, `MAXIMUM_ASIDE` is
+        reached, or the disk fails.
     """
+    require_plain_tree(data_directory)  # first: `rm -r` would delete through a mount
     _count_below_limit(os.path.join(data_directory, "e2d", _ASIDE))
 
 
@@ -153,6 +157,7 @@ def finish_swap(data_directory: str) -> None:
         make_directory(aside)
         make_directory(target)
         if os.path.lexists(member):
+            require_plain_tree(data_directory)  # e2d 1.3 began without this check
             os.rename(member, moved)
         for directory in (target, aside, own, data_directory):
             sync_directory(directory)

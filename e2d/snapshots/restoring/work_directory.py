@@ -20,6 +20,7 @@ from e2d.support.files import (
     reserve_bytes,
     sync_directory,
 )
+from e2d.support.mounts import is_mount_point
 from e2d.support.temporary import locked_directory
 
 _MEBIBYTE = 1024 * 1024
@@ -127,6 +128,8 @@ class WorkDirectory:
             raise JobFailed(explain_error(error, self.path, "restore")) from None
 
     def _lock(self) -> ExitStack:
+        if is_mount_point(self.path):  # all in it would be deleted
+            raise JobFailed(f"{self.path} must not be a mount point: unmount it")
         for path in (self.data_directory, os.path.dirname(self.path), self.path):
             if not os.path.isdir(path):
                 make_directory(path)

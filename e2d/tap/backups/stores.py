@@ -20,9 +20,9 @@ from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.plugins import open_plugin
 from e2d.snapshots.stores.azure.settings import URL, account_of
 from e2d.snapshots.stores.directory import DirectoryStore
-from e2d.snapshots.stores.mounts import missing_mount
 from e2d.snapshots.stores.wrappers import LazyStore
 from e2d.support.files import RunInPool
+from e2d.support.mounts import missing_mount
 
 _T = TypeVar("_T")
 

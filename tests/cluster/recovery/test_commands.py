@@ -17,6 +17,7 @@ from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import RestartMember, Wait
 from e2d.model import (
+    DataKind,
     GossipState,
     LogPosition,
     OrderKind,
@@ -24,6 +25,7 @@ from e2d.model import (
 )
 from e2d.model.recovery import RestoreOffer
 from e2d.model.store import SHARED_LOG, Elsewhere
+from e2d.model.summary import NodeSummary, NodeWarning
 from tests.cluster.builders import (
     LINEAGE,
     MISSING,
@@ -35,6 +37,8 @@ from tests.cluster.builders import (
     holder,
     lasting,
     member,
+    member_ref,
+    says,
     step,
     voter_list,
     with_gossip_state,
@@ -68,6 +72,22 @@ class PreviewTests(SynchronousTestCase):
         self.assertRegex(source, r"n1 .*0badf00d \(revision 7, 5 m old\)")
         self.assertRegex(lost, rf"lost.* {max(9, STATUS.revision)}\b")
         self.assertRegex(stopped, "set aside.*writes.* c1 .*n1, n2, n3")
+
+    def test_mount_here(self):
+        """It is refused, and no order of another node is accepted."""
+        refusal = typed(evolve(HEALTHY, aside_problem="a mount"), snapshot=SOURCE)
+        self.assertEqual(refusal.reason, "a mount")
+        for problem in (None, "a mount"):
+            seen = evolve(ordered(HEALTHY, snapshot=SOURCE), aside_problem=problem)
+            state = Situation(seen, POLICY).recovery.local.state
+            self.assertEqual(state.willing, problem is None)
+
+    def test_mount_elsewhere(self):
+        """It is refused if another node warns of one."""
+        summary = NodeSummary(ready=True, details=(NodeWarning("E2D-W69", "a mount"),))
+        state = evolve(says(DataKind.HOLDS, member_ref(2)), summary=summary)
+        refusal = typed(with_node(HEALTHY, holder(2), state), snapshot=SOURCE)
+        self.assertIn("set aside on n2", refusal.reason)
 
     def test_change_log(self):
         """With the log, it tells known losses from those that are only possible."""

@@ -305,6 +305,9 @@ class OtherTests(Case):
         self.refused(agent, "free", *BUILD)
         os.chown(data, 4242, 4242)
         agent.variables = {"ETCD_DATA_DIR": str(data)}
+        (data / "member").symlink_to(small)
+        self.refused(agent, "member is a symbolic link", *BUILD)
+        (data / "member").unlink()
         self.swap([agent], [agent.command(*BUILD)])
         self.assertEqual((data / "member/snap/db").stat().st_uid, 4242)
         self.assert_one_cluster([member])

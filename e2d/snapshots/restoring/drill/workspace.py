@@ -15,6 +15,7 @@ from attrs import define, field
 
 from e2d.snapshots.restoring.drill.room import DrillRunning, DrillSkipped
 from e2d.support.files import make_directory
+from e2d.support.mounts import is_mount_point
 from e2d.support.temporary import locked_directory
 
 
@@ -37,7 +38,9 @@ class Workspace:
         try:
             make_directory(self._path)
             self._held.enter_context(locked_directory(self._path))
-            self._held.callback(shutil.rmtree, self._path, ignore_errors=True)
+            # A disk that is mounted for drills may have other files.
+            own = work if is_mount_point(self._path) else self._path
+            self._held.callback(shutil.rmtree, own, ignore_errors=True)
             with suppress(FileNotFoundError):
                 shutil.rmtree(work)
             os.mkdir(work, 0o700)

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -69,6 +70,10 @@ class Spooled:
     in_memory: bool = False
 
 
+_NAME = re.compile(r"(last-)?[0-9]{6,}-[0-9]{20}")
+"""The name of a segment's file. A mounted or linked directory may have other files."""
+
+
 @frozen
 class Spool:
     """
@@ -91,7 +96,7 @@ class Spool:
         The first damaged file and all later files are deleted.
         """
         try:
-            names = sorted(os.listdir(self.directory))
+            names = sorted(filter(_NAME.fullmatch, os.listdir(self.directory)))
         except FileNotFoundError:
             return []
         segments: list[Spooled] = []

@@ -66,7 +66,7 @@ class BadDayTests(LogCase):
         self.log.write(2)
         spool = self.spool
         self.log.kill(0)
-        (spool / "a directory").mkdir()
+        (spool / f"{1:06d}-{1:020d}").mkdir()
         self.log.start(0)
         self.log.write(35)
         self.assertIn(str(spool), self.log.nodes[0].report().problem)

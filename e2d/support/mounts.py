@@ -1,4 +1,4 @@
-"""Notices that the file system of a directory is not mounted."""
+"""Reads which file systems are mounted, and which should be."""
 
 from __future__ import annotations
 
@@ -11,11 +11,33 @@ from pathlib import Path
 _ESCAPE = re.compile(rb"\\([0-3][0-7]{2})")
 """The pattern of an octal escape in fstab(5), such as that of a space."""
 
+_MOUNTS = "/proc/self/mounts"
+"""Unlike `os.path.ismount`, this table has bind mounts and waiting automounts."""
 
-def missing_mount(path: str, mounts: str = "/proc/self/mounts") -> str | None:
+
+def fstab_path() -> str:
+    """The path of the table of mounts that a boot makes."""
+    return os.environ.get("LIBMOUNT_FSTAB", "/etc/fstab")  # as for mount(8)
+
+
+def listed_mounts() -> set[str]:
+    """The mount points in fstab, with any links in them unresolved. Blocks."""
+    return set(map(os.path.normpath, _mount_points(fstab_path())))
+
+
+def present_mounts() -> set[str]:
+    """The paths at which something is mounted. Blocks."""
+    return set(_mount_points(_MOUNTS))
+
+
+def is_mount_point(path: str) -> bool:
+    """Whether something is mounted at a path, even by a bind mount. Blocks."""
+    return os.path.realpath(path) in present_mounts()
+
+
+def missing_mount(path: str, mounts: str = _MOUNTS) -> str | None:
     """Return a message if fstab lists a mount for this path that is missing. Blocks."""
-    fstab = os.environ.get("LIBMOUNT_FSTAB", "/etc/fstab")  # as for mount(8)
-    # Unlike `os.path.ismount`, this table has bind mounts and waiting automounts.
+    fstab = fstab_path()
     mounted = set(_mount_points(mounts))
     listed = set(map(os.path.realpath, set(_mount_points(fstab)) - mounted))
     path = os.path.realpath(path)
