@@ -201,5 +201,5 @@ class GrowingTests(SynchronousTestCase):
         self.sh(f"{old} {RUN}", 2)
         self.sh(SERVING, 2)
         self.stop(2)
-        self.sh("mv node-data second-cluster; rm .e2d-breadcrumb-*", 2)
+        self.sh("mv node-data second-cluster", 2)
         self.grow(WITH_TLS)
