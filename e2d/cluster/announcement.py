@@ -194,6 +194,7 @@ def own_state(
         follows_restarts=True,
         knows_clones=True,
         knows_reservations=True,
+        confirmations=observation.confirmations,
         trust=None if observation.ca_file is None else observation.ca_file.report,
         instance_id=observation.instances.own_id,
         maintenance=own_report(situation),

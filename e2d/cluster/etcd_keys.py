@@ -230,6 +230,10 @@ class ClusterKeys:
     :param kubernetes_restored_at: the time of the restore, if Kubernetes uses the data.
         `read_keys` cannot know that either.
     :param size: the target size; None if it has not been written yet.
+    :param size_overruled: whether ``size`` is not what etcd has. See Note [Confirmed
+        keys] in `e2d.cluster.membership.confirmed`.
+    :param stored_size: the size that etcd has, if it is overruled.
+    :param unconfirmed_requests: the members whose removal requests are ignored.
     :param change: the membership change under way and the node that makes it, in a
         line; None if there is none.
     :param leaving: the members that were stopped cleanly and are to come back.
@@ -251,6 +255,9 @@ class ClusterKeys:
     tokens_hang_since: datetime | None = field(default=None, eq=False)
     kubernetes_restored_at: datetime | None = field(default=None, eq=False)
     size: SizeInForce | None = None
+    size_overruled: bool = False
+    stored_size: SizeInForce | None = None
+    unconfirmed_requests: frozenset[MemberID] = frozenset()
     change: str | None = None
     joining: JoiningRecord | None = None
     leaving: frozenset[MemberID] = frozenset()

@@ -43,6 +43,7 @@ from e2d.model import (
     StoreAnswer,
     VoterList,
 )
+from e2d.model.confirmations import Confirmation
 from e2d.model.maintenance import ReportedRestart, Space
 from e2d.model.trust import CAFile
 
@@ -123,6 +124,7 @@ class Observation:
         cluster.
     :param reports: what other nodes say about themselves.
     :param keys: the keys of e2d in etcd; None without a quorum or permission.
+    :param confirmations: the values of those keys that nodes have confirmed.
     :param seen_positions: lower bounds of the Raft logs of members that do not answer,
         or did not until a moment ago.
     :param removed: whether a quorum of this member's cluster proved that it is no
@@ -196,6 +198,7 @@ class Observation:
     last_heard: tuple[LastHeard, ...] = ()
     reports: tuple[PeerReport, ...] = ()
     keys: ClusterKeys | None = None
+    confirmations: tuple[Confirmation, ...] = ()
     seen_positions: tuple[SeenPosition, ...] = ()
     removed: bool = False
     answers: Mapping[MemberID, EtcdStatus | None] = field(factory=dict)

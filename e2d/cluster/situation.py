@@ -188,15 +188,15 @@ class Membership:
         that depends on it checks that it is unchanged.
         """
         keys = self.observation.keys
-        return None if keys is None else keys.size
+        return keys and (keys.stored_size if keys.size_overruled else keys.size)
 
     @property
     def size(self) -> int:
         """
-        The cluster's target number of voters: as recorded in etcd, or else as
-        configured.
+        The cluster's target number of voters: as recorded in etcd and confirmed, or
+        else as configured.
         """
-        known = self.recorded_size
+        known = self.observation.keys and self.observation.keys.size
         return self.policy.required_size if known is None else known.size
 
     @property

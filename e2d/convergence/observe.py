@@ -21,6 +21,7 @@ from e2d.cluster.bootstrap.proposal import withdrawn_bootstrap
 from e2d.cluster.bootstrap.rivals import withdrawal_check
 from e2d.cluster.diagnosis.quorum import OwnVoterList, seconds_without_quorum
 from e2d.cluster.membership.changes import needs_closer_look
+from e2d.cluster.membership.confirmed import ConfirmedKeys
 from e2d.cluster.memory.last_heard import (
     DataHolders,
     ForgottenHolders,
@@ -125,6 +126,7 @@ class Observer:
         not store that.
     :param absences: for how long discovery has not known each watched instance.
     :param watch: tells discovery which instances are silent.
+    :ivar confirmed: the values of e2d's keys that nodes have confirmed.
     """
 
     _clock: IReactorTime
@@ -151,6 +153,7 @@ class Observer:
     _watch: Callable[[Collection[str]], None] = lambda _ids: None
     _space: Callable[[], Awaitable[Space]] | None = None
     reported: ReportedRecord = field(factory=ReportedRecord)
+    confirmed: ConfirmedKeys = field(factory=ConfirmedKeys, init=False)
     _log: Logger = field(factory=Logger)
     _last_name: NodeName | None = field(default=None, init=False)
     _data_at_start: HoldsMember | None = field(default=None, init=False)
@@ -272,7 +275,17 @@ class Observer:
                 answers=answers.others,
             ),
         )
-        return await self._add_history(observation)
+        return await self._add_history(await self._check_keys(observation))
+
+    async def _check_keys(self, observation: Observation) -> Observation:
+        """Leave out of e2d's keys what no node confirms, and save the confirmations."""
+        uses_disk = observation.keys is not None and observation.data_in_place
+        saved = await self._directory.confirmations() if uses_disk else ()
+        observation = self.confirmed.update(Situation(observation, self._policy), saved)
+        if uses_disk and observation.confirmations not in ((), saved):
+            with suppress(DataDirectoryError):  # the next turn tries again
+                await self._directory.record_confirmations(observation.confirmations)
+        return observation
 
     async def _add_history(self, observation: Observation) -> Observation:
         """

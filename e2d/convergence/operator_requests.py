@@ -17,6 +17,7 @@ from e2d.cluster.etcd_keys import (
     encode_size,
     removal_request_key,
 )
+from e2d.cluster.membership.confirmed import ConfirmedKeys
 from e2d.cluster.membership.joining import how_to_grow
 from e2d.cluster.membership.members import title
 from e2d.cluster.membership.requests import (
@@ -41,7 +42,11 @@ from e2d.status.report import ClusterReport
 @define(eq=False, repr=False, kw_only=True)
 class OperatorRequests:
     """
-    Writes requests to change the cluster to etcd. The coordinator carries them out.
+    Writes requests to change the cluster to etcd, and confirms them. The coordinator
+    carries them out.
+
+    A command is answered after the turn that saves and gossips its confirmation, since
+    the operator may stop this node next.
 
     :param client: a client of this node's own member.
     :param configured_size: ``requiredClusterSize``.
@@ -49,6 +54,7 @@ class OperatorRequests:
 
     _client: IEtcdClient
     _loop: ILoop
+    _confirmed: ConfirmedKeys
     _configured_size: int
 
     _log = Logger()
@@ -103,7 +109,9 @@ class OperatorRequests:
         to_remove = self.members_to_remove(size, chosen)
         cluster = self._cluster()
         before = cluster.size
-        if size == before and not chosen:
+        last = self._loop.last_situation()
+        keys = last and last.observation.keys
+        if size == before and not chosen and not (keys and keys.size_overruled):
             return f"the cluster's target size is already {size}"
         wanted = SizeInForce(
             size=size,
@@ -112,9 +120,10 @@ class OperatorRequests:
             configured=self._configured_size,
             leaving=frozenset(member.member_id for member in to_remove),
         )
-        await or_refuse(self._client.put(SIZE, encode_size(wanted), None))
+        revision = await or_refuse(self._client.put(SIZE, encode_size(wanted), None))
+        self._confirmed.confirm_size(wanted, revision)
         self._log.info("The target size was set to {size} by {by}", size=size, by=by)
-        self._loop.wake()
+        await self._loop.next_situation()
         if before is not None and to_remove:
             return (
                 f"members will be removed one at a time, down to {size}:"
@@ -157,18 +166,19 @@ class OperatorRequests:
     ) -> EtcdMember:
         cluster = self._cluster()
         target = accepted(find_member(member, cluster.members, cluster.member_reports))
-        await or_refuse(
+        revision = await or_refuse(
             self._client.put(
                 removal_request_key(target.member_id),
                 encode_removal_request(request),
                 None,
             )
         )
+        self._confirmed.confirm_request(target.member_id, request, revision)
         self._log.info(
             "{by} asked for {member} to be {what}",
             by=request.by,
             member=title(target),
             what="replaced" if request.replace else "removed",
         )
-        self._loop.wake()
+        await self._loop.next_situation()
         return target

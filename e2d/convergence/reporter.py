@@ -10,6 +10,7 @@ from zope.interface import implementer
 
 from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.tls import certificate_warnings
+from e2d.cluster.membership.confirmed import unconfirmed_warnings
 from e2d.cluster.membership.joining import spares_warning
 from e2d.cluster.membership.size import size_warning
 from e2d.cluster.observation import Observation
@@ -137,7 +138,8 @@ class Reporter(BaseReporter):
         if (situation := self._loop.last_situation()) is not None:
             if (members := situation.membership) is not None:
                 sizes = size_warning(members), spares_warning(members)
-                yield from coded(WarningCode.SIZE, *sizes)
+                ignored = unconfirmed_warnings(members)
+                yield from coded(WarningCode.SIZE, *ignored, *sizes)
             findings = certificate_warnings(situation.observation, report.plan.code)
             yield from coded(WarningCode.CERTIFICATE, *findings)
             yield from recovery_warnings(situation, report.plan.code)

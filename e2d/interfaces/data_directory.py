@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from zope.interface import Attribute, Interface
 
 from e2d.archive.names import ClusterFolder
@@ -17,6 +19,7 @@ from e2d.model import (
     RecoveryRecord,
     RestoreProposal,
 )
+from e2d.model.confirmations import Confirmation
 
 
 class DataDirectoryError(Exception):
@@ -101,6 +104,12 @@ class IEtcdDataDirectory(Interface):
 
     async def record_identity(identity: ClusterFolder) -> None:
         """Save the cluster's ID, lineage and generation, if they are new."""
+
+    async def confirmations() -> Sequence[Confirmation]:
+        """The saved confirmations of e2d's keys; none if they are unreadable."""
+
+    async def record_confirmations(confirmations: Sequence[Confirmation]) -> None:
+        """Save the confirmations of e2d's keys, in place of the earlier ones."""
 
     async def record_bootstrap(bootstrap: BootstrapRecord) -> None:
         """

@@ -7,6 +7,7 @@ from enum import Enum
 from attrs import frozen
 
 from e2d.model.bootstrap import BootstrapRecord, Invitation
+from e2d.model.confirmations import Confirmation
 from e2d.model.etcd import LogPosition
 from e2d.model.gossip import MemberRef
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
@@ -166,6 +167,7 @@ class PeerState:
         e2d.
     :param knows_clones: whether its e2d follows ``recover --keep`` beside a clone.
     :param knows_reservations: whether its e2d respects another node's turn to stop.
+    :param confirmations: the confirmed values of e2d's keys; None from an older e2d.
     """
 
     data: DataKind | None
@@ -190,6 +192,7 @@ class PeerState:
     summary: NodeSummary | None = None
     knows_clones: bool = False
     knows_reservations: bool = False
+    confirmations: tuple[Confirmation, ...] | None = None
 
 
 @frozen(kw_only=True)

@@ -348,6 +348,7 @@ class Composition(BaseComposition):
             members = OperatorRequests(
                 client=etcd.client,
                 loop=loop,
+                confirmed=observer.confirmed,
                 configured_size=configuration.required_cluster_size,
             )
             recoveries = RecoveryOrders(

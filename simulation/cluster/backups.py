@@ -125,6 +125,7 @@ def make_backups(
             cluster_name=policy.cluster_name,
             interval=heartbeat_interval(policy.snapshot_interval),
             instances=duties.instances,
+            size=duties.confirmed_size,
             logged=lambda folder: changes.stored_revision(folder) if changes else None,
         ),
         is_responsible=duties.takes_snapshots,

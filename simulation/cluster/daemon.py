@@ -23,11 +23,13 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.logger import ILogObserver, LogEvent, Logger, LogLevel, formatEvent
 
+from e2d.cluster.membership.confirmed import ConfirmedKeys
 from e2d.cluster.policy import Policy
 from e2d.cluster.restarts.record import Task
 from e2d.convergence.act import StepRunner
 from e2d.convergence.node_control import NodeControl
 from e2d.convergence.observe import Observer
+from e2d.convergence.operator_requests import OperatorRequests
 from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.reporter import Reporter
@@ -180,6 +182,7 @@ class SimulatedDaemon:
     service: ConvergenceService = field(init=False)
     view: Reporter = field(init=False)
     control: NodeControl = field(init=False)
+    confirmed: ConfirmedKeys = field(init=False)
     server: WorldServer = field(init=False)
     orders: RecoveryOrders = field(init=False)
     restarts: RestartOrders = field(init=False)
@@ -441,6 +444,7 @@ class SimulatedDaemon:
             ring=self.membership,
             jobs=self._jobs.jobs,
         )
+        self.confirmed = observer.confirmed
         self.control = NodeControl(
             wall_clock=self.wall_clock,
             loop=self.loop,
@@ -449,6 +453,16 @@ class SimulatedDaemon:
             directory=directory,
             policy=self.policy,
             log=self._logger,
+        )
+
+    @property
+    def requests(self) -> OperatorRequests:
+        """Takes ``e2d scale`` and ``e2d member``."""
+        return OperatorRequests(
+            client=self.simulation.world.client(self.host.machine.name),
+            loop=self.loop,
+            confirmed=self.confirmed,
+            configured_size=self.policy.required_size,
         )
 
     def _compose_recovery(

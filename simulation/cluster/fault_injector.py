@@ -154,11 +154,16 @@ class FaultInjector(FounderFaults):
 
     def _scale(self, size: int) -> None:
         """Run ``e2d scale``."""
-        wanted = encode_size(SizeInForce(size=size, configured=size))
+        target = SizeInForce(size=size, configured=size)
+        wanted = encode_size(target)
         for consensus in self._simulation.world.clusters.values():
             if consensus.leader is not None:
                 leader = consensus.nodes[consensus.leader]
                 consensus.append(leader, lambda r: r.store.put(Put(SIZE, wanted)))
+                for host in self._simulation.hosts:
+                    if host.daemon is not None:
+                        revision = leader.replica.store.revision
+                        host.daemon.confirmed.confirm_size(target, revision)
 
     def _enough_machines(self) -> None:
         simulation = self._simulation

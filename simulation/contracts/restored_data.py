@@ -15,6 +15,7 @@ from e2d.model import (
     RestoreProposal,
     SnapshotSource,
 )
+from e2d.model.confirmations import Confirmation
 from simulation.contracts.data_directory import (
     FOUNDING,
     STARTED,
@@ -67,6 +68,15 @@ class RestoredDataContract(EtcdStartsContract):
         for each in (first, evolve(first, generation=2)):
             self.done(self.directory.record_identity(each))
             self.assertEqual(self.done(self.directory.identity()), each)
+
+    def test_confirmations(self) -> None:
+        """There are none until some are recorded, and the last record counts."""
+        self.assertEqual(self.done(self.directory.confirmations()), ())
+        first = Confirmation(-3, ClusterID(2**64 - 1), MemberID(0), '{"size": 3}')
+        second = Confirmation(9, ClusterID(2**64 - 1), MemberID(5), "remove")
+        for each in ((first, second), (second,)):
+            self.done(self.directory.record_confirmations(each))
+            self.assertEqual(self.done(self.directory.confirmations()), each)
 
     def test_recovery_record(self) -> None:
         """The record is empty until one is written, which leaves the disk Empty."""

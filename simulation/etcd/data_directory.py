@@ -8,7 +8,7 @@ then, but no pause: an operator who restores a copy pauses the node again.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
 from attrs import define, evolve, field, frozen
@@ -40,6 +40,7 @@ from e2d.model import (
     RestoreProposal,
     Unreadable,
 )
+from e2d.model.confirmations import Confirmation
 from simulation.etcd.member import RULES, FakeEtcd, Logged, Rules
 
 __all__ = [
@@ -116,6 +117,7 @@ class FakeDisk:
     agreement: BootstrapRecord = field(factory=BootstrapRecord, init=False)
     joining: Joining | None = field(default=None, init=False)
     identity: ClusterFolder | None = field(default=None, init=False)
+    confirmations: tuple[Confirmation, ...] = field(default=(), init=False)
     pause: Pause | None = field(default=None, init=False)
     pending_start: BootstrapProposal | Joining | None = field(default=None, init=False)
     last_member: Lost | None = field(default=None, init=False)
@@ -257,6 +259,15 @@ class FakeDataDirectory:
         """`IEtcdDataDirectory.record_identity`."""
         if self._readable().identity != identity:
             self._writable().identity = identity
+
+    async def confirmations(self) -> Sequence[Confirmation]:
+        """`IEtcdDataDirectory.confirmations`."""
+        disk = self._mount.disk
+        return disk.confirmations if disk.failing is None else ()
+
+    async def record_confirmations(self, confirmations: Sequence[Confirmation]) -> None:
+        """`IEtcdDataDirectory.record_confirmations`."""
+        self._writable().confirmations = tuple(confirmations)
 
     async def record_bootstrap(self, bootstrap: BootstrapRecord) -> None:
         """`IEtcdDataDirectory.record_bootstrap`."""
@@ -449,6 +460,7 @@ _RECORDS = (
     "agreement",
     "joining",
     "identity",
+    "confirmations",
     "pending_start",
     "last_member",
     "recovery",

@@ -13,7 +13,6 @@ from twisted.internet.defer import Deferred
 
 from e2d.cluster.recovery.commands import RecoveryCommand
 from e2d.cluster.recovery.withdrawing import GivenOrder, Withdrawal
-from e2d.convergence.operator_requests import OperatorRequests
 from e2d.interfaces import ClusterChangeRefused
 from e2d.model import Missing, RecoveryOrder, SnapshotSource, format_id
 from simulation.cluster.daemon import Host, SimulatedDaemon
@@ -243,13 +242,8 @@ class RecoveryRun:
         return False
 
     async def _remove(self, daemon: SimulatedDaemon, member: str) -> None:
-        requests = OperatorRequests(
-            client=self.simulation.world.client(daemon.host.machine.name),
-            loop=daemon.loop,
-            configured_size=len(self.hosts),
-        )
         try:
-            await requests.remove_member(member, "the operator")
+            await daemon.requests.remove_member(member, "the operator")
         except ClusterChangeRefused as refusal:  # the quorum may be lost by now
             self.simulation.told(daemon.host, f"** refused: {refusal}")
 

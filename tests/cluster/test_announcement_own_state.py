@@ -89,6 +89,7 @@ class OwnStateTests(SynchronousTestCase):
                 follows_restarts=True,
                 knows_clones=True,
                 knows_reservations=True,
+                confirmations=(),
                 data=DataKind.EMPTY,
                 member=None,
                 required_size=3,

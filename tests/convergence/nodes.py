@@ -119,7 +119,10 @@ class Node:
             peer_url=self.policy.peer_url,
         )
         self.requests = OperatorRequests(
-            client=client, loop=self.loop, configured_size=self.policy.required_size
+            client=client,
+            loop=self.loop,
+            confirmed=observer.confirmed,
+            configured_size=self.policy.required_size,
         )
 
     def wall_clock(self) -> datetime:

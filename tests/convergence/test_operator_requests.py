@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
-from typing import Any
-
 from twisted.internet.defer import Deferred
 from zope.interface.verify import verifyObject
 
@@ -18,42 +15,10 @@ from e2d.cluster.etcd_keys import (
     encode_size,
     removal_request_key,
 )
-from e2d.convergence.operator_requests import OperatorRequests
-from e2d.interfaces import ClusterChangeRefused, IClusterControl
-from e2d.model import MemberID, format_id
-from tests.convergence.nodes import NodesCase
+from e2d.interfaces import IClusterControl
+from e2d.model import format_id
+from tests.convergence.requests import RequestsCase
 from tests.options import slow, thorough
-
-
-class RequestsCase(NodesCase):
-    """Three nodes, of which any may be asked."""
-
-    def setUp(self) -> None:
-        """They have formed a cluster."""
-        super().setUp()
-        self.hosts = self.form()
-        self.first, self.second, self.third = self.hosts
-
-    @property
-    def requests(self) -> OperatorRequests:
-        """Of the first node."""
-        return self.nodes[self.first].requests
-
-    def told(self, request: Coroutine[Any, Any, str]) -> str:
-        """What a person reads who asked."""
-        return self.successResultOf(Deferred.fromCoroutine(request))
-
-    def refused(self, request: Coroutine[Any, Any, str]) -> str:
-        """Why it is not done."""
-        asking = Deferred.fromCoroutine(request)
-        self.run_for(6)
-        return str(self.failureResultOf(asking, ClusterChangeRefused).value)
-
-    def member_id(self, host: str) -> MemberID:
-        """As the node tells it."""
-        status = self.nodes[host].view.report().cluster.status
-        assert status is not None
-        return status.member_id
 
 
 class RemoveTests(RequestsCase):

@@ -14,6 +14,7 @@ configured number changes.
 from __future__ import annotations
 
 from e2d.advice import Advice, Command
+from e2d.cluster.etcd_keys import SizeInForce
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.peers import own_lineage
 from e2d.cluster.situation import Membership
@@ -28,7 +29,7 @@ def removal_order(membership: Membership) -> tuple[MemberID, ...]:
     Voters that an operator chose come first, then the least useful voters, and the
     coordinator last. The leader stays unless it was chosen.
     """
-    in_force = membership.recorded_size
+    in_force = membership.observation.keys and membership.observation.keys.size
     chosen = frozenset() if in_force is None else in_force.leaving
     leaving = [
         view
@@ -64,7 +65,7 @@ def size_to_record(membership: Membership) -> RecordCluster | RecordLineage | No
         # A cluster that e2d did not create keeps its size until that is changed.
         record = observation.bootstrap_record
         proposal = None if record is None else record.proposal
-        size = _odd(len(membership.voters))
+        size = odd(len(membership.voters))
         configured = policy.required_size
         if proposal is not None and proposal.required_size >= size:
             size = configured = proposal.required_size
@@ -72,12 +73,21 @@ def size_to_record(membership: Membership) -> RecordCluster | RecordLineage | No
         return RecordCluster(
             lineage=lineage, size=size, configured=configured, before=None
         )
-    wanted = policy.required_size
-    if wanted == keys.size.configured or not _is_agreed(membership, wanted):
+    before = membership.recorded_size
+    wanted = keys.size if before is None else agreed_size(membership, keys.size)
+    if wanted is None:
         return None
     return RecordCluster(
-        lineage=lineage, size=wanted, configured=wanted, before=keys.size
+        lineage=lineage, size=wanted.size, configured=wanted.configured, before=before
     )
+
+
+def agreed_size(membership: Membership, present: SizeInForce) -> SizeInForce | None:
+    """The new size that the configurations agree on; None if they ask for none."""
+    wanted = membership.policy.required_size
+    if wanted == present.configured or not _is_agreed(membership, wanted, present.size):
+        return None
+    return SizeInForce(size=wanted, configured=wanted)
 
 
 def size_warning(membership: Membership) -> str | None:
@@ -98,7 +108,7 @@ def size_warning(membership: Membership) -> str | None:
     )
 
 
-def _odd(size: int) -> int:
+def odd(size: int) -> int:
     """
     Round a number of voters up to an odd cluster size.
 
@@ -126,9 +136,9 @@ def _living_members(membership: Membership) -> int:
     )
 
 
-def _is_agreed(membership: Membership, wanted: int) -> bool:
+def _is_agreed(membership: Membership, wanted: int, present: int) -> bool:
     sizes = list(_configured_sizes(membership).values())
-    if wanted > membership.size:
+    if wanted > present:
         # Members whose configured size is not known count as live.
         return sizes.count(wanted) > max(len(sizes), _living_members(membership)) // 2
     everybody = all(view.local or view.state is not None for view in membership.members)

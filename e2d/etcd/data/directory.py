@@ -81,12 +81,14 @@ from e2d.model import (
     RestoreProposal,
     Unreadable,
 )
+from e2d.model.confirmations import Confirmation, read_confirmations
 from e2d.support.files import RunInPool, remove_file
 
 _T = TypeVar("_T")
 
 _log = Logger()
 
+_CONFIRMED = "confirmed"
 _PAUSE = "pause"
 _NODE_ID_BYTES = 8
 
@@ -271,6 +273,19 @@ class DataDirectory:
         """Write the cluster's identity to the data directory, if it has changed."""
         record = {"folder": str(identity)}
         await self._write(lambda: self._write_if_changed(IDENTITY, record))
+
+    async def confirmations(self) -> Sequence[Confirmation]:
+        """Read the confirmations of e2d's keys; none if they are unreadable."""
+        try:
+            record = await self._records.read(_CONFIRMED) or {}
+        except DataDirectoryError:
+            return ()
+        return read_confirmations(record.get("keys")) or ()
+
+    async def record_confirmations(self, confirmations: Sequence[Confirmation]) -> None:
+        """Write the confirmations of e2d's keys to the data directory."""
+        record = {"keys": [confirmation.values() for confirmation in confirmations]}
+        await self._write(lambda: self._write_if_changed(_CONFIRMED, record))
 
     async def record_bootstrap(self, bootstrap: BootstrapRecord) -> None:
         """Record a bootstrap; if it has started, prepare ``member/`` first."""

@@ -52,6 +52,7 @@ from e2d.model import (
     VoterList,
     proposal_problem,
 )
+from e2d.model.confirmations import read_confirmations
 from e2d.model.instances import read_instance_id
 from e2d.model.maintenance import MaintenanceReport
 from e2d.model.summary import NodeSummary
@@ -153,6 +154,7 @@ def peer_state_values(state: PeerState) -> Sequence[object]:
 
 def _optional_values(state: PeerState) -> Sequence[object]:
     """Encode the optional fields of a node's state, omitting trailing defaults."""
+    confirmed = state.confirmations
     values = [
         None if state.recovery is None else _recovery_value(state.recovery),
         state.follows_restarts,
@@ -163,6 +165,7 @@ def _optional_values(state: PeerState) -> Sequence[object]:
         None if state.summary is None else state.summary.values(),
         state.knows_clones,
         state.knows_reservations,
+        None if confirmed is None else [one.values() for one in confirmed],
     ]
     while values and (values[-1] is None or values[-1] is False):
         values.pop()
@@ -203,6 +206,7 @@ def read_peer_state(value: object) -> PeerState:
         summary=NodeSummary.from_values(fields.pull()),
         knows_clones=fields.pull() is True,
         knows_reservations=fields.pull() is True,
+        confirmations=read_confirmations(fields.pull()),
     )
 
 

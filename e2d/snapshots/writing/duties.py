@@ -19,6 +19,7 @@ from e2d.cluster.backups.snapshots import (
     should_take_snapshots,
 )
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
+from e2d.cluster.etcd_keys import SizeInForce
 from e2d.cluster.instances import InstanceView
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.situation import Situation
@@ -183,6 +184,12 @@ class SnapshotDuties:
     def instances(self) -> InstanceView | None:
         """The members' cloud instance IDs, for the heartbeat; None if unknown."""
         return member_instances(self._loop.last_situation())
+
+    def confirmed_size(self) -> SizeInForce | None:
+        """The target size for the heartbeat, if it overrules the one in etcd."""
+        last = self._loop.last_situation()
+        keys = last and last.observation.keys
+        return keys.size if keys and keys.size_overruled else None
 
     def runs_drills(self) -> bool:
         """Whether this node is responsible for starting restore drills."""

@@ -14,6 +14,7 @@ from twisted.logger import Logger
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.names import ClusterFolder
+from e2d.cluster.etcd_keys import SizeInForce
 from e2d.cluster.instances import InstanceView
 from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
 from e2d.interfaces import (
@@ -62,6 +63,7 @@ class HeartbeatWriter:
     :param interval: see `heartbeat_interval`.
     :param instances: returns the instance ids of members; None if it is too early.
     :param logged: returns up to which revision a cluster's change log is stored.
+    :param size: returns the confirmed target size, if the one in etcd is not that.
     """
 
     _taker: SnapshotTaker
@@ -74,6 +76,7 @@ class HeartbeatWriter:
     interval: float
     _instances: Callable[[], InstanceView | None] = InstanceView
     _logged: Callable[[ClusterFolder], int | None] = lambda _folder: None
+    _size: Callable[[], SizeInForce | None] = lambda: None
     _last_beat: str | None = field(default=None, init=False)
     _has_marked: bool = field(default=False, init=False)
 
@@ -98,7 +101,7 @@ class HeartbeatWriter:
                 "waiting to read the cluster's last heartbeat from the snapshot store"
             )
         follows = await self._confirm(state.folder, stalls)
-        size = state.keys.size
+        size = self._size() or state.keys.size
         last = state.last_snapshot
         before = self._taker.generations.heartbeat
         heartbeat = ClusterHeartbeat(

@@ -113,6 +113,7 @@ def backup_parts(
         clock=reactor,
         writer=HeartbeatWriter(
             instances=duties.instances,
+            size=duties.confirmed_size,
             taker=taker,
             store=store,
             keys=keys,

@@ -107,6 +107,29 @@ class IdentityTests(OnDisk):
         self.assertNotEqual(first, second)
 
 
+class ConfirmationsTests(OnDisk):
+    """The record of confirmed keys."""
+
+    def read(self, content: bytes) -> list[str]:
+        """The values that are read from a file with this content."""
+        path = Path(self.directory.path, "e2d/confirmed.json")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(content)
+        return [each.value for each in self.done(self.directory.confirmations())]
+
+    def test_released(self) -> None:
+        """The released format is read."""
+        fixture = Path(__file__).parents[2] / "fixtures/released/confirmed-1.json"
+        self.assertEqual(
+            self.read(fixture.read_bytes()), ['{"configured": 3, "size": 3}', "replace"]
+        )
+
+    def test_damaged(self) -> None:
+        """A damaged record confirms nothing."""
+        for content in (b"{", b"{}", b'{"keys": [1]}'):
+            self.assertEqual(self.read(content), [])
+
+
 class ExamineTests(OnDisk):
     """The state of a directory follows from its files."""
 

@@ -16,11 +16,13 @@ from e2d.model import (
     BootstrapPhase,
     BootstrapRecord,
     ChangeLogState,
+    ClusterID,
     MemberID,
     NodeID,
     NodeName,
     PeerState,
 )
+from e2d.model.confirmations import Confirmation
 from e2d.model.maintenance import MaintenanceReport, ReportedRestart
 from e2d.model.summary import NodeSummary
 from tests.gossip.samples import INVITATION, PEER_STATE, PROPOSAL, peer_states
@@ -157,6 +159,22 @@ class ReadingTests(SynchronousTestCase):
         state = evolve(PEER_STATE, knows_clones=True)
         self.assertEqual(peer_state_values(state)[20:], [True])
         self.assertEqual(read_peer_state(peer_state_values(state)), state)
+
+    def test_confirmations(self) -> None:
+        """An empty list arrives too, since it tells this e2d from an older one."""
+        one = Confirmation(-4, ClusterID(2**64 - 1), MemberID(0), '{"size": 3}')
+        for sent in (None, (), (one,)):
+            state = evolve(PEER_STATE, confirmations=sent)
+            self.assertEqual(read_peer_state(peer_state_values(state)), state)
+
+    def test_invalid_confirmations(self) -> None:
+        """Each invalid one is left out, and values of a newer e2d are ignored."""
+        *values, _ = peer_state_values(evolve(PEER_STATE, confirmations=()))
+        sent = [7, [1], [1, -1, 1, ""], [1, 1, 1, "x" * 401], [1, 2, 3, "remove", 4]]
+        self.assertEqual(
+            read_peer_state([*values, sent]).confirmations,
+            (Confirmation(1, ClusterID(2), MemberID(3), "remove"),),
+        )
 
     def test_knows_reservations(self) -> None:
         """It comes after all that e2d 1.2 reads."""

@@ -1,0 +1,129 @@
+"""Tests of `e2d.cluster.membership.confirmed`, in the loops of three nodes."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from twisted.internet.defer import Deferred
+
+from e2d.cluster.etcd_keys import SIZE, removal_request_key
+from e2d.model import Announcement, format_id
+from tests.convergence.requests import RequestsCase
+from tests.options import slow, thorough
+
+ONE = b'{"size":1,"configured":3}'
+REMOVE = b'{"replace":false,"by":"uid 0"}'
+
+
+class ConfirmedCase(RequestsCase):
+    """A client writes e2d's keys."""
+
+    def write(self, key: bytes, value: bytes) -> None:
+        """Write a key, and give the nodes the time to act on it."""
+        writing = self.world.client(self.leader()).put(key, value, None)
+        self.successResultOf(Deferred.fromCoroutine(writing))
+        self.run_for(25)
+
+    def warnings(self, host: str) -> str:
+        """The warnings of a node."""
+        report = self.nodes[host].view.report()
+        return " ".join(warning.text for warning in report.warnings)
+
+    @property
+    def followers(self) -> list[str]:
+        """The nodes that do not lead."""
+        return [host for host in self.hosts if host != self.leader()]
+
+
+@slow
+class UnconfirmedTests(ConfirmedCase):
+    """A key alone changes nothing."""
+
+    def test_smaller_size(self) -> None:
+        """No voter is removed, each node warns, and the advised command ends that."""
+        self.write(SIZE, ONE)
+        self.assertEqual(self.voters(), self.hosts)
+        for host in self.hosts:
+            self.assertIn("`e2d scale 3`", self.warnings(host))
+        self.told(self.requests.scale(3, "uid 0"))
+        self.run_for(6)
+        self.assertEqual({*map(self.warnings, self.hosts)}, {""})
+
+    def test_other_configured_size(self) -> None:
+        """The key cannot make the configuration look new, and so undo ``e2d scale``."""
+        self.told(self.requests.scale(5, "uid 0"))
+        self.write(SIZE, b'{"size":5,"configured":5}')
+        for host in self.hosts:  # only the disks remember now
+            self.kill(host)
+        for host in self.hosts:
+            self.start_again(host)
+        self.run_for(20)
+        self.assertEqual(self.nodes[self.leader()].view.report().cluster.size, 5)
+
+    def test_deleted_size(self) -> None:
+        """The confirmed size is written again."""
+        self.told(self.requests.scale(5, "uid 0"))
+        before = self.value(SIZE)
+        deleting = self.world.client(self.leader()).delete(SIZE, None)
+        self.successResultOf(Deferred.fromCoroutine(deleting))
+        self.run_for(10)
+        self.assertEqual(self.value(SIZE), before)
+
+    def test_removal_request(self) -> None:
+        """The member stays, and the status names it."""
+        member_id = self.member_id(self.second)
+        self.write(removal_request_key(member_id), REMOVE)
+        self.assertEqual(self.voters(), self.hosts)
+        self.assertIn(format_id(member_id), self.warnings(self.third))
+
+    def test_replacement_made_a_removal(self) -> None:
+        """A confirmed replacement does not confirm a removal."""
+        self.told(self.requests.replace_member(f"n-{self.second}", "uid 0"))
+        self.write(removal_request_key(self.member_id(self.second)), REMOVE)
+        self.assertEqual(self.voters(), self.hosts)
+
+    def test_beside_an_older_node(self) -> None:
+        """Its commands cannot be told from a client's writes, so they all count."""
+        ring = self.nodes[self.followers[0]].membership
+        announce = type(ring).announce
+
+        def as_older(sender: object, said: Announcement) -> None:
+            if sender is ring and said.state is not None:
+                said = evolve(said, state=evolve(said.state, confirmations=None))
+            announce(sender, said)  # type: ignore[arg-type]  # it is the method's self
+
+        self.patch(type(ring), "announce", as_older)
+        self.run_for(6)
+        self.write(SIZE, ONE)
+        self.run_for(30)
+        self.assertEqual(len(self.voters()), 1)
+
+
+@thorough
+class ConfirmedTests(ConfirmedCase):
+    """A command counts, whatever becomes of the node that took it."""
+
+    def test_node_is_removed_first(self) -> None:
+        """The shrink goes on without it."""
+        taker, other = self.followers
+        chosen = [f"n-{taker}", f"n-{other}"]
+        self.told(self.nodes[taker].requests.scale(1, "uid 0", chosen))
+        self.kill(taker)
+        self.run_for(60)
+        self.assertEqual(len(self.voters()), 1)
+
+    def test_full_disk(self) -> None:
+        """The other nodes keep the confirmation that this one cannot save."""
+        taker, other = self.followers
+        self.world.machines[taker].mount.disk.full = "no space left on device"
+        self.told(self.nodes[taker].requests.remove_member(f"n-{other}", "uid 0"))
+        self.run_for(30)
+        self.assertNotIn(other, self.voters())
+
+    def test_two_nodes_at_once(self) -> None:
+        """Neither command overwrites the other's confirmation."""
+        for host in (self.first, self.second):
+            replacing = self.nodes[host].requests.replace_member(f"n-{host}", "uid 0")
+            Deferred.fromCoroutine(replacing)
+        self.run_for(10)
+        self.assertEqual(len(self.nodes[self.third].view.report().cluster.leaving), 2)

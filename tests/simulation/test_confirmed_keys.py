@@ -1,0 +1,127 @@
+"""Clients write the keys that remove voters, in simulated clusters."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.etcd_keys import SIZE, removal_request_key
+from e2d.model import MemberID
+from simulation.recovery.run import RecoveryRun
+from simulation.recovery.scenarios import RecoveryScenario
+from simulation.swim.simulation import PropertyViolated
+from tests.options import thorough
+from tests.simulation.damaged import SETTLED, Damaged
+from tests.simulation.recovery_mutants import changed_parts
+from tests.simulation.trying import some_seeds
+
+Story = Callable[[RecoveryRun], None]
+CONFIRMED = "cluster.membership.confirmed"
+
+
+def formed(run: RecoveryRun) -> Damaged:
+    """A cluster of three."""
+    run.form()
+    assert run.store is not None
+    return Damaged(run, run.store.backups()[-1].folder)
+
+
+def members(cluster: Damaged) -> set[MemberID]:
+    """The members that etcd lists."""
+    return {each.member_id for each in cluster.done(cluster.client.members())}
+
+
+def restart_all(run: RecoveryRun) -> None:
+    """All e2ds lose their memory at once."""
+    for host in run.hosts:
+        run.simulation.kill(host)
+    run.switch_on(run.hosts)
+    run.simulation.run(SETTLED)
+
+
+def smaller_size(run: RecoveryRun) -> None:
+    """No voter goes, and the backups record the real size."""
+    cluster = formed(run)
+    before = members(cluster)
+    cluster.put(SIZE, b'{"size":1,"configured":3}')
+    run.simulation.run(2 * SETTLED)
+    cluster.expect("the members", members(cluster), before)
+    assert run.store is not None
+    heartbeat = run.store.truth.content[cluster.own.heartbeat]
+    cluster.expect("the size in the heartbeat", json.loads(heartbeat)["size"], 3)
+
+
+def removal_request(run: RecoveryRun) -> None:
+    """The member stays."""
+    cluster = formed(run)
+    before = members(cluster)
+    cluster.put(removal_request_key(max(before)), b'{"replace":false}')
+    run.simulation.run(SETTLED)
+    cluster.expect("the members", members(cluster), before)
+
+
+def larger_size(run: RecoveryRun) -> None:
+    """A lost member is replaced, also after all e2ds have restarted."""
+    cluster = formed(run)
+    before = members(cluster)
+    cluster.put(SIZE, b'{"size":9,"configured":3}')
+    restart_all(run)
+    run.replace(run.hosts[-1:])
+    run.simulation.run(4 * SETTLED)
+    cluster.expect("new members", len(members(cluster) - before), 1)
+
+
+def command_outlives_its_node(run: RecoveryRun) -> None:
+    """The node that took a command dies, and the others restart before they act."""
+    cluster = formed(run)
+    before = members(cluster)
+    taker = run.hosts[-1]
+    assert taker.daemon is not None
+    cluster.done(taker.daemon.requests.replace_member(f"{min(before):x}", "uid 0"))
+    run.simulation.run(3.0)
+    run.simulation.kill(taker)
+    for host in run.hosts[:-1]:
+        run.simulation.kill(host)
+    run.switch_on([*run.hosts[:-1], *run.add(1)])
+    run.simulation.run(3 * SETTLED)
+    cluster.expect("the old members", members(cluster) & before, before - {min(before)})
+
+
+@thorough
+class ConfirmedKeysTests(SynchronousTestCase):
+    """Each story holds, and fails without the rule that it is about."""
+
+    def check(self, story: Story, *mutants: tuple[str, str, str]) -> None:
+        """Run a story as e2d is, and then with each edit."""
+        for seed in some_seeds(1, 10):
+            RecoveryScenario(story).run(seed)
+        for edit in mutants:
+            scenario = RecoveryScenario(story, parts=changed_parts(edit[1], (edit,)))
+            self.assertRaises(PropertyViolated, scenario.run, 1)
+
+    def test_smaller_size(self) -> None:
+        """See `smaller_size`."""
+        self.check(
+            smaller_size,
+            (CONFIRMED, "        if has_older:", "        if True:"),
+            ("snapshots.writing.duties", "keys and keys.size_overruled", "False"),
+        )
+
+    def test_removal_request(self) -> None:
+        """See `removal_request`."""
+        self.check(
+            removal_request, (CONFIRMED, "if member_id not in unconfirmed", "if True")
+        )
+
+    def test_larger_size(self) -> None:
+        """See `larger_size`."""
+        self.check(larger_size, (CONFIRMED, "values(), *saved]", "values()]"))
+
+    def test_command_outlives_its_node(self) -> None:
+        """See `command_outlives_its_node`."""
+        self.check(
+            command_outlives_its_node,
+            (CONFIRMED, "for peer in membership.peers:", "for peer in ():"),
+        )

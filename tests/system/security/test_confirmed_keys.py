@@ -1,0 +1,88 @@
+"""A client whose role covers ``/`` writes the keys that remove voters."""
+
+from __future__ import annotations
+
+import subprocess
+
+from tests.harness.nodes.cluster_node import Node
+from tests.harness.nodes.clusters import FORMING, POLL, ClusterTestCase
+from tests.harness.watching import until
+from tests.options import long
+
+LOGIN = {"auth": {"user": "root", "password": "secret"}}
+
+
+def await_warning(node: Node, words: str, *, shown: bool = True) -> None:
+    """Wait until a node's warnings have some words, or no longer have them."""
+
+    def done() -> bool:
+        view = node.view()
+        return view is not None and (words in str(view["warnings"])) == shown
+
+    until(f"{words!r} in the warnings: {shown}", done, FORMING, POLL)
+
+
+class ConfirmedKeysTests(ClusterTestCase):
+    """Only a command removes a voter."""
+
+    def typed(self, node: Node, *words: str) -> str:
+        """The output of a command that succeeds."""
+        done = node.e2d(*words)
+        self.assertEqual(done.code, 0, done)
+        return done.out
+
+    def test_client(self) -> None:
+        """Its keys are ignored and reported, the advice works, and so does a shrink."""
+        cluster = self.cluster(etcd=LOGIN)
+        nodes = cluster.found()
+        leader, taker, other = cluster.leader_first()
+        _, member_id = other.identity()
+        for words in (
+            "user add root:secret",
+            "user add app:secret",
+            "role add app",
+            "role grant-permission app --prefix readwrite /",
+            "user grant-role app app",
+            "auth enable",
+        ):
+            leader.ctl(*words.split())
+        leader.options = ("--user=app:secret",)
+        leader.ctl("put", "/.e2d/size", '{"size":1,"configured":3}')
+        leader.ctl("put", f"/.e2d/asked/{member_id}", '{"replace":false}')
+        for each in nodes:
+            each.options = ("--user=root:secret",)
+        await_warning(leader, "e2d scale 3")
+        await_warning(leader, f"e2d member remove --cancel {member_id}")
+        cluster.await_looks(2, leader)  # a removal waits five seconds for the links
+        self.assertEqual(len(leader.listed()), 3)
+        self.assertEqual((leader.view() or {})["cluster"]["size"], 3)
+
+        self.typed(leader, "member", "remove", "--cancel", member_id)
+        self.typed(leader, "scale", "3", "--yes")
+        await_warning(leader, "is ignored", shown=False)
+
+        self.typed(taker, "scale", "1", "--remove", taker.name, "--yes")
+        taker.kill()
+        cluster.await_voters(leader.name)
+
+    @long
+    def test_mirror(self) -> None:
+        """The keys of a cluster of one are copied into a cluster of three."""
+        small = self.cluster(requiredClusterSize=1)
+        (source,) = small.found(1)
+        until("it has a size", lambda: source.all("/.e2d/size"), FORMING, POLL)
+        cluster = self.cluster()
+        cluster.found()
+        leader = cluster.leader()
+        until("it has a size", lambda: leader.all("/.e2d/size"), FORMING, POLL)
+        cluster.await_looks(1, leader)
+        words = ("--endpoints", source.endpoint, "make-mirror", leader.endpoint)
+        with subprocess.Popen([source.etcd.binary("etcdctl"), *words]) as mirror:
+            try:
+                await_warning(leader, "e2d scale 3")
+            finally:
+                mirror.kill()
+        cluster.await_looks(2, leader)
+        self.assertEqual(len(leader.listed()), 3)
+        self.typed(leader, "scale", "3", "--yes")
+        await_warning(leader, "is ignored", shown=False)
