@@ -346,6 +346,11 @@ class FakeClusterControl:
         self._note("replace", self._known(member), by)
         return f"{member} is removed when another node can take its seat"
 
+    async def cancel_removal(self, member: str, by: str) -> str:
+        """Record it, if there is such a member."""
+        self._note("cancel", self._known(member), by)
+        return f"{member} stays"
+
     def members_to_remove(
         self, size: int, chosen: Sequence[str]
     ) -> Sequence[EtcdMember]:

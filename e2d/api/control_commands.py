@@ -176,6 +176,10 @@ def member_commands(cluster: IClusterControl) -> dict[str, Command]:
         member = parse_member(body)
         return {"member": member, "message": await cluster.replace_member(member, by)}
 
+    async def cancel(body: bytes, by: str) -> Document:
+        member = parse_member(body)
+        return {"member": member, "message": await cluster.cancel_removal(member, by)}
+
     async def scale(body: bytes, by: str) -> Document:
         size, chosen = parse_size(body)
         return {"size": size, "message": await cluster.scale(size, by, chosen)}
@@ -191,6 +195,7 @@ def member_commands(cluster: IClusterControl) -> dict[str, Command]:
     return {
         "/member/remove": Command("remove a member", remove),
         "/member/replace": Command("replace a member", replace),
+        "/member/cancel": Command("withdraw the removal of a member", cancel),
         "/scale": Command("scale the cluster", scale),
         "/scale/leaving": Command("preview a change of the cluster's size", preview),
     }

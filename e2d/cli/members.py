@@ -50,16 +50,29 @@ def member() -> None:
 
 @member.command()
 @click.argument("name", metavar="NAME|ID")
+@click.option(
+    "--cancel",
+    is_flag=True,
+    help="Withdraw a removal or replacement of the member that still waits.",
+)
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
-def remove(where: DaemonLocation, name: str, *, yes: bool, as_json: bool) -> None:
+def remove(
+    where: DaemonLocation, name: str, *, cancel: bool, yes: bool, as_json: bool
+) -> None:
     """
     Remove a member permanently, whether it is alive or not.
 
     Its node does not join again. The node sets its data aside and does not delete it.
     Another node may take the member's place: to have fewer members, use e2d scale.
     """
+    if cancel:
+        body = {"member": _checked_name(name)}
+        sockets = socket_candidates(where)
+        answer = ask_at(sockets, lambda daemon: daemon.change("member/cancel", body))
+        _show_answer(answer, as_json)
+        return
     reason = f"removing {name} is permanent"
     question = f"Remove {name} from the cluster permanently?"
     answer = _change_member(where, "member/remove", name, reason, question, yes=yes)
@@ -215,7 +228,13 @@ def _change_member(
         if (status := await daemon.status()).snapshots:
             _require_member(status, name)
             await save_snapshot_first(daemon)
-        return await daemon.change(route, body)
+        advice = Advice(
+            "see ",
+            Command("e2d status"),
+            ", or withdraw the request with ",
+            Command("e2d member remove --cancel", name),
+        )
+        return await daemon.change(route, body, advice)
 
     return ask_at(sockets, change)
 

@@ -10,7 +10,7 @@ the membership in these steps:
 2. It reads the members at the leader's own endpoint, with a linearizable read, and
    compares them with the members that the change was decided for.
 3. It checks, in another transaction, that it still has the lock, and that the target
-   size is unchanged.
+   size and any request for the removal are unchanged.
 4. It sends the change at once, to the same endpoint: etcd judges whether a change is
    safe by the connections of the member that is asked.
 
@@ -62,6 +62,7 @@ from e2d.cluster.steps import (
     PromoteLearner,
     RecordCluster,
     RecordLineage,
+    RemovalReason,
     RemoveMember,
     UpdatePeerURL,
 )
@@ -266,6 +267,11 @@ class MembershipChanger:
         expected = []
         if not isinstance(step, UpdatePeerURL):
             expected.append(_unchanged(await self._client.get(SIZE), step.size))
+        if isinstance(step, RemoveMember) and step.reason is RemovalReason.ASKED:
+            request = await self._client.get(removal_request_key(step.member_id))
+            if request is None:
+                raise StepRefused("the request for the removal was withdrawn")
+            expected.append(Compare.holds(request.key, request.value))
         leader = await self._leader()
         # The age counts from the request: when the leader looked is not known.
         asked_at = self._now()
@@ -274,7 +280,8 @@ class MembershipChanger:
             await self._check_nobody_can_lock()
         elif not await lock.confirm(expected, _records_before(step)):
             raise StepRefused(
-                "the membership lock expired, or the cluster's target size was changed"
+                "the membership lock expired, the cluster's target size was changed, or"
+                " the request for a removal was withdrawn"
             )
         if self._now() - asked_at > MAX_COMPARISON_AGE:
             raise StepRefused(

@@ -9,10 +9,13 @@ from attrs import define
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d.advice import Advice, Command
 from e2d.cluster.etcd_keys import (
+    CHANGE,
     SIZE,
     RemovalRequest,
     SizeInForce,
+    departed_key,
     encode_removal_request,
     encode_size,
     removal_request_key,
@@ -20,9 +23,12 @@ from e2d.cluster.etcd_keys import (
 from e2d.cluster.membership.confirmed import ConfirmedKeys
 from e2d.cluster.membership.joining import how_to_grow
 from e2d.cluster.membership.members import title
+from e2d.cluster.membership.removal import node_of
 from e2d.cluster.membership.requests import (
+    Refusal,
     find_member,
     members_to_remove,
+    named_member,
     size_refusal,
 )
 from e2d.cluster.wording import list_names
@@ -33,7 +39,7 @@ from e2d.interfaces import (
     IEtcdClient,
     ILoop,
 )
-from e2d.model import EtcdMember, EtcdRole
+from e2d.model import EtcdMember, EtcdRole, format_id
 from e2d.status.node_status import cluster_report
 from e2d.status.report import ClusterReport
 
@@ -64,9 +70,10 @@ class OperatorRequests:
         target = await self._request_removal(
             member, RemovalRequest(replace=False, by=by)
         )
-        return (
+        return Advice(
             f"{title(target)} will be removed as soon as the remaining members have"
-            " quorum without it; its node will not be invited to join again"
+            " quorum without it; its node will not be invited to join again",
+            _how_to_cancel(target),
         )
 
     async def replace_member(self, member: str, by: str) -> str:
@@ -74,11 +81,73 @@ class OperatorRequests:
         target = await self._request_removal(
             member, RemovalRequest(replace=True, by=by)
         )
-        return (
+        return Advice(
             f"{title(target)} will be removed once a new node has caught up or, if the"
             " member is down, as soon as a new node is available. If there is no"
-            " spare node, start one with an empty disk"
+            " spare node, start one with an empty disk",
+            _how_to_cancel(target),
         )
+
+    async def cancel_removal(self, member: str, by: str) -> str:
+        """Withdraw a removal request; see `IClusterControl.cancel_removal`."""
+        last = self._loop.last_situation()
+        membership = last and last.membership
+        cluster = self._cluster()
+        if membership is None or cluster.members is None:
+            raise ClusterChangeRefused(
+                "cannot withdraw a request without quorum: nothing is removed"
+                " meanwhile, so repeat this command as soon as quorum is back"
+            )
+        target = named_member(member, cluster.members, cluster.member_reports)
+        if isinstance(target, Refusal):
+            raise ClusterChangeRefused(
+                f"{target.reason}; if it has been removed already, it is too late"
+            )
+        key = removal_request_key(target.member_id)
+        waited = await or_refuse(self._client.delete(key, None))
+        self._confirmed.confirm_request(
+            target.member_id, None, membership.status.revision
+        )
+        if waited:
+            self._log.info(
+                "{by} withdrew the request to remove {member}",
+                by=by,
+                member=title(target),
+            )
+        await or_refuse(self._check_stays(target))
+        view = membership.find(target.member_id)
+        if node_id := view and node_of(view, membership):
+            # An attempt that etcd refused has left this key behind.
+            await or_refuse(self._client.delete(departed_key(node_id), None))
+        await self._loop.next_situation()
+        if waited:
+            return f"the request to remove {title(target)} is withdrawn"
+        return (
+            f"no request to remove or replace {title(target)} is waiting; a smaller"
+            " target size or a failure can still remove it"
+        )
+
+    async def _check_stays(self, member: EtcdMember) -> None:
+        """
+        Refuse if a removal began before its request was deleted.
+
+        The coordinator checks the request while it holds the lock, and keeps the lock
+        until the member is removed. So the order of these two reads matters.
+        """
+        change = await self._client.get(CHANGE)
+        members = await self._client.members()
+        if all(listed.member_id != member.member_id for listed in members):
+            raise ClusterChangeRefused(
+                f"too late: {title(member)} has already been removed"
+            )
+        if change is not None:
+            raise ClusterChangeRefused(
+                Advice(
+                    f"no request to remove {title(member)} is left, but a membership"
+                    " change is in progress, which may be that removal: see ",
+                    Command("e2d status"),
+                )
+            )
 
     def members_to_remove(
         self, size: int, chosen: Sequence[str]
@@ -182,3 +251,10 @@ class OperatorRequests:
         )
         await self._loop.next_situation()
         return target
+
+
+def _how_to_cancel(member: EtcdMember) -> str:
+    return Advice(
+        ". To withdraw the request while it waits, run ",
+        Command("e2d member remove --cancel", format_id(member.member_id)),
+    )

@@ -203,6 +203,14 @@ class IClusterControl(Interface):
         :raises ClusterChangeRefused: as for `remove_member`.
         """
 
+    async def cancel_removal(member: str, by: str) -> str:
+        """
+        Withdraw the request to remove or replace an etcd member.
+
+        :return: whether there was a request, in one line.
+        :raises ClusterChangeRefused: as for `remove_member`, or it may be too late.
+        """
+
     def members_to_remove(size: int, chosen: Sequence[str]) -> Sequence[EtcdMember]:
         """
         The members that would be removed if the cluster got this size.

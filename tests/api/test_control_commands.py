@@ -206,6 +206,12 @@ class MemberCommandsTests(SynchronousTestCase):
         self.assertEqual(answer.document, {"member": "n2", "message": "n2 is removed"})
         self.assertEqual(self.cluster.told, [("remove", "n2", "uid 1000")])
 
+    def test_cancel(self) -> None:
+        """A removal is withdrawn on behalf of the peer."""
+        answer = post_member(self.cluster, "/member/cancel", b'{"member": "n2"}')
+        self.assertEqual(answer.document, {"member": "n2", "message": "n2 stays"})
+        self.assertEqual(self.cluster.told, [("cancel", "n2", "uid 1000")])
+
     def test_replace(self) -> None:
         """A replacement is requested on behalf of the peer."""
         answer = post_member(self.cluster, "/member/replace", b'{"member": "n1"}')

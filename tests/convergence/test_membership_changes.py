@@ -57,7 +57,8 @@ class ChangingCase(MembersCase):
         )
 
     def remove(self, name: str, departed: NodeID | None = None) -> RemoveMember:
-        """One that is right as things are."""
+        """One that is right as things are, with the operator's request for it."""
+        self.put(removal_request_key(self.member(name)), b"{}")
         return RemoveMember(
             member_id=self.member(name),
             reason=RemovalReason.ASKED,
@@ -167,6 +168,20 @@ class KeyTests(ChangingCase):
         self.put(SIZE, encode_size(SizeInForce(size=5, configured=3)))
         self.clock.advance(0.5)
         self.assertIn("size was changed", self.refused(doing))
+        self.assertEqual(self.roles(), VOTERS)
+
+    def test_request_withdrawn(self) -> None:
+        """A removal is not made without its request, until right before it is sent."""
+        step = self.remove(self.followers[0])
+        self.client.slowness = 0.5
+        doing = self.begun(self.changer().change(step))
+        key = removal_request_key(step.member_id)
+        self.successResultOf(self.begun(self.client.delete(key, None)))
+        self.clock.advance(0.5)
+        self.assertIn("request for a removal", self.refused(doing))
+        self.assertIn(
+            "withdrawn", self.refused(self.begun(self.changer().change(step)))
+        )
         self.assertEqual(self.roles(), VOTERS)
 
     def test_the_same_size(self) -> None:

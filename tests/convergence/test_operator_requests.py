@@ -6,10 +6,12 @@ from twisted.internet.defer import Deferred
 from zope.interface.verify import verifyObject
 
 from e2d.cluster.etcd_keys import (
+    CHANGE,
     LINEAGE,
     SIZE,
     RemovalRequest,
     SizeInForce,
+    departed_key,
     encode_lineage,
     encode_removal_request,
     encode_size,
@@ -197,6 +199,77 @@ class SingleNodeTests(NodesCase):
     def test_with_gossip(self) -> None:
         """With ``gossipAddr`` it grows, but not by copies of its configuration."""
         self.assertIn("initialPeers", self.successResultOf(self.scale(3)))
+@slow
+class CancelTests(RequestsCase):
+    """``e2d member remove --cancel``."""
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Write a key."""
+        writing = self.world.client(self.leader()).put(key, value, None)
+        self.successResultOf(Deferred.fromCoroutine(writing))
+
+    def test_wrong_member(self) -> None:
+        """The removal waits while another member is down, and any node withdraws it."""
+        leader = self.leader()
+        down, wrong = (host for host in self.hosts if host != leader)
+        word = format_id(self.member_id(wrong))
+        self.die(down)
+        said = self.told(self.nodes[leader].requests.remove_member(word, "uid 0"))
+        self.assertIn(f"`e2d member remove --cancel {word}`", said)
+        self.run_for(10)
+        said = self.told(self.nodes[wrong].requests.cancel_removal(word, "uid 0"))
+        self.assertIn("is withdrawn", said)
+        self.start_again(down)
+        self.run_for(30)
+        self.assertEqual(self.voters(), self.hosts)
+
+    def test_written_again(self) -> None:
+        """A client cannot bring the request back."""
+        key = removal_request_key(self.member_id(self.second))
+        self.told(self.requests.replace_member(f"n-{self.second}", "uid 0"))
+        request = self.value(key)
+        assert request is not None
+        self.told(self.requests.cancel_removal(f"n-{self.second}", "uid 0"))
+        self.put(key, request)
+        self.start()
+        self.run_for(30)
+        self.assertEqual(self.world.membership_history(), [])
+
+    def test_after_a_refused_attempt(self) -> None:
+        """The member's node may be invited again."""
+        node_id = self.nodes[self.second].view.report().node.node_id
+        assert node_id is not None
+        self.put(departed_key(node_id), b"{}")
+        self.told(self.requests.cancel_removal(f"n-{self.second}", "uid 0"))
+        self.assertIsNone(self.value(departed_key(node_id)))
+
+    def test_nothing_waits(self) -> None:
+        """That is no error."""
+        said = self.told(self.requests.cancel_removal(f"n-{self.second}", "uid 0"))
+        self.assertIn("no request", said)
+
+    def test_too_late(self) -> None:
+        """Whether or not this node has seen the removal yet."""
+        member_id = self.member_id(self.second)
+        self.kill(self.second)  # or its node would join again
+        removing = self.world.client(self.first).remove(member_id)
+        self.successResultOf(Deferred.fromCoroutine(removing))
+        for words in ("too late: ", "no member is called .* too late"):
+            cancelling = self.requests.cancel_removal(format_id(member_id), "uid 0")
+            self.assertRegex(self.refused(cancelling), words)
+
+    def test_change_in_progress(self) -> None:
+        """The command does not promise that the member stays."""
+        self.put(CHANGE, b"{}")
+        why = self.refused(self.requests.cancel_removal(f"n-{self.second}", "uid 0"))
+        self.assertIn("may be that removal", why)
+
+    def test_no_quorum(self) -> None:
+        """The request cannot be deleted."""
+        self.die(self.second, self.third)
+        self.run_for(20)
+        why = self.refused(self.requests.cancel_removal(f"n-{self.first}", "uid 0"))
+        self.assertIn("without quorum", why)
 
 
 class ScaleTests(RequestsCase):

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.archive.manifest import heartbeat_path
 from e2d.cluster.etcd_keys import SIZE, removal_request_key
 from e2d.model import MemberID
 from simulation.recovery.run import RecoveryRun
@@ -49,7 +50,7 @@ def smaller_size(run: RecoveryRun) -> None:
     run.simulation.run(2 * SETTLED)
     cluster.expect("the members", members(cluster), before)
     assert run.store is not None
-    heartbeat = run.store.truth.content[cluster.own.heartbeat]
+    heartbeat = run.store.truth.content[heartbeat_path(cluster.own)]
     cluster.expect("the size in the heartbeat", json.loads(heartbeat)["size"], 3)
 
 

@@ -311,7 +311,7 @@ def _asked(view: MemberView, membership: Membership) -> _Removal | None:
         waits_for=None
         if due
         else "waiting until a new node has caught up and can replace it",
-        departed=_node_of(view, membership),
+        departed=node_of(view, membership),
     )
 
 
@@ -331,7 +331,8 @@ def _can_be_replaced(view: MemberView, membership: Membership) -> bool:
     return dead and serving == left and bool(candidates(membership))
 
 
-def _node_of(view: MemberView, membership: Membership) -> NodeID | None:
+def node_of(view: MemberView, membership: Membership) -> NodeID | None:
+    """The node that has a member's data, dead or alive; None if it is not known."""
     if view.local:
         return membership.observation.node_id
     if view.peer is not None:

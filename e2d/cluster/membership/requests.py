@@ -57,6 +57,21 @@ def find_member(
         return Refusal(
             "cannot remove a member without quorum: bring enough members back first"
         )
+    member = named_member(word, members, reports)
+    if isinstance(member, Refusal) or any(
+        _votes(other) for other in members if other is not member
+    ):
+        return member
+    return Refusal(
+        f"{_name(member)} is the only voter and cannot be removed: the cluster would"
+        " cease to exist"
+    )
+
+
+def named_member(
+    word: str, members: Sequence[EtcdMember], reports: Iterable[MemberReport]
+) -> EtcdMember | Refusal:
+    """The one member that a name or id means; see Note [Which member a word means]."""
     holders = {report.member_id: report.node for report in reports}
     matches = [
         member
@@ -74,13 +89,7 @@ def find_member(
             f"{word[:64]!a} matches several members, {_list_members(matches)}: give the"
             " id of the one that you mean"
         )
-    (member,) = matches
-    if not any(_votes(other) for other in members if other is not member):
-        return Refusal(
-            f"{_name(member)} is the only voter and cannot be removed: the cluster"
-            " would cease to exist"
-        )
-    return member
+    return matches[0]
 
 
 def size_problem(size: int) -> str | None:

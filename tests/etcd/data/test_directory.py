@@ -112,10 +112,11 @@ class ConfirmationsTests(OnDisk):
 
     def read(self, content: bytes) -> list[str]:
         """The values that are read from a file with this content."""
-        path = Path(self.directory.path, "e2d/confirmed.json")
+        path = self.path / "e2d/confirmed.json"
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content)
-        return [each.value for each in self.done(self.directory.confirmations())]
+        reading = Deferred.fromCoroutine(self.make().confirmations())
+        return [each.value for each in self.successResultOf(reading)]
 
     def test_released(self) -> None:
         """The released format is read."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 
 from tests.harness.nodes.cluster_node import Node
@@ -58,6 +59,10 @@ class ConfirmedKeysTests(ClusterTestCase):
         self.assertEqual((leader.view() or {})["cluster"]["size"], 3)
 
         self.typed(leader, "member", "remove", "--cancel", member_id)
+        said = self.typed(taker, "member", "replace", other.name, "--yes")
+        self.assertIn(f"e2d member remove --cancel {member_id}", said)
+        said = self.typed(other, "member", "remove", "--cancel", other.name, "--json")
+        self.assertIn("is withdrawn", json.loads(said)["message"])
         self.typed(leader, "scale", "3", "--yes")
         await_warning(leader, "is ignored", shown=False)
 
