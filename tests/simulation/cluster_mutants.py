@@ -522,8 +522,8 @@ MUTANTS = (
     ClusterMutant(
         name="the size follows whoever leads",
         module="cluster.membership.size",
-        old="    if wanted == keys.size.configured or not _is_agreed(membership, wanted):",
-        new="    if wanted == keys.size.configured:",
+        old="    if wanted == present.configured or not _is_agreed(membership, wanted, present.size):",
+        new="    if wanted == present.configured:",
         properties={"size"},
         scenario=GROWTH,
         took=3,
