@@ -242,8 +242,8 @@ class ClusterKeys:
     :param inventory: the value of `INVENTORY`: see `e2d.cluster.backups.inventory`.
     :param drill: the results of drills; None if this generation has had none.
     :param restart: the lock for restarts, and the last order for a rolling restart.
-    :param undecodable: `SIZE` if its value cannot be decoded; `PREFIX` if there were
-        too many keys to read.
+    :param undecodable: `SIZE` if its value cannot be decoded; `CHANGE` if it has no
+        lease; `PREFIX` if there were too many keys to read.
     """
 
     lineage: str | None = None

@@ -46,7 +46,7 @@ from e2d.advice import ELSEWHERE, Advice, Command, joined, on_nodes
 from e2d.advice.recovery import gone_option
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, PeersUnheard
-from e2d.cluster.etcd_keys import PREFIX, SIZE
+from e2d.cluster.etcd_keys import CHANGE, PREFIX, SIZE
 from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import held_member, is_local, undecodable_members
@@ -536,6 +536,7 @@ def _holders_by_cluster(situation: Situation) -> dict[ClusterID, list[str]]:
 
 _KEY_DESCRIPTIONS = {
     SIZE: SIZE.decode(),
+    CHANGE: f"{CHANGE.decode()}: a lock that never expires",
     PREFIX: f"{PREFIX.decode()}: too many keys",
 }
 
@@ -544,6 +545,10 @@ _REMEDIES = {
         "run ",
         Command("e2d scale N"),
         ", with the intended number of members, to write the size again",
+    ),
+    CHANGE: Advice(
+        "stop the client or mirror that wrote the lock, and run ",
+        Command("e2d etcdctl del", CHANGE.decode()),
     ),
     PREFIX: Advice(
         "run ",

@@ -24,6 +24,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.cluster.etcd_keys import (
+    CHANGE,
     KUBERNETES_MARKERS,
     LINEAGE,
     PREFIX,
@@ -40,6 +41,7 @@ from e2d.interfaces import (
     EtcdUnavailable,
     IEtcdClient,
     IEtcdPeers,
+    KeyValue,
 )
 from e2d.model import (
     ClusterID,
@@ -176,16 +178,20 @@ class EtcdQueries:
         """
         Read all of e2d's own keys from etcd, at one revision.
 
-        If there are too many to read, they count as undecodable.
+        If there are too many to read, they count as undecodable. So does a membership
+        lock without a lease, as a mirror copies it: it would never expire.
         """
-        pairs: list[tuple[bytes, bytes]] = []
+        items: list[KeyValue] = []
         start = PREFIX
         revision = None
         for _ in range(MAX_PAGES):
             page = await self._client.page(start, RANGE_END, PAGE_KEYS, revision)
-            pairs.extend((item.key, item.value) for item in page.items)
+            items += page.items
             if page.next_key is None:
-                return read_keys(pairs)
+                keys = read_keys((item.key, item.value) for item in items)
+                if any(item.key == CHANGE and not item.lease for item in items):
+                    return evolve(keys, undecodable=keys.undecodable | {CHANGE})
+                return keys
             start = page.next_key
             revision = page.revision
         item = await self._client.get(LINEAGE)

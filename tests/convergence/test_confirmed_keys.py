@@ -6,7 +6,7 @@ from attrs import evolve
 
 from twisted.internet.defer import Deferred
 
-from e2d.cluster.etcd_keys import SIZE, removal_request_key
+from e2d.cluster.etcd_keys import CHANGE, SIZE, removal_request_key
 from e2d.model import Announcement, format_id
 from tests.convergence.requests import RequestsCase
 from tests.options import slow, thorough
@@ -81,6 +81,13 @@ class UnconfirmedTests(ConfirmedCase):
         self.told(self.requests.replace_member(f"n-{self.second}", "uid 0"))
         self.write(removal_request_key(self.member_id(self.second)), REMOVE)
         self.assertEqual(self.voters(), self.hosts)
+
+    def test_lock_without_a_lease(self) -> None:
+        """It would block all changes for ever, so the nodes say how to delete it."""
+        self.write(CHANGE, b"{}")
+        plan = self.nodes[self.first].view.report().plan
+        self.assertEqual(plan.code, "E2D-H20")
+        self.assertIn("`e2d etcdctl del /.e2d/change`", plan.remedy)
 
     def test_beside_an_older_node(self) -> None:
         """Its commands cannot be told from a client's writes, so they all count."""

@@ -22,6 +22,7 @@ from attrs import define, evolve, field
 
 from e2d.advice import Advice, Command
 from e2d.cluster.etcd_keys import (
+    PREFIX,
     SIZE,
     ClusterKeys,
     RemovalRequest,
@@ -149,7 +150,8 @@ class ConfirmedKeys:
             unconfirmed_requests=unconfirmed,
         )
         size = self._size(membership)
-        if size is None or size == _among(keys.size, membership) or keys.undecodable:
+        is_unclear = keys.undecodable & {SIZE, PREFIX}
+        if size is None or size == _among(keys.size, membership) or is_unclear:
             return keys
         size = _without_surplus(size, membership)
         return evolve(keys, size=size, size_overruled=True, stored_size=keys.size)
