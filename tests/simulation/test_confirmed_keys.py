@@ -31,7 +31,10 @@ def formed(run: RecoveryRun) -> Damaged:
 
 def members(cluster: Damaged) -> set[MemberID]:
     """The members that etcd lists."""
-    return {each.member_id for each in cluster.done(cluster.client.members())}
+    (consensus,) = cluster.run.simulation.world.clusters.values()
+    assert consensus.leader is not None
+    listed = consensus.nodes[consensus.leader].replica.member_list.members()
+    return {each.member_id for each in listed}
 
 
 def restart_all(run: RecoveryRun) -> None:
@@ -55,12 +58,15 @@ def smaller_size(run: RecoveryRun) -> None:
 
 
 def removal_request(run: RecoveryRun) -> None:
-    """The member stays."""
+    """The member stays, and an operator deletes the request."""
     cluster = formed(run)
     before = members(cluster)
     cluster.put(removal_request_key(max(before)), b'{"replace":false}')
     run.simulation.run(SETTLED)
     cluster.expect("the members", members(cluster), before)
+    daemon = run.hosts[0].daemon
+    assert daemon is not None
+    cluster.done(daemon.requests.cancel_removal(f"{max(before):x}", "uid 0"))
 
 
 def larger_size(run: RecoveryRun) -> None:
@@ -78,16 +84,16 @@ def command_outlives_its_node(run: RecoveryRun) -> None:
     """The node that took a command dies, and the others restart before they act."""
     cluster = formed(run)
     before = members(cluster)
-    taker = run.hosts[-1]
+    *others, taker = run.hosts
     assert taker.daemon is not None
     cluster.done(taker.daemon.requests.replace_member(f"{min(before):x}", "uid 0"))
     run.simulation.run(3.0)
-    run.simulation.kill(taker)
-    for host in run.hosts[:-1]:
+    for host in run.hosts:
         run.simulation.kill(host)
-    run.switch_on([*run.hosts[:-1], *run.add(1)])
+    run.switch_on([*others, *run.add(1)])
     run.simulation.run(3 * SETTLED)
     cluster.expect("the old members", members(cluster) & before, before - {min(before)})
+    run.switch_on([taker])
 
 
 @thorough
@@ -100,7 +106,8 @@ class ConfirmedKeysTests(SynchronousTestCase):
             RecoveryScenario(story).run(seed)
         for edit in mutants:
             scenario = RecoveryScenario(story, parts=changed_parts(edit[1], (edit,)))
-            self.assertRaises(PropertyViolated, scenario.run, 1)
+            violation = self.assertRaises(PropertyViolated, scenario.run, 1)
+            self.assertEqual(violation.property, "identity")
 
     def test_smaller_size(self) -> None:
         """See `smaller_size`."""
