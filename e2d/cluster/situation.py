@@ -188,7 +188,9 @@ class Membership:
         that depends on it checks that it is unchanged.
         """
         keys = self.observation.keys
-        return keys and (keys.stored_size if keys.size_overruled else keys.size)
+        if keys is None:
+            return None
+        return keys.stored_size if keys.size_overruled else keys.size
 
     @property
     def size(self) -> int:
@@ -196,7 +198,8 @@ class Membership:
         The cluster's target number of voters: as recorded in etcd and confirmed, or
         else as configured.
         """
-        known = self.observation.keys and self.observation.keys.size
+        keys = self.observation.keys
+        known = None if keys is None else keys.size
         return self.policy.required_size if known is None else known.size
 
     @property

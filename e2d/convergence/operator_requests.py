@@ -91,7 +91,7 @@ class OperatorRequests:
     async def cancel_removal(self, member: str, by: str) -> str:
         """Withdraw a removal request; see `IClusterControl.cancel_removal`."""
         last = self._loop.last_situation()
-        membership = last and last.membership
+        membership = None if last is None else last.membership
         cluster = self._cluster()
         if membership is None or cluster.members is None:
             raise ClusterChangeRefused(

@@ -17,8 +17,9 @@ from e2d.cluster.etcd_keys import (
     encode_size,
     removal_request_key,
 )
-from e2d.interfaces import IClusterControl
+from e2d.interfaces import ClusterChangeRefused, IClusterControl
 from e2d.model import format_id
+from tests.convergence.nodes import NodesCase
 from tests.convergence.requests import RequestsCase
 from tests.options import slow, thorough
 
@@ -180,7 +181,9 @@ class SingleNodeTests(NodesCase):
         """Start such a node, and ask it for a size."""
         host = self.start(required_size=1, discovery_keys=())
         self.run_for(10)
-        return Deferred.fromCoroutine(self.nodes[host].requests.scale(size, "uid 0"))
+        asking = Deferred.fromCoroutine(self.nodes[host].requests.scale(size, "uid 0"))
+        self.run_for(1)
+        return asking
 
     def test_without_gossip(self) -> None:
         """Nothing is written, and the refusal says what to change."""
@@ -199,6 +202,8 @@ class SingleNodeTests(NodesCase):
     def test_with_gossip(self) -> None:
         """With ``gossipAddr`` it grows, but not by copies of its configuration."""
         self.assertIn("initialPeers", self.successResultOf(self.scale(3)))
+
+
 @slow
 class CancelTests(RequestsCase):
     """``e2d member remove --cancel``."""
