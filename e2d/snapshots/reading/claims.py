@@ -62,7 +62,7 @@ def decode_restore_claim(name: str, content: bytes, keys: SnapshotKeys) -> Resto
             check_signature(document, keys.trusted_keys)
     except ArchiveError:
         if not is_replacement_signed(
-            proposal.replaces, document.get("signatures"), keys.opening_keys.keys
+            proposal.replaces, document.get("signatures"), keys.claim_keys
         ):
             proposal = evolve(proposal, assumed=False)
     return evolve(

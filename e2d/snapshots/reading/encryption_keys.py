@@ -61,6 +61,7 @@ class SnapshotKeys:
     :param encrypts: whether ``snapshot.encryption`` is on, even if its keys are lost.
     :param passphrases: the passphrases that check signatures; misread ones come last.
     :param misread_keys: the trusted keys that result from how e2d 1.1 misread a file.
+    :param only_decrypting: the names of opening keys whose signatures are not accepted.
     """
 
     recipients: tuple[Key, ...] = ()
@@ -71,6 +72,13 @@ class SnapshotKeys:
     encrypts: bool = False
     passphrases: tuple[Passphrase, ...] = ()
     misread_keys: tuple[bytes, ...] = field(default=(), repr=False)
+    only_decrypting: frozenset[str] = frozenset()
+
+    @property
+    def claim_keys(self) -> list[Key]:
+        """The opening keys that may authorize a restore to stop the old members."""
+        keys = self.opening_keys.keys
+        return [key for key in keys if key.name not in self.only_decrypting]
 
     @property
     def passphrase(self) -> Passphrase | None:
@@ -179,6 +187,7 @@ def load_keys(
         for path, content in readable.items()
         if path in contents or not _is_second_copy(path)
     }
+    trusted_names = {key.name for path, key in keys.items() if path in signing}
     own = [signing[path] for path in configured if path in readable]
     signers = [
         *_configured_signing_keys(configuration, signing_lines),
@@ -211,6 +220,7 @@ def load_keys(
             *(bytes_of(line.text) for line in signing_lines),
         ),
         misread_keys=tuple(misread),
+        only_decrypting=frozenset(key.name for key in keys.values()) - trusted_names,
         encrypts=snapshot.encryption,
         passphrases=_passphrases([*given, *passphrase_lines]),
         missing=tuple(files.missing),

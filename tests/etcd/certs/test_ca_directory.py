@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from pathlib import Path
 
@@ -12,16 +13,32 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.recipients import unwrap_key
+from e2d.archive.signatures import sign_replacement
+from e2d.cluster.recovery.documents import proposal_to_json
 from e2d.etcd.certs.ca_directory import CADirectory, first_defect
 from e2d.etcd.certs.pem_files import CertificateError
 from e2d.etcd.certs.rotator import CARotator
 from e2d.model.trust import RotationOrder, Stage
+from e2d.snapshots.reading.claims import decode_restore_claim, restore_claim_name
 from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.support.loop_state import LoopState
 from tests.cluster.builders import SERVING
+from tests.cluster.restores import PROPOSAL
 from tests.etcd.certs.samples import NOW, RELEASED, make_files
 from tests.etcd.on_disk import at_once
 from tests.options import slow
+
+
+def stops_members(signers, keys) -> bool:
+    """Whether a claim that only ``signers`` have signed stops a node with ``keys``."""
+    document = {
+        **proposal_to_json(evolve(PROPOSAL, assumed=True)),
+        "format": 1,
+        "signatures": sign_replacement(PROPOSAL.replaces, signers),
+    }
+    name = restore_claim_name(PROPOSAL.lineage, PROPOSAL.generation)
+    claim = decode_restore_claim(name, json.dumps(document).encode(), keys)
+    return claim.proposal.assumed
 
 
 class DirectoryTests(SynchronousTestCase):
@@ -70,13 +87,18 @@ class DirectoryTests(SynchronousTestCase):
         """A CA that an earlier rotation brought is not trusted once it is moved out."""
         self.go(1, 2, 3)
         self.files.finish(self.order)
-        stolen = load_keys(self.files.configuration).signing_key
+        before = load_keys(self.files.configuration)
+        stolen = before.signing_key
         self.order = evolve(self.next_order(), serial=2)
         self.go(1, 2, 3)
         self.files.finish(self.order)
-        self.assertIn(stolen, load_keys(self.files.configuration).trusted_keys)
+        kept = load_keys(self.files.configuration)
+        self.assertIn(stolen, kept.trusted_keys)
+        self.assertTrue(stops_members(before.opening_keys.keys[:1], kept))
         (self.pki / "aside" / self.order.old).rename(self.mktemp())
-        self.assertNotIn(stolen, load_keys(self.files.configuration).trusted_keys)
+        moved = load_keys(self.files.configuration)
+        self.assertNotIn(stolen, moved.trusted_keys)
+        self.assertFalse(stops_members(before.opening_keys.keys[:1], moved))
         named = load_keys(self.files.configuration, [f"{self.pki}/aside/next-1/ca.key"])
         self.assertIn(stolen, named.trusted_keys)
 
