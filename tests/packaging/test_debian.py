@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import subprocess
+from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -55,3 +57,34 @@ class ControlTests(SynchronousTestCase):
         """The newest entry of the changelog is this version."""
         changelog = (ROOT / "debian" / "changelog").read_text(encoding="utf-8")
         self.assertEqual(changelog.split(")")[0], f"e2d ({__version__}")
+
+
+class PurgeTests(SynchronousTestCase):
+    """debian/e2d.postrm with paths of the test's own. The answer is "delete"."""
+
+    def purge(self, *mounts: str) -> bool:
+        """Purge with mounts in the data directory; whether the database is left."""
+        root = Path(self.mktemp()).resolve()
+        database = root / "e2d/member/snap/db"
+        database.parent.mkdir(parents=True)
+        database.touch()
+        table = "".join(f"disk {root}/e2d{path} ext4 rw 0 0\n" for path in mounts)
+        (root / "mounts").write_text(table)
+        (root / "confmodule").write_text(
+            "db_input() { :; }; db_go() { :; }; db_get() { RET=true; }"
+        )
+        script = (ROOT / "debian/e2d.postrm").read_text()
+        script = re.sub("/var/lib|/proc/self|/usr/share/debconf", str(root), script)
+        command = ["/bin/sh", "-c", script, "postrm", "purge"]
+        done = subprocess.run(command, capture_output=True, text=True, check=True)  # noqa: S603 - our own script
+        self.assertEqual("is kept" in done.stdout, database.exists())
+        return database.exists()
+
+    def test_own_disk(self) -> None:
+        """The data directory may be a mount point, or have one for backups."""
+        self.assertFalse(self.purge("", "/members"))
+
+    def test_mount_inside(self) -> None:
+        """Nothing is deleted, since that disk may have other files."""
+        for path in ("/member", "/member/wal", "/e2d", "/e2d/aside/1/member/wal"):
+            self.assertTrue(self.purge(path), path)
