@@ -76,7 +76,7 @@ This interval applies while etcd's only activity seems to be clients writing key
 
 _NAME_PAUSE_SECONDS = 600.0
 """
-The least time between two of a node's snapshots that answer another ``cluster.name``.
+The least time between two snapshots that a node takes because of ``cluster.name``.
 
 Two nodes of one cluster with different names may both take snapshots.
 """

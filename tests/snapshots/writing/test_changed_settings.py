@@ -85,7 +85,7 @@ class ChangedSettingTests(SynchronousTestCase):
 
     @slow
     def test_two_writers(self) -> None:
-        """The snapshots of a node with the old name are answered only rarely."""
+        """A node with the old name causes at most one snapshot in ten minutes."""
         old = evolve(self.saving.taker)
         self.restart(cluster_name="blue")
         for _ in range(15):
