@@ -336,11 +336,17 @@ def store_errors() -> Iterator[None]:
         again = Command("e2d", *sys.argv[1:], where=Place.AS_TYPED)
         raise Failed(Advice(error.reason, "; ", error.advice(again))) from None
     except NotRestorable as error:
-        usable = filter(_can_take, error.choices)
+        usable = filter(_can_take, map(_for_this_command, error.choices))
         advice = (choice.offer.advice(command_for(choice)) for choice in usable)
         raise Failed(joined("; ", [error.reason, *advice])) from None
     except (ArchiveError, StoreError, SnapshotFailed) as error:
         raise Failed(str(error)) from None
+
+
+def _for_this_command(choice: Alternative) -> Alternative:
+    """Leave out a snapshot's change log if the running command does not read one."""
+    reads_log = "revision" in click.get_current_context().params
+    return choice if reads_log or not choice.version else evolve(choice, revision=None)
 
 
 def _can_take(choice: Alternative) -> bool:

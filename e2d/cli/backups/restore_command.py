@@ -6,6 +6,7 @@ The modules that do the work take long to load, and are imported when the comman
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -34,7 +35,8 @@ from e2d.cli.terminal import (
     WrongUsage,
 )
 from e2d.config import needs
-from e2d.interfaces import ObjectMissing
+from e2d.interfaces import ObjectMissing, StoreError
+from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.status.text import printable
@@ -111,16 +113,8 @@ def restore(
     async def make(
         pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
     ) -> dict[str, Any]:
-        name = None if backup.manifest is None else backup.manifest.cluster_name
-        if version is None and name not in (None, loaded.configuration.cluster_name):
-            same = Alternative("", backup.source.version, backup.up_to)
-            raise Failed(
-                Advice(
-                    f"the backup has another cluster.name, {name!a}; to restore it"
-                    " anyway, run ",
-                    command_for(same),
-                )
-            )
+        if version is None:
+            await _require_name(fetcher, backup, loaded.configuration.cluster_name)
         fetcher.check_opens(backup)
         if is_agent and to_dir is None:
             given = [*filter(None, [version]), *wanted.arguments, *common]
@@ -158,6 +152,28 @@ def restore(
 
     _, outcome = with_backup(version, loaded.configuration, opening, make, wanted)
     _print_outcome(options, outcome)
+
+
+async def _require_name(fetcher: SnapshotFetcher, backup: Backup, own: str) -> None:
+    """
+    Refuse a backup whose snapshot or heartbeat has another ``cluster.name``.
+
+    See `StoreAnswer.name_problem`. An unreadable heartbeat gets a warning of its own.
+    """
+    if backup.manifest is None or backup.folder is None:
+        return
+    names = [backup.manifest.cluster_name]
+    with suppress(ArchiveError, StoreError):
+        stored = await BackupStore(fetcher.store).heartbeat_file(backup.folder)
+        names.append(stored.decode().cluster_name)
+    if others := [name for name in names if name != own]:
+        raise Failed(
+            Advice(
+                f"the backup has another cluster.name, {others[-1]!a}; to restore it"
+                " anyway, run ",
+                command_for(Alternative("", backup.source.version, backup.up_to)),
+            )
+        )
 
 
 def _print_outcome(options: RecoveryOptions, outcome: dict[str, Any]) -> None:

@@ -483,6 +483,7 @@ def _preview_order(
             *_backup_warnings(ordered, command, order),
             *_last_failure(situation, order),
             *_describe_fencing(ordered, order),
+            *_other_name(ordered, order),
         ),
         unnamed=unnamed,
         replaces=ordered.recovery.to_replace,
@@ -554,6 +555,20 @@ def _backup_warnings(
             yield SHARED_LOG
         if newest.warning:
             yield newest.warning
+
+
+def _other_name(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
+    """Warn that a restore does not fence the backup's cluster, which was renamed."""
+    view = situation.recovery
+    names = {cluster.lineage: cluster.cluster_name for cluster in view.store.clusters}
+    name = names.get(order.lineage or "")
+    if name not in (None, situation.policy.cluster_name) and not view.held:
+        yield (
+            f"WARNING: the cluster {name!a} may still be running, and this restore does"
+            " not stop it. The new cluster is a separate one, and needs its own"
+            f" snapshot.file. To replace {name!a} instead, first set cluster.name to"
+            " that name on all nodes, and restart e2d."
+        )
 
 
 def _last_failure(situation: Situation, order: RecoveryOrder) -> Iterator[str]:

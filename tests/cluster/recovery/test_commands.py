@@ -73,6 +73,18 @@ class PreviewTests(SynchronousTestCase):
         self.assertRegex(lost, rf"lost.* {max(9, STATUS.revision)}\b")
         self.assertRegex(stopped, "set aside.*writes.* c1 .*n1, n2, n3")
 
+    def test_other_name(self):
+        """It says that the backup's cluster is not replaced, unless it is held here."""
+        named = {"snapshot": SOURCE, "lineage": LINEAGE}
+        renamed = store(1, 2, 3, cluster_name="blue")
+        for seen, warns in (
+            (lost(renamed), True),
+            (lost(store(1, 2, 3)), False),
+            (evolve(HEALTHY, store=renamed), False),
+        ):
+            text = " ".join(typed(seen, **named).lines)
+            self.assertEqual("'blue' may still be running" in text, warns, text)
+
     def test_mount_here(self):
         """It is refused, and no order of another node is accepted."""
         refusal = typed(evolve(HEALTHY, aside_problem="a mount"), snapshot=SOURCE)
