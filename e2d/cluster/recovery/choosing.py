@@ -74,6 +74,7 @@ def choose(situation: Situation) -> Choice | Wait | Halt | None:
         recovery_forbidden(situation)
         or restore_forbidden(situation)
         or _lacks_mount(view)
+        or _cannot_set_aside(situation)
         or _needs_operator(situation)
         or _newest_backup(view)
     )
@@ -241,6 +242,13 @@ def _lacks_mount(view: RecoveryView) -> Halt | None:
         return halt_for_operator(
             view, reason, "mount it, since it may have newer backups"
         )
+    return None
+
+
+def _cannot_set_aside(situation: Situation) -> Halt | None:
+    if problem := situation.observation.aside_problem:
+        reason = "a mount or link in the data directory is in the way"
+        return halt_for_operator(situation.recovery, reason, problem)
     return None
 
 

@@ -389,6 +389,7 @@ def may_order(situation: Situation, cluster_id: ClusterID | None) -> bool:
         serves_elsewhere(situation) is not None
         or any(node.has_quorum for node in view.nodes)
         or recovery_forbidden(situation) is not None
+        or situation.observation.aside_problem is not None
         or {*view.held, *(fence.cluster_id for fence in all_fences)} != {cluster_id}
         or not _is_quorum_lost_for_good(situation, cluster_id)
     )

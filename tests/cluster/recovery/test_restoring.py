@@ -196,6 +196,12 @@ class RefusalTests(SynchronousTestCase):
         self.halts("recovery.mode is manual", restores_snapshots=False)
         self.halts("recovery.maxAge", max_backup_age=299.0)
 
+    def test_mount(self):
+        """No backup is fetched for a restore to which this node could not agree."""
+        halt = step(evolve(lost(IN_PLACE), aside_problem="unmount it"), POLICY)
+        self.assertEqual(getattr(halt, "code", halt), Code.STORE_HOLDS)
+        self.assertIn("unmount it", halt.remedy)
+
     def test_store(self):
         """The backup must surely be the newest, and of this cluster's name."""
         self.halts(

@@ -92,3 +92,9 @@ class AdviceTests(SynchronousTestCase):
         self.assertIn("automatically", self.remedy(seen))
         seen = with_node(seen, node(4), says(DataKind.MISSING, store=POLICY.store))
         self.assertNotIn("automatically", self.remedy(seen))
+
+    def test_mount(self):
+        """Nor is one promised while a mount keeps the data from being set aside."""
+        seen = with_empty(with_empty(survivor(store(1, 2, 3)), 2), 3)
+        seen = evolve(seen, aside_problem="a mount")
+        self.assertNotIn("automatically", self.remedy(seen))
