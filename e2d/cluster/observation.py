@@ -135,6 +135,8 @@ class Observation:
     :param silent_since: the members from which the leader receives nothing, and since
         when; None if unknown.
     :param ring_ends: by member, whether this e2d saw its absent node leave or die.
+    :param may_have_missed_stops: whether `stops_may_go_unrecorded` has held in any turn
+        of this e2d. Members that it has never seen may then have been stopped cleanly.
     :param linked_since: the members whose traffic reaches the leader, and since when
         without interruption.
     :param certificates: faults of this node's certificates.
@@ -204,6 +206,7 @@ class Observation:
     answers: Mapping[MemberID, EtcdStatus | None] = field(factory=dict)
     silent_since: Mapping[MemberID, float] | None = None
     ring_ends: Mapping[MemberID, GossipState] = field(factory=dict)
+    may_have_missed_stops: bool = False
     linked_since: Mapping[MemberID, float] = field(factory=dict)
     certificates: tuple[CertificateFinding, ...] = ()
     refuses_plaintext: bool = False
@@ -246,6 +249,14 @@ class Observation:
     def only_full(self) -> bool:
         """Whether NOSPACE is raised, and no other alarm."""
         return {name for _, name in self.alarms or ()} == {Alarm.NO_SPACE}
+
+    @property
+    def stops_may_go_unrecorded(self) -> bool:
+        """
+        Whether etcd refuses e2d's writes, or has a record of a clean stop. If a whole
+        cluster is stopped, the last members have no quorum to record theirs.
+        """
+        return bool(self.alarms or self.denied or (self.keys and self.keys.leaving))
 
     def lasted(self, condition: Condition) -> float | None:
         """

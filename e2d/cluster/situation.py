@@ -276,18 +276,21 @@ class Membership:
     def stopped_cleanly(self, member_id: MemberID) -> bool:
         """Whether etcd or gossip shows that a member's e2d was stopped cleanly."""
         left = self.observation.ring_ends.get(member_id) is GossipState.LEFT
-        return member_id in self.keys.leaving or (left and self._keeps_seat(member_id))
+        return left or member_id in self.keys.leaving
 
     def _keeps_seat(self, member_id: MemberID) -> bool:
         """
         Whether an absent member gets the longer eviction delay of a clean stop.
 
-        When etcd cannot record a clean stop, one is assumed unless gossip saw the node
-        die.
+        If etcd may have failed to record a clean stop, one is assumed unless gossip saw
+        the node die.
         """
-        unnoted = self.observation.only_full or self.keys.restart.holder == member_id
-        possible = self.observation.ring_ends.get(member_id) is not GossipState.DEAD
-        return member_id in self.keys.leaving or (unnoted and possible)
+        observation = self.observation
+        unnoted = observation.only_full or self.keys.restart.holder == member_id
+        end = observation.ring_ends.get(member_id)
+        unnoted |= end is None and observation.may_have_missed_stops
+        possible = end is not GossipState.DEAD
+        return self.stopped_cleanly(member_id) or (unnoted and possible)
 
     def eviction_delay(self, member_id: MemberID) -> float:
         """The seconds for which a member must be absent before it counts as dead."""

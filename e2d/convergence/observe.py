@@ -163,6 +163,7 @@ class Observer:
     _last_node_id: NodeID | None = field(default=None, init=False)
     _timers: ConditionTimers = field(factory=ConditionTimers, init=False)
     _forgotten_holders: ForgottenHolders = field(factory=ForgottenHolders, init=False)
+    _may_have_missed_stops: bool = field(default=False, init=False)
     _traffic: RaftTraffic = field(factory=RaftTraffic, init=False)
     _positions: LogPositions = field(factory=LogPositions, init=False)
     _own_voters: OwnVoterList = field(factory=OwnVoterList, init=False)
@@ -427,11 +428,13 @@ class Observer:
         member_ids = () if membership is None else membership.member_ids - {leader}
         self._traffic.update(now, leader, member_ids, counts)
         silent = self._traffic.silent_since
+        self._may_have_missed_stops |= observation.stops_may_go_unrecorded
         observation = evolve(
             observation,
             now=now,
             silent_since=None if silent is None else dict(silent),
             ring_ends=self._forgotten_holders.ends,
+            may_have_missed_stops=self._may_have_missed_stops,
             linked_since=dict(self._traffic.linked_since),
         )
         since = self._timers.update(

@@ -342,7 +342,13 @@ def dies_in_its_turn(what: str, cluster: FullCluster) -> None:
     _add_machine(cluster)
 
 
-def _reboot(cluster: FullCluster, host: Host, *, forgotten: bool) -> None:
+def _reboot(
+    cluster: FullCluster,
+    host: Host,
+    *,
+    forgotten: bool,
+    meanwhile: Callable[[], object] = lambda: None,
+) -> None:
     member_id, simulation = _member_id(host), cluster.simulation
     simulation.stop(host, lambda: None)
     cluster.run(20.0)
@@ -351,7 +357,9 @@ def _reboot(cluster: FullCluster, host: Host, *, forgotten: bool) -> None:
         simulation.kill(leader)
         cluster.run(1.0)
         simulation.start(leader)
-    cluster.run(simulation.policy.keep_seat - 40.0)
+    end = simulation.now + simulation.policy.keep_seat - 40.0
+    meanwhile()
+    cluster.run(end - simulation.now)
     if cluster.leader().replica.member_list.find(member_id) is None:
         raise PropertyViolated("seat", f"seed {simulation.seed}")
     simulation.start(host)
@@ -361,6 +369,39 @@ def reboot_when_full(cluster: FullCluster, *, forgotten: bool = False) -> None:
     """A clean stop keeps the member, though etcd refuses the note of it."""
     cluster.overflow()
     _reboot(cluster, voters(cluster)[0], forgotten=forgotten)
+
+
+def alarm_ends_in_reboot(cluster: FullCluster, *, forgotten: bool = False) -> None:
+    """The member is still kept when etcd accepts writes again."""
+
+    def make_room() -> None:
+        cluster.run(10.0)
+        cluster.set_quota(4 * QUOTA)
+        for node in cluster.consensus.nodes.values():
+            node.quota_bytes = 4 * QUOTA
+        cluster.disarm()
+        cluster.run(5.0)
+        assert not cluster.leader().replica.alarms
+
+    cluster.overflow()
+    _reboot(cluster, _followers(cluster)[0], forgotten=forgotten, meanwhile=make_room)
+
+
+def last_to_stop_is_late(cluster: FullCluster) -> None:
+    """All nodes are stopped in turn. The last one, which had no quorum, is kept too."""
+    simulation = cluster.simulation
+    *early, late = voters(cluster)
+    member_id = _member_id(late)
+    simulation.watches.remove(cluster.checks.look)  # they allow only one stop at a time
+    for host in (*early, late):
+        simulation.stop(host, lambda: None)
+        cluster.run(15.0)
+    for host in early:
+        simulation.start(host)
+    cluster.run(simulation.policy.keep_seat - 10.0)
+    if cluster.leader().replica.member_list.find(member_id) is None:
+        raise PropertyViolated("seat", f"seed {simulation.seed}")
+    simulation.start(late)
 
 
 def reboot_in_defrag(cluster: FullCluster, *, forgotten: bool = False) -> None:

@@ -146,9 +146,27 @@ MUTANTS = {
         seed=3,
     ),
     "clean_stop_is_death": Mutant(
-        [("cluster.situation", "is not GossipState.DEAD", "is None")],
+        [("cluster.situation", "end is not GossipState.DEAD", "False")],
         "seat",
-        stories.reboot_when_full,
+        partial(stories.reboot_in_defrag, forgotten=True),
+        seed=3,
+    ),
+    "leaving_the_ring_is_ignored": Mutant(
+        [("cluster.situation", "return left or member_id", "return member_id")],
+        "seat",
+        stories.alarm_ends_in_reboot,
+        seed=3,
+    ),
+    "alarm_is_forgotten": Mutant(
+        [("convergence.observe", "missed_stops |= ", "missed_stops = ")],
+        "seat",
+        partial(stories.alarm_ends_in_reboot, forgotten=True),
+        seed=3,
+    ),
+    "other_stops_are_forgotten": Mutant(
+        [("convergence.observe", "missed_stops |= ", "missed_stops = ")],
+        "seat",
+        stories.last_to_stop_is_late,
         seed=3,
     ),
     "starts_beside_tool": Mutant(
@@ -206,6 +224,11 @@ class StoryTests(SynchronousTestCase):
     def test_seen_to_die(self) -> None:
         """A death that the leader's e2d saw keeps no seat."""
         tell(stories.seen_to_die, 3)
+
+    @thorough
+    def test_stop_when_full(self) -> None:
+        """A clean stop keeps the member while the alarm lasts."""
+        tell(stories.reboot_when_full, 3)
 
     @thorough
     def test_forgotten_stop_when_full(self) -> None:

@@ -382,6 +382,7 @@ class ForgottenHolders:
 
     ends: Mapping[MemberID, GossipState] = field(factory=dict, init=False)
     _last: dict[MemberID, GossipMember] = field(factory=dict, init=False)
+    _listed: frozenset[MemberID] = field(factory=frozenset, init=False)
 
     def update(
         self,
@@ -393,7 +394,7 @@ class ForgottenHolders:
         Return the nodes in the gossip ring, plus the departed ones.
 
         :param members: etcd's member list; None if it is not known now, in which case
-            all remembered nodes are kept.
+            the last list applies.
         """
         present = {
             node.meta.data.member_id: node
@@ -402,13 +403,13 @@ class ForgottenHolders:
         }
         names = {node.name for node in ring}
         if members is not None:
-            listed = {member.member_id for member in members}
-            known = {**self._last, **present}
-            self._last = {
-                member_id: known[member_id]
-                for member_id in known
-                if member_id in listed
-            }
+            self._listed = frozenset(member.member_id for member in members)
+        known = {**self._last, **present}
+        self._last = {
+            member_id: node
+            for member_id, node in known.items()
+            if member_id in self._listed
+        }
         for member_id, node in self._last.items():
             gone = member_id not in present and node.name not in names
             if gone and node.gossip_state is not GossipState.FORGOTTEN:

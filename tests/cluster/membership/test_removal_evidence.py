@@ -231,6 +231,29 @@ class DeadTests(RemovalTests):
             self.removed(stopped, 1800.0), (member_id(3), RemovalReason.DEAD)
         )
 
+    def test_a_clean_stop_without_a_record(self) -> None:
+        """Having left the ring counts, if the record was refused or is deleted."""
+        left = evolve(self.gone, ring_ends={member_id(3): GossipState.LEFT})
+        self.assertIn("stopped cleanly", self.kept(left, 1799.9))
+        self.assertEqual(self.removed(left, 1800.0), (member_id(3), RemovalReason.DEAD))
+
+    def test_a_stop_that_may_have_been_missed(self) -> None:
+        """In doubt the member is kept, unless this e2d saw its node die."""
+        unsure = evolve(self.gone, may_have_missed_stops=True)
+        self.assertIn("lasts for 30 m", self.kept(unsure, 1799.9))
+        died = evolve(unsure, ring_ends={member_id(3): GossipState.DEAD})
+        self.assertEqual(self.removed(died, 300.0), (member_id(3), RemovalReason.DEAD))
+
+    def test_reasons_for_doubt(self) -> None:
+        """Any alarm, a denial and the clean stop of another member are such reasons."""
+        doubtful = (
+            evolve(self.gone, alarms=(("a1", "CORRUPT"),)),
+            evolve(self.gone, denied="permission denied"),
+            with_keys(self.gone, leaving=[1]),
+        )
+        self.assertTrue(all(seen.stops_may_go_unrecorded for seen in doubtful))
+        self.assertFalse(self.gone.stops_may_go_unrecorded)
+
     def test_another_that_stopped_cleanly(self) -> None:
         """The clean stop of another member changes nothing."""
         self.assertEqual(

@@ -219,6 +219,15 @@ class ForgottenHoldersTests(SynchronousTestCase):
         gone = evolve(holder(2), gossip_state=GossipState.FORGOTTEN, since=20.0)
         self.assertEqual(remembered.update(20.0, (), None), (gone,))
 
+    def test_leaves_without_quorum(self) -> None:
+        """A node that leaves while etcd has no quorum is remembered as having left."""
+        remembered = ForgottenHolders()
+        remembered.update(10.0, (holder(2),), self.listed)
+        left = evolve(holder(2), gossip_state=GossipState.LEFT)
+        remembered.update(20.0, (left,), None)
+        remembered.update(60.0, (), self.listed)
+        self.assertEqual(remembered.ends, {member_id(2): GossipState.LEFT})
+
     def test_comes_back(self) -> None:
         """As the ring has it."""
         remembered = ForgottenHolders()

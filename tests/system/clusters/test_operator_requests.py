@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import re
+from contextlib import closing
 
+from tests.harness.clients.load import Gateway
 from tests.harness.nodes.cluster_node import UNSETTLED, Node, Places
 from tests.harness.nodes.clusters import (
     FORMING,
@@ -134,6 +136,29 @@ class StopTests(ClusterTestCase):
             cluster.await_voters("n1", "n2", "n3")
         self.assertEqual(leader.identity(), identity)
         cluster.check(leader)
+
+    @long
+    def test_stop_when_full(self) -> None:
+        """A member whose stop etcd refused to record is kept after the alarm too."""
+        cluster = self.cluster(evictAfter="1s", maintenance={"onNoSpace": "report"})
+        first, second, third = cluster.found()
+        own = int(first.status()["cluster"]["member"]["member_id"], 16)
+        with closing(Gateway(first.client)) as gateway:
+            alarm = {"memberID": str(own), "alarm": "NOSPACE"}
+            gateway.call("/v3/maintenance/alarm", action="ACTIVATE", **alarm)
+            third.stop()
+            gateway.call("/v3/maintenance/alarm", action="DEACTIVATE", **alarm)
+        self.assertEqual(first.etcdctl("get", "--prefix", "/.e2d/leaving/").out, "")
+        until(
+            "it is waited for",
+            lambda: any(
+                "lasts for 30 m" in str((each.view() or {}).get("plan"))
+                for each in (first, second)
+            ),
+            FORMING,
+            POLL,
+        )
+        self.assertIn("n3", _names(first))
 
     def handed_over(self, cluster: Cluster) -> tuple[Node, tuple[str, str]]:
         """Who led and was stopped, and who it was: one that had the time to tell."""
