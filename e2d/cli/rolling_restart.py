@@ -27,6 +27,7 @@ from e2d.cli.daemon.following import (
 from e2d.cli.terminal import Failed, print_result, understood
 from e2d.cluster.wording import duration_text
 from e2d.model.etcd import parse_line
+from e2d.status.sentences import restart_reason
 from e2d.status.text import printable
 
 if TYPE_CHECKING:
@@ -253,7 +254,7 @@ def _judge(
         return Pending(Advice("on this node, ", status.plan.reason))
     match restart.state:
         case "ended":
-            raise Failed(Advice(f"the {kind.noun} was given up: ", restart.reason))
+            raise Failed(f"the {kind.noun} was given up: {restart_reason(restart)}")
         case "blocked":
             raise Failed(Advice(restart.reason, "; ", kind.stands))
         case "done" if restart.skipped and kind is RESTART:

@@ -7,7 +7,7 @@ The keys are read in one range request, which proves a quorum, and are written b
 transactions. A value that cannot be decoded is interpreted cautiously: an unreadable
 cluster size counts as not set, and an unreadable record of a membership change counts
 as a change under way. An unreadable size is reported as well, since that is not the
-same as a missing one.
+same as a missing one. For values that are shown, see `e2d.cluster.key_text`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ from datetime import UTC, datetime
 from attrs import asdict, field, frozen
 
 from e2d import fields as check
-from e2d.advice.encoding import encode_commands, with_commands
+from e2d.advice.encoding import encode_commands
+from e2d.cluster.key_text import cited, count, operator, word
 from e2d.cluster.restarts.record import RESTART, RestartRecord, read_restart
 from e2d.fields import Fields, InvalidDocument
 from e2d.model import (
@@ -89,7 +90,11 @@ MAX_UNTAKEN = 64
 
 # e2d never writes another text, which could break a line of the log.
 printable_text = check.typed(str, "a printable text", str.isprintable)
-_time = check.converted(printable_text, "a time", check.utc_time)
+# Near the year 1 or 9999, arithmetic with a time overflows.
+_time = check.converted(
+    check.matching("[1-8][ -~]*", "a time"), "a time", check.utc_time
+)
+_snapshot_seconds = check.number(86400)
 # No disk can store any other value, so no node could join.
 _lineage = check.typed(str, "a lineage", is_lineage)
 
@@ -392,7 +397,7 @@ def encode_drill(drill: DrillRecord) -> bytes:
         for key, value in asdict(drill).items()
     }
     if commands := encode_commands(drill.problem or ""):
-        record["commands"] = commands
+        record["commands"] = commands  # for e2d 1.3 and earlier
     return _encode(record)
 
 
@@ -500,7 +505,7 @@ def _change(value: bytes | None) -> str | None:
     record = fields_in(value)
     node = record.if_valid("node", printable_text)
     step = record.if_valid("step", printable_text)
-    return f"node {node or 'unknown'}: {step or 'an unknown change'}"
+    return cited(CHANGE, f"node {node or 'unknown'}: {step or 'an unknown change'}")
 
 
 def _joining(value: bytes | None) -> JoiningRecord | None:
@@ -523,15 +528,15 @@ def _snapshot(value: bytes | None) -> LastSnapshot | None:
     record = fields_in(value)
     try:
         return LastSnapshot(
-            name=record.required("name", printable_text),
-            revision=record.required("revision", check.integer),
+            name=record.required("name", word),
+            revision=record.required("revision", count),
             taken_at=record.required("taken_at", _time),
-            stored_bytes=record.required("stored_bytes", check.integer),
+            stored_bytes=record.required("stored_bytes", count),
             state=record.required("state", printable_text),
-            seconds=max(0, record.if_valid("seconds", check.integer) or 0),
-            number=max(0, record.if_valid("number", check.integer) or 0),
-            etcd_minor=record.if_valid("etcd_minor", check.integer) or 0,
-            in_use_bytes=record.if_valid("in_use", check.integer) or 0,
+            seconds=record.if_valid("seconds", _snapshot_seconds) or 0,
+            number=record.if_valid("number", count) or 0,
+            etcd_minor=record.if_valid("etcd_minor", count) or 0,
+            in_use_bytes=record.if_valid("in_use", count) or 0,
         )
     except InvalidDocument:
         return None
@@ -541,19 +546,16 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
     record = fields_in(value)
     if record.if_valid("generation", check.integer) != generation:
         return None
-    problem = record.if_valid("problem", printable_text)
-    problem = problem and with_commands(problem, record.document.get("commands"))
-    of_copy = record.if_valid("copy_problem", printable_text)
     return DrillRecord(
         generation=generation,
         ended_at=record.if_valid("ended_at", _time),
         after=record.if_valid("after", printable_text),
-        number=record.if_valid("number", check.integer) or 0,
-        verified=record.if_valid("verified", printable_text),
+        number=record.if_valid("number", count) or 0,
+        verified=record.if_valid("verified", word),
         verified_at=record.if_valid("verified_at", _time),
         keys_compared=record.if_valid("keys_compared", check.boolean),
-        problem=problem,
-        copy_problem=problem if of_copy == problem else of_copy,  # with its commands
+        problem=record.if_valid("problem", printable_text),
+        copy_problem=record.if_valid("copy_problem", printable_text),
         skipped=record.if_valid("skipped", printable_text),
         time_percent=record.if_valid("time_percent", check.number(1_000_000)),
     )
@@ -564,7 +566,7 @@ def _removal_request(value: bytes) -> RemovalRequest:
     return RemovalRequest(
         # An unreadable request removes no member before another has caught up.
         replace=record.if_valid("replace", check.boolean) is not False,
-        by=record.if_valid("by", printable_text) or "somebody",
+        by=record.if_valid("by", operator) or "somebody",
     )
 
 

@@ -439,7 +439,7 @@ def _snapshots(report: Report) -> Snapshots | None:
 def _drill(drill: DrillReport, now: datetime) -> Drill:
     record = drill.record
     verified = None
-    if record is not None and record.verified_at is not None:
+    if record is not None and record.verified and record.verified_at is not None:
         age = (now - record.verified_at).total_seconds()
         verified = Verified(
             record.verified, record.verified_at, age, record.keys_compared

@@ -159,6 +159,17 @@ def pause_rows(status: Status) -> Iterator[str]:
         yield Advice(effects, Command("e2d resume"))
 
 
+def restart_reason(restart: RestartReport) -> str | None:
+    """The reason for a rolling restart's state. Why it ended is a text from etcd."""
+    if restart.state != "ended" or restart.reason is None:
+        return restart.reason
+    # These imports would slow every `e2d status` down.
+    from e2d.cluster.key_text import cited  # noqa: PLC0415
+    from e2d.cluster.restarts.record import RESTART  # noqa: PLC0415
+
+    return cited(RESTART, restart.reason)
+
+
 def restart_rows(restart: RestartReport | None) -> list[str]:
     """
     The status lines of a rolling restart or defragmentation; none once it is done.
@@ -173,7 +184,7 @@ def restart_rows(restart: RestartReport | None) -> list[str]:
         "skipped": restart.skipped,
     }
     return [
-        Advice(f"{restart.state}: ", restart.reason),
+        Advice(f"{restart.state}: ", restart_reason(restart)),
         *[f"{word}: {', '.join(names)}" for word, names in groups.items() if names],
     ]
 

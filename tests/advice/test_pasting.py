@@ -247,19 +247,20 @@ class OutputTests(SynchronousTestCase):
         self.assertEqual(advised(read.problem)["config"], ODD_PATH)
 
     def test_stored_forms(self):
-        """Records in etcd and a voter's outlook keep their commands, in this form."""
+        """Commands are stored in this form. Those in etcd are for older nodes only."""
         text = Advice("run ", Command("e2d resume"))
         restart = encode_restart(RestartRecord(generation=1, ended=text))
         drill = encode_drill(DrillRecord(generation=1, problem=text))
         for stored in (restart, drill):
             self.assertIn(b'"commands": [[4, ["e2d", "resume"], [], 0]]', stored)
         summary = NodeSummary(ready=True, outlooks=(("a1", text),)).values()
+        read = NodeSummary.from_values(json.loads(json.dumps(summary))).outlooks[0][1]
+        self.assertEqual(advised(read)["config"], ODD_PATH)
         for read in (
             read_restart(restart, 1).ended,
             read_keys([(DRILL, drill)]).drill.problem,
-            NodeSummary.from_values(json.loads(json.dumps(summary))).outlooks[0][1],
         ):
-            self.assertEqual(advised(read)["config"], ODD_PATH)
+            self.assertEqual((read, commands_of(read)), (text, []))
 
     def test_relative_path(self):
         """In another directory, it would name no file or that of another node."""

@@ -112,7 +112,7 @@ class FollowTests(SynchronousTestCase):
     def test_ended(self) -> None:
         """An order that ended early is a failure."""
         self.show(status("ended"))
-        self.assertIn("given up: why", self.failure())
+        self.assertIn('given up: the key /.e2d/restart says "why"', self.failure())
 
     def test_skipped(self) -> None:
         """It is no success if a member was left out."""

@@ -180,12 +180,13 @@ class KeysTests(SynchronousTestCase):
                 (CHANGE, encode_change(node_id, "remove a3")),
             ]
         )
-        self.assertEqual(
-            keys, ClusterKeys(joining=joining, change=f"node {node_id}: remove a3")
-        )
+        change = f'the key /.e2d/change says "node {node_id}: remove a3"'
+        self.assertEqual(keys, ClusterKeys(joining=joining, change=change))
 
     @QUICK
-    @given(MEMBER_IDS, NODE_IDS, st.booleans(), WORDS.filter(bool))
+    @given(
+        MEMBER_IDS, NODE_IDS, st.booleans(), st.integers(0, 2**32).map("uid {}".format)
+    )
     def test_those_of_members_read_back(
         self, member_id: MemberID, node_id: NodeID, replace: bool, by: str
     ) -> None:

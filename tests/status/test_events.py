@@ -496,6 +496,12 @@ class TroubleTests(EventCase):
         ]
         self.assertEqual(sent, [["drill-failed"], [], ["drill-recovered"], []])
 
+    def test_drill_is_quoted(self) -> None:
+        """A hook gets the text of etcd's key as a quotation, without its command."""
+        self.turn(keyed(drill=DrillRecord(generation=1)))
+        self.turn(keyed(drill=DrillRecord(generation=1, problem="run `rm -r x`")))
+        self.assertIn('drill says "run [command left out]"', self.sent[0].text)
+
 
 class BackupTests(EventCase):
     """Node 2 writes the backups, and nothing has changed since the last snapshot."""

@@ -13,10 +13,11 @@ from __future__ import annotations
 
 import json
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from e2d import fields as check
-from e2d.cluster.etcd_keys import fields_in, printable_text
+from e2d.cluster.etcd_keys import AGENTS, fields_in
+from e2d.cluster.key_text import cited, word
 from e2d.model import ChangeLogState, MemberID, format_id
 
 
@@ -52,11 +53,14 @@ class Agent:
         An undecodable agent counts as failing, so that no other agent relies on it.
         """
         record = fields_in(value)
+        log = record.if_valid("log", ChangeLogState.from_values)
+        if log is not None and log.unrestorable:
+            log = evolve(log, unrestorable=cited(AGENTS, log.unrestorable))
         return cls(
-            name=record.if_valid("name", printable_text) or "unknown",
+            name=record.if_valid("name", word) or "unknown",
             member_id=MemberID(record.if_valid("member", check.etcd_id) or 0),
             fails=record.if_valid("fails", check.boolean) is not False,
-            change_log=record.if_valid("log", ChangeLogState.from_values),
+            change_log=log,
         )
 
 

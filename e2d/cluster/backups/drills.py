@@ -7,7 +7,8 @@ from datetime import datetime
 from attrs import frozen
 
 from e2d.advice import Advice
-from e2d.cluster.etcd_keys import ClusterKeys, DrillRecord, LastSnapshot
+from e2d.cluster.etcd_keys import DRILL, ClusterKeys, DrillRecord, LastSnapshot
+from e2d.cluster.key_text import cited
 from e2d.cluster.observation import Observation
 from e2d.model import EtcdRole
 
@@ -106,7 +107,11 @@ class DrillSchedule:
 
 
 def drill_warnings(record: DrillRecord | None) -> list[str]:
-    """The warnings about failed or skipped restore drills, one line each."""
+    """
+    The warnings about failed or skipped restore drills, one line each.
+
+    Only this node's own drill gives an `Advice`. Any other reason was read from etcd.
+    """
     if record is None:
         return []
     reasons = {
@@ -114,7 +119,7 @@ def drill_warnings(record: DrillRecord | None) -> list[str]:
         "restore drills are skipped": record.skipped,
     }
     return [
-        Advice(f"{headline}: ", reason)
-        for headline, reason in reasons.items()
-        if reason is not None
+        Advice(f"{headline}: ", why if isinstance(why, Advice) else cited(DRILL, why))
+        for headline, why in reasons.items()
+        if why is not None
     ]

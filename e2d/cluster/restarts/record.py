@@ -9,7 +9,8 @@ from enum import Enum
 from attrs import evolve, frozen
 
 from e2d.advice import cut, printable
-from e2d.advice.encoding import encode_commands, with_commands
+from e2d.advice.encoding import encode_commands
+from e2d.cluster.key_text import operator
 from e2d.fields import Fields, converted, list_of, nullable, number, string
 from e2d.model import MemberID, format_id
 
@@ -167,7 +168,7 @@ def encode_restart(record: RestartRecord) -> bytes:
         "ended": None if record.ended is None else _line(record.ended),
     }
     if commands := encode_commands(_line(record.ended)):
-        fields["commands"] = commands
+        fields["commands"] = commands  # for e2d 1.3 and earlier
     if record.boot_id is not None:
         fields["boot_id"] = record.boot_id
     tasks = {"task": record.task, "holder_task": record.holder_task}
@@ -195,7 +196,6 @@ def read_restart(value: bytes | None, generation: int) -> RestartRecord:
 
 def _decode(value: bytes) -> RestartRecord:
     fields = Fields(json.loads(value[:MAX_RECORD_BYTES]))
-    ended = fields.required("ended", nullable(_line))
     return RestartRecord(
         generation=fields.required("generation", _number),
         writes=fields.required("writes", _number),
@@ -205,11 +205,11 @@ def _decode(value: bytes) -> RestartRecord:
         task=fields.get("task", _task, Task.RESTART),
         holder_task=fields.get("holder_task", _task, Task.RESTART),
         boot_id=fields.optional("boot_id", _line),
-        by=fields.required("by", _line),
+        by=fields.if_valid("by", operator) or "",
         pending=frozenset(fields.required("pending", list_of(_member_id))),
         restarted=frozenset(fields.required("restarted", list_of(_member_id))),
         skipped=frozenset(fields.required("skipped", list_of(_member_id))),
-        ended=ended and with_commands(ended, fields.document.get("commands")),
+        ended=fields.required("ended", nullable(_line)),
         stored=value,
     )
 

@@ -16,7 +16,9 @@ from attrs import frozen
 
 from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
-from e2d.cluster.restarts.record import RestartRecord
+from e2d.cluster.etcd_keys import DRILL
+from e2d.cluster.key_text import cited
+from e2d.cluster.restarts.record import RESTART, RestartRecord
 from e2d.cluster.wording import list_names
 from e2d.model import MemberID, format_id
 from e2d.model.events import EventKind
@@ -360,7 +362,7 @@ def _drill(before: Summary | None, now: Summary) -> Change | None:
     old = before and before.keys
     had_failed = bool(old and old.drill and old.drill.problem is not None)
     if record.problem is not None and not had_failed:
-        text: str = Advice("A restore drill failed: ", record.problem)
+        text: str = Advice("A restore drill failed: ", cited(DRILL, record.problem))
         event = _failure(now, EventKind.DRILL_FAILED, text, WarningCode.DRILL.value)
     elif record.problem is None and record.verified is not None and had_failed:
         text = f"A restore drill passed again, with the backup {record.verified}"
@@ -409,7 +411,9 @@ def _order(before: Summary | None, now: Summary) -> Change | None:
 
 
 def _order_ended(now: Summary, record: RestartRecord) -> Event:
-    how = "is done" if record.ended is None else f"has ended early: {record.ended}"
+    how = "is done"
+    if record.ended is not None:
+        how = f"has ended early: {cited(RESTART, record.ended)}"
     return _event(
         now,
         EventKind.MAINTENANCE_ENDED,

@@ -132,7 +132,7 @@ class FullDiskTests(MaintainedTestCase):
         until("n1 copies", lambda: copies(data), FORMING)
         filler = self.fill_disk()
         os.kill(pid, signal.SIGCONT)
-        self.assertIn("given up: on n1", self.finish(running, 1))
+        self.assertRegex(self.finish(running, 1), 'given up: .*"on n1')
         refused = command(nodes[1], "defrag", "--yes", code=1)
         self.assertRegex(refused.err, "n1 .* make room")
         cluster.await_voters("n1", "n2", "n3")

@@ -190,7 +190,9 @@ class DrillService(PeriodicService):
         # The loop sees a result some seconds late, and the empty record that the first
         # drill begins with even later. Neither replaces what this node knows.
         if keys.drill != self._in_etcd and keys.drill and keys.drill.ended_at:
-            self._record = self._in_etcd = keys.drill
+            self._in_etcd = keys.drill
+            if keys.drill != self._record:  # only this node's own record has commands
+                self._record = keys.drill
             self._unrecorded = False
             if not drill_warnings(keys.drill):  # it may have passed on another node
                 self._attempts = 0

@@ -233,16 +233,17 @@ class CopyTests(DrillCase):
     def test_damaged(self) -> None:
         """Only the copy is tried again, and the store's next drill is not delayed."""
         self.damage()
-        self.assertIn("failed: on n1: snapshot.copy.file: ", self.after(15))
+        self.assertIn('"on n1: snapshot.copy.file: ', self.after(15))
         self.copy.content[self.name.snapshot] = self.whole
         self.assertEqual((self.after(60), self.drills.report().passed), ("", 1))
         self.assertEqual((self.after(90), self.drills.report().passed), ("", 2))
 
     def test_repair(self) -> None:
-        """The record has the command that repairs the copy."""
+        """The node that ran the drill knows the command that repairs the copy."""
         self.damage()
         self.assertNotIn("another snapshot", self.after(15))
-        (command,) = commands_of(self.record().copy_problem)
+        self.assertNotIn("e2d snapshot copy", self.after(15))
+        (command,) = commands_of(*drill_warnings(self.drills.report().record))
         self.assertEqual(
             command.line,
             f"e2d snapshot copy --from {self.store.url} --to memory://copy",
@@ -281,16 +282,16 @@ class CopyTests(DrillCase):
         self.after(15)
         self.copy.content.clear()
         self.tools.hash_error = 1
-        self.assertIn("failed: on n1: snapshot.file: ", self.after(190))
+        self.assertIn('"on n1: snapshot.file: ', self.after(190))
         self.tools.hash_error = 0
-        self.assertIn("failed: on n1: snapshot.copy.file: ", self.after(150))
+        self.assertIn('"on n1: snapshot.copy.file: ', self.after(150))
         self.assertEqual(self.drills.report().passed, 2)
 
     def test_unreadable(self) -> None:
         """That fails at the third attempt, and the store's pass is recorded."""
         self.copy.refusal = StoreError("access denied")
         self.assertEqual((self.after(100), self.drills.report().passed), ("", 1))
-        self.assertIn("failed: on n1: snapshot.copy.file: ", self.after(105))
+        self.assertIn('"on n1: snapshot.copy.file: ', self.after(105))
 
     def test_cancelled(self) -> None:
         """The store's pass stays."""

@@ -1,0 +1,37 @@
+"""
+Keeps text from e2d's keys in etcd apart from e2d's own words. Pure.
+
+Any client that may write below ``/`` can write those keys. So a value that is shown
+either has the shape of a name or a number, or is shown as a quotation.
+"""
+
+from __future__ import annotations
+
+import re
+
+from e2d import fields as check
+from e2d.advice import printable
+
+MAX_QUOTED = 600
+"""The character limit of a quotation: that of the longest text that e2d records."""
+
+_WORD = r"[\w.:/@+-]{1,255}"
+_COMMAND = re.compile(r"`([^`]*)`?")
+_LINK = re.compile(r"https?://\S*", re.IGNORECASE)
+
+word = check.matching(_WORD, "a name")
+operator = check.matching(rf"uid \w{{1,10}}|{_WORD}", "a user")
+count = check.number(2**63 - 1)
+
+
+def cited(key: bytes, text: str) -> str:
+    """Quote the text of an etcd key, with its source and without commands or links."""
+    plain = printable(_COMMAND.sub(_without_command, text)).replace('"', "'")
+    plain = _LINK.sub("[link left out]", plain)  # a chat would make it clickable
+    plain = plain.encode("ascii", "backslashreplace").decode()  # no other quotes either
+    return f'the key {key.decode()} says "{plain[:MAX_QUOTED]}"'
+
+
+def _without_command(code: re.Match[str]) -> str:
+    """Keep a name in backquotes, such as that of a setting, and nothing else."""
+    return code[1] if re.fullmatch(_WORD, code[1]) else "[command left out]"
