@@ -22,6 +22,8 @@ _ALLOWED = frozenset(
         methods.MEMBER_LIST,
         methods.PUT,
         methods.RANGE,
+        methods.ROLE_GET,
+        methods.ROLE_LIST,
         methods.STATUS,
         methods.TXN,
     }

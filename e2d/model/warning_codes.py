@@ -40,6 +40,7 @@ class WarningCode(Enum):
     COPY = "E2D-W62"
     REFUSED_CLIENTS = "E2D-W64"
     CANNOT_SET_ASIDE = "E2D-W69"
+    WIDE_ROLE = "E2D-W71"
 
 
 STANDING = {
@@ -51,6 +52,7 @@ STANDING = {
     WarningCode.OPEN_PEER_PORT.value,
     WarningCode.PUBLIC_KEYS.value,
     WarningCode.APPEND_ONLY.value,
+    WarningCode.WIDE_ROLE.value,
 }
 """Warnings about settings and versions, which may stand for months."""
 

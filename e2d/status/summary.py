@@ -62,11 +62,12 @@ def summary_of(report: Report, lasted: float = 0.0) -> NodeSummary:
     :param lasted: for how many seconds the control loop has been waiting or halted with
         the same reason code.
     """
-    # See Note [Anybody can be refused].
+    # See Note [Anybody can be refused]. Each node checks the roles itself, and e2d 1.3
+    # would take that code for a failure.
     warnings = [
         warning.published()
         for warning in report.warnings
-        if warning.code is not WarningCode.REFUSED_CLIENTS
+        if warning.code not in (WarningCode.REFUSED_CLIENTS, WarningCode.WIDE_ROLE)
     ]
     plan = plan_in_force(report.plan, report.loop)
     if plan is not report.plan:

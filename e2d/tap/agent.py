@@ -23,6 +23,7 @@ from e2d.etcd.client.access import etcd_login, own_etcd_address, own_etcd_tls
 from e2d.etcd.client.certificate_monitor import CertificateMonitor
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.etcd.performance_watch import PerformanceWatch
+from e2d.etcd.role_check import RoleCheck
 from e2d.interfaces import IFeature
 from e2d.model import NodeName
 from e2d.model.warning_codes import WarningCode
@@ -56,12 +57,13 @@ class AgentParts(Parts):
 class _Checks(Feature):
     """
     Adds early warnings to a backup agent's status: about its certificates, its keys for
-    backups, and etcd's disk.
+    backups, and etcd's disk and roles.
     """
 
     _certificates: CertificateMonitor
     _keys: KeyCheck
     _disk: AgentPerformance
+    _roles: RoleCheck
 
     def report(self, report: Report) -> Report:
         backups = report.snapshots
@@ -74,6 +76,7 @@ class _Checks(Feature):
 
     def warnings(self) -> Iterator[StatusWarning]:
         yield from self._disk.warnings or ()
+        yield from self._roles.warnings()
         findings = self._certificates.findings()
         yield from coded(WarningCode.CERTIFICATE, *map(str, findings))
         if (problem := self._keys.problem) is not None:
@@ -154,7 +157,8 @@ class AgentComposition(BaseComposition):
             lambda: disk.warnings,
         )
         features: list[IFeature] = [self._process(), Feature(services), events, backups]
-        features.append(_Checks([keys, watch], files, keys, disk))
+        roles = RoleCheck(clock=reactor, loop=loop, client=client)
+        features.append(_Checks([keys, watch, roles], files, keys, disk, roles))
         view: AgentReporter = AgentReporter(
             clock=reactor,
             wall_clock=wall_clock,

@@ -1,4 +1,4 @@
-"""Builds the services that diagnose why etcd is slow, and which member is damaged."""
+"""Builds the services that diagnose a slow etcd, damaged members and wide roles."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from attrs import evolve, frozen
 
 from e2d.etcd.corruption import CorruptionCheck
 from e2d.etcd.performance_watch import PerformanceWatch
+from e2d.etcd.role_check import RoleCheck
 from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.status.performance import Performance
 from e2d.status.report import Report
@@ -19,19 +20,21 @@ from e2d.tap.feature import Feature
 class _DiagnosisParts(Feature):
     _performance: Performance
     _corruption: CorruptionCheck
+    _roles: RoleCheck
 
     def report(self, report: Report) -> Report:
         return evolve(report, samples=tuple(self._performance.samples))
 
     def warnings(self) -> list[StatusWarning]:
-        return [*self._corruption.warnings(), *(self._performance.warnings or ())]
+        slowness = self._performance.warnings or ()
+        return [*self._corruption.warnings(), *slowness, *self._roles.warnings()]
 
 
 def diagnosis_parts(
     reactor: IDaemonReactor, etcd: EtcdParts, loop: ILoop, performance: Performance
 ) -> Feature:
     """
-    Create the feature that diagnoses a slow etcd and corrupt members.
+    Create the feature that diagnoses a slow etcd, corrupt members and wide roles.
 
     :param performance: receives etcd's scraped metrics. The event log reads it too.
     """
@@ -44,4 +47,5 @@ def diagnosis_parts(
         performance=performance,
     )
     corruption = CorruptionCheck(clock=reactor, loop=loop, peers=etcd.peers)
-    return _DiagnosisParts([watch, corruption], performance, corruption)
+    roles = RoleCheck(clock=reactor, loop=loop, client=etcd.client)
+    return _DiagnosisParts([watch, corruption, roles], performance, corruption, roles)

@@ -24,6 +24,8 @@ class LineTests(StoreCase):
         (member,) = self.plain(line, secure=True)
         self.ctl("user", "add", "root:secret")
         self.ctl("user", "grant-role", "root", "root")
+        self.ctl("role", "add", "app")
+        self.ctl("role", "grant-permission", "app", "write", "/", "--prefix")
         self.ctl("auth", "enable")
         tls, auth = self.etcds.security, {"user": "root", "password": "secret"}
         client = {"cert": str(tls.nobody.cert), "key": str(tls.nobody.key)}
@@ -31,6 +33,7 @@ class LineTests(StoreCase):
         agent.start(program=TWISTD)
         self.stored(1, agent)
         self.stored(self.put("second", "2"), agent)
+        agent.wait_status("it names the role", lambda s: "'app'" in str(s["warnings"]))
 
         member.kill()
         agent.await_code("E2D-W49")
