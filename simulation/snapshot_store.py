@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from io import BytesIO
 from typing import TypeVar
@@ -38,6 +38,7 @@ class MemorySnapshotStore:
     :ivar held: every call waits for it, unless it is None.
     :ivar delays: return what single calls wait for, by their names.
     :ivar calls: the names of all calls, in order.
+    :ivar age: the optional method of that name; None if the store lacks it.
     """
 
     url: str = "memory://"
@@ -47,6 +48,7 @@ class MemorySnapshotStore:
     held: Deferred[None] | None = None
     delays: dict[str, Callable[[], Deferred[None]]] = field(factory=dict)
     calls: list[str] = field(factory=list)
+    age: Callable[[str], Awaitable[float | None]] | None = None
 
     async def objects(self) -> tuple[StoredObject, ...]:
         """See `ISnapshotStore.objects`."""

@@ -216,5 +216,8 @@ class Code(Enum):
     The store is empty, but its old object versions or ``snapshot.copy`` have backups.
     """
 
+    TWIN = "E2D-H30"
+    """A cluster with these nodes' addresses or disks is alive in another network."""
+
     APART = "E2D-H21"
     """Enough members have data, but they have reached no quorum for ten minutes."""

@@ -142,6 +142,11 @@ class SeemsLost:
 
 
 @frozen
+class TwinSuspected:
+    """The voters of a cluster are here without quorum, and its heartbeat has moved."""
+
+
+@frozen
 class EtcdNotAnswering:
     """etcd served, still runs, and does not answer its health checks."""
 
@@ -206,6 +211,7 @@ Condition = (
     | NoQuorum
     | QuorumUnheard
     | SeemsLost
+    | TwinSuspected
     | EtcdNotAnswering
     | LogOlder
     | VoterUnheard

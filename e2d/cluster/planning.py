@@ -27,6 +27,7 @@ from e2d.cluster.diagnosis.lost_majority import explain_lost_majority
 from e2d.cluster.diagnosis.quorum import no_quorum, quorum_conditions
 from e2d.cluster.diagnosis.tcp_gossip import tcp_gossip_conditions
 from e2d.cluster.diagnosis.tls import explain_by_tls
+from e2d.cluster.diagnosis.twins import explain_twin, twin_conditions
 from e2d.cluster.guards import forbidden, hearing_conditions
 from e2d.cluster.maintenance.defrag import (
     await_defrag,
@@ -162,6 +163,7 @@ def plan(situation: Situation) -> Plan:
     decided = next(answers)
     if isinstance(decided, Wait | Halt):
         decided = explain_cut_off(explain_lost_majority(decided, situation), situation)
+        decided = explain_twin(decided, situation)
     if not isinstance(decided, Plan):
         decided = plan_of(decided, look_again_after(decided, situation))
     explained = explain_by_tls(_allowed(decided, situation), situation)
@@ -190,6 +192,7 @@ def conditions(situation: Situation) -> Sequence[Condition]:
         *leader_conditions(situation),
         *quorum_conditions(observation),
         *cut_off_conditions(situation),
+        *twin_conditions(situation),
         *health_conditions(observation),
         *rollback_conditions(situation),
         *hearing_conditions(situation),

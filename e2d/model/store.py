@@ -80,6 +80,8 @@ class StoredCluster:
     :param moved: whether this e2d has seen the heartbeat change.
     :param still_for: seconds for which this e2d has seen the heartbeat unchanged, with
         no failure of the store in between.
+    :param age_when_seen: the heartbeat's age in seconds when ``still_for`` began, by
+        the store's clock; 0 if that is not known, or an outage may explain it.
     :param written_after: when the store was last asked and still had the previous
         heartbeat; None if that was not seen, or the store has failed since.
     :param alive_after: like ``written_after``, but ignoring changes of the heartbeat
@@ -108,6 +110,7 @@ class StoredCluster:
     has_snapshot: bool = field(default=False, eq=False)
     moved: bool = False
     still_for: float = field(default=0.0, eq=False)
+    age_when_seen: float = field(default=0.0, eq=False)
     written_after: float | None = field(default=None, eq=False)
     alive_after: float | None = field(default=None, eq=False)
     last_write_at: datetime | None = field(default=None, eq=False)

@@ -13,6 +13,10 @@ The store may leave out ``create``. e2d then reads the object, and writes it if 
 missing. It may also leave out ``objects_after``. e2d then calls ``objects`` in its
 place, which gets slow in a store that never removes anything.
 
+It may add ``async def age(name)``, which returns at most the seconds since an object
+was written, by the store's own clock, or else None. Without it, a restore at the old
+addresses first watches the old cluster's heartbeat for 30 seconds.
+
 e2d has its own factory for ``az``. Another package's factory takes precedence.
 """
 

@@ -8,6 +8,7 @@ from datetime import timedelta
 from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.cut_off import explain_cut_off, serves_elsewhere
+from e2d.cluster.diagnosis.twins import explain_twin
 from e2d.cluster.guards import paused_anywhere, two_clusters
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.recovery.generations import generation_of
@@ -34,6 +35,7 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
     keys = situation.observation.keys
     order = view.order
     awaits = what_recovery_awaits(situation)
+    awaits = awaits and explain_twin(awaits, situation)
     return RecoveryReport(
         generation=None if keys is None else keys.generation,
         as_of=None if keys is None else keys.restored_as_of,

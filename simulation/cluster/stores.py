@@ -59,6 +59,7 @@ class SimulatedStore:
     """
     One store, which any number of machines use.
 
+    :param now: its clock; None if it gives no times.
     :ivar truth: what it really holds.
     :ivar fault: None while it works.
     :ivar cut_off: the machines that do not reach it.
@@ -67,6 +68,8 @@ class SimulatedStore:
     """
 
     random: Random
+    now: Callable[[], float] | None = None
+    written_at: dict[str, float] = field(factory=dict, init=False)
     truth: MemorySnapshotStore = field(factory=MemorySnapshotStore, init=False)
     fault: StoreFault | None = field(default=None, init=False)
     cut_off: set[str] = field(factory=set, init=False)
@@ -151,6 +154,8 @@ class StoreAccess:
         """See `ISnapshotStore.write`."""
         await self._travel()
         await (await self._reach()).write(name, content)
+        if self._store.now is not None:
+            self._store.written_at[name] = self._store.now()
         await self._answer_write()
 
     async def create(self, name: str, content: bytes) -> bool:
@@ -159,6 +164,14 @@ class StoreAccess:
         created = await (await self._reach()).create(name, content)
         await self._answer_write()
         return created
+
+    async def age(self, name: str) -> float | None:
+        """See `e2d.snapshots.stores.adapters.AdaptedStore.age`."""
+        await self._reach()
+        store = self._store
+        if store.now is None or name not in store.written_at:
+            return None
+        return store.now() - store.written_at[name]
 
     async def upload(self, name: str, expected_bytes: int) -> IUpload:
         """See `ISnapshotStore.upload`."""

@@ -74,7 +74,7 @@ class FakeEtcdClient:
         if not self._is_reachable():
             await self._sleep()
             raise EtcdUnavailable(self.endpoint, "deadline exceeded")
-        machine = self._world.at_client_url(self._url)
+        machine = self._world.at_client_url(self._url, self._origin)
         process = None if machine is None else machine.process
         if process is None or process.node is None:
             raise EtcdUnavailable(self.endpoint, "connection refused")
@@ -360,7 +360,7 @@ class FakeEtcdClient:
         return result
 
     def _is_reachable(self) -> bool:
-        machine = self._world.at_client_url(self._url)
+        machine = self._world.at_client_url(self._url, self._origin)
         if machine is None:
             return False
         if self._origin is None or self._origin is machine:

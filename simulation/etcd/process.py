@@ -99,10 +99,10 @@ class World(Protocol):
     def linked(self, one: Machine, other: Machine) -> bool:
         """Whether two machines can connect."""
 
-    def at_peer_url(self, url: str) -> Machine | None:
+    def at_peer_url(self, url: str, origin: Machine | None = None) -> Machine | None:
         """The machine with a peer URL."""
 
-    def at_client_url(self, url: str) -> Machine | None:
+    def at_client_url(self, url: str, origin: Machine | None = None) -> Machine | None:
         """The machine with a client URL."""
 
     def execute(self, machine: Machine, start: EtcdStart) -> FakeProcess:
@@ -247,7 +247,7 @@ def _clusters(
     """
     answers: list[tuple[FakeConsensus, Sequence[EtcdMember]]] = []
     for url in sorted(urls.values()):
-        other = world.at_peer_url(url)
+        other = world.at_peer_url(url, machine)
         if other is None or other is machine or not world.linked(machine, other):
             continue
         process = other.process

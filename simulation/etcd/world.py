@@ -392,15 +392,15 @@ class EtcdWorld:
         """Note that a member runs on a machine."""
         self._places[node] = machine
 
-    def at_peer_url(self, url: str) -> Machine | None:
-        """The machine with a peer URL."""
-        found = (m for m in self.machines.values() if m.peer_url == url)
-        return next(found, None)
+    def at_peer_url(self, url: str, origin: Machine | None = None) -> Machine | None:
+        """The machine with a peer URL; of several, one that ``origin`` reaches."""
+        found = [m for m in self.machines.values() if m.peer_url == url]
+        return self._nearest(found, origin)
 
-    def at_client_url(self, url: str) -> Machine | None:
-        """The machine with a client URL."""
-        found = (m for m in self.machines.values() if m.client_url == url)
-        return next(found, None)
+    def at_client_url(self, url: str, origin: Machine | None = None) -> Machine | None:
+        """The machine with a client URL; of several, one that ``origin`` reaches."""
+        found = [m for m in self.machines.values() if m.client_url == url]
+        return self._nearest(found, origin)
 
     def add_cluster(
         self, cluster_id: ClusterID, token: str, founders: Sequence[EtcdMember]
@@ -419,6 +419,11 @@ class EtcdWorld:
         self.clusters[cluster_id] = consensus
 
     # -- inside ---------------------------------------------------------------------
+
+    def _nearest(self, found: list[Machine], origin: Machine | None) -> Machine | None:
+        if origin is not None and len(found) > 1:
+            found.sort(key=lambda machine: not self.linked(origin, machine))
+        return found[0] if found else None
 
     def _are_linked(self, one: FakeEtcd, other: FakeEtcd) -> bool:
         here, there = self._places[one], self._places[other]

@@ -18,7 +18,7 @@ from simulation.cluster.ring import MakeRing, instant_ring
 from simulation.cluster.simulation import PATIENCE, ClusterSimulation
 from simulation.cluster.stores import SimulatedStore
 from simulation.etcd.data_directory import FakeDataDirectory
-from simulation.recovery import log_stories, stories
+from simulation.recovery import log_stories, stories, twin_stories
 from simulation.recovery.faults import (
     DISK_LOSSES,
     KILLS,
@@ -117,6 +117,8 @@ class RecoveryScenario:
         store = None if self.policy.store is None else SimulatedStore(simulation.random)
         if store is not None and (seed + 1) % 4 == 0:
             store.page_size = 4  # Note [Skipping] in `e2d.snapshots.reading.outline`
+        if store is not None and (seed + 1) % 5:
+            store.now = lambda: simulation.now
         for host in simulation.hosts:
             host.store = store
         run = RecoveryRun(simulation, checks, store)
@@ -194,6 +196,14 @@ SCENARIOS = {
     "partition": _S(stories.empty_beyond_a_partition),
     "partition_after": _S(stories.empty_beyond_a_partition, AFTER),
     "partition_outage": _S(stories.outage_beside_a_partition, AFTER),
+    "twin": _S(twin_stories.beside_a_pause),
+    "twin_alone": _S(twin_stories.lies_in_wait, size=1),
+    "twin_waits": _S(twin_stories.lies_in_wait),
+    "twin_takes_over": _S(twin_stories.takes_over),
+    "twin_joins": _S(twin_stories.joins_later),
+    "twin_in_outage": _S(twin_stories.during_an_outage),
+    "twin_after_outage": _S(twin_stories.after_an_outage),
+    "twin_unnoticed": _S(twin_stories.beside_a_silent_cluster),
     "minority_replaced": _S(stories.minority_replaced),
     "one_disk_left": _S(stories.one_disk_left),
     "back_during": _S(stories.back_during, AFTER, helped=True),

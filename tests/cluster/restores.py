@@ -91,6 +91,7 @@ def store(*voters, still_for=0.0, **changes):
         backup_revision=7,
         interval=60.0,
         still_for=still_for,
+        age_when_seen=290.0,
     )
     newest = NewestBackup(
         source=SOURCE,

@@ -55,7 +55,7 @@ class PrepareTests(SynchronousTestCase):
 
     def test_total_loss(self):
         """Where nothing serves, it is restored all the same."""
-        seen = with_job(lost(store(1, 2, 3)), REQUEST, result=TOO_LARGE)
+        seen = with_job(lost(store(1, 2, 3, still_for=3)), REQUEST, result=TOO_LARGE)
         self.assertIn("proposing to restore", describe(step(seen, POLICY)))
 
 

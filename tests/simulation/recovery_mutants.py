@@ -376,4 +376,25 @@ MUTANTS = (
             "await self._queries.is_removed(data, _client_urls(data, self._peers))",
         ),
     ),
+    # -- twins
+    _mutant(
+        "an address proves that its voter is gone",
+        ("twin", 0, "unwanted"),
+        _never(_WATCHING, "_needs_age(view, cluster, all_fences)"),
+    ),
+    _mutant(
+        "an old heartbeat needs no watch at all",
+        ("twin_after_outage", 3, "unwanted"),
+        (_WATCHING, "min(wanted, SHORTEST_WATCH)", "0.0"),
+    ),
+    _mutant(
+        "the store's clock counts after an outage that was seen",
+        ("twin_in_outage", 0, "unwanted"),
+        (_CHECK, "if self.is_troubled:", "if False:"),
+    ),
+    _mutant(
+        "a twin forgets the cluster that it saw",
+        ("twin_waits", 0, "unwanted"),
+        _never(_ORDERS, "has_twin(situation)"),
+    ),
 )

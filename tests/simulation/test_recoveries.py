@@ -37,6 +37,8 @@ SHORT = (
     "lying_store",
     "two_foundings",
     "partition_after",
+    "twin",
+    "twin_after_outage",
     "minority_replaced",
     "back_during_order",
     "majority_back",

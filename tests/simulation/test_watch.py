@@ -50,10 +50,12 @@ def new_writer(run, cloud):
     expect_commit(run, *SHORT)
 
 
-def in_place(run, count):
-    """Empty machines take the addresses of some."""
+def in_place(run, count, boot=0.0):
+    """Empty machines take the addresses of some, so many seconds after their loss."""
+    run.store.now = lambda: run.simulation.now
     hosts = run.random.sample(form(run), count)
     run.switch_off(hosts)
+    run.simulation.run(boot)
     for host in hosts:
         run.simulation.world.replace_machine(host.name)
     start_at_once(run, hosts)
@@ -67,12 +69,31 @@ def single(run, _cloud):
 
 def majority(run, _cloud):
     """The survivor begins soon, and waits only for its work, whose time is random."""
-    in_place(run, 2)
+    in_place(run, 2, boot=30.0)
     disks = [each.machine.mount.disk for each in run.hosts]
     if not run.within(16.0, lambda: any(each.recovery.order for each in disks), None):
         run.checks.violated("slow", "no order after three turns without quorum")
     run.until(lambda: any(each.restoring for each in disks), None)
     expect_commit(run, 2, 3)
+
+
+def booted(run, _cloud):
+    """The store's clock shows that the heartbeat has stood since before their start."""
+    in_place(run, 3, boot=30.0)
+    run.until(lambda: any(h.machine.mount.disk.restoring for h in run.hosts), None)
+    expect_commit(run, 2, 5)
+
+
+def no_clock(run, _cloud):
+    """The store gives no time, so the same machines watch the heartbeat."""
+    hosts = form(run)
+    run.store.now = None
+    run.switch_off(hosts)
+    run.simulation.run(30.0)
+    for host in hosts:
+        run.simulation.world.replace_machine(host.name)
+    start_at_once(run, hosts)
+    expect_commit(run, *SHORT)
 
 
 def disks_back(run, cloud):
@@ -183,6 +204,8 @@ SCENARIOS = {
     "new_writer": logged(new_writer),
     "no_log": logged(fleet, THREE_MINUTES, logs=False),
     "majority": logged(majority, policy=HOURLY_SURVIVOR),
+    "booted": logged(booted),
+    "no_clock": logged(no_clock),
     "disks_back": logged(disks_back),
     "writer_dies": logged(alive, writer_dies, make_ring=gossip_ring),
     "leader_dies": logged(alive, leader_dies),

@@ -51,7 +51,7 @@ Seconds that gossip may take to show that another node has died or lost its quor
 """
 
 _WITHOUT_QUORUM = frozenset({Code.NO_QUORUM, Code.NOT_ENOUGH})
-_LOOKS_LOST = _WITHOUT_QUORUM | {
+LOOKS_LOST = _WITHOUT_QUORUM | {
     Code.STARTING,
     Code.LOST,
     Code.STORE_HOLDS,
@@ -95,14 +95,17 @@ def serves_elsewhere(situation: Situation, *, certain: bool = False) -> str | No
         names = _unreachable_voters(situation, stored)
         after = stored.alive_after if certain else stored.written_after
         is_alive = (
-            after is not None and after >= since and _is_on_time(situation, stored)
+            after is not None and after >= since and is_on_time(situation, stored)
         )
         if 2 * len(names) > len(stored.voters) and is_alive:
+            urls = {url for voter in stored.voters for url in voter.peer_urls}
+            is_twin = urls <= {node.peer_url for node in view.nodes}
+            where = " (the same addresses in another network)" if is_twin else ""
             return (
                 "the cluster still serves, but this node is cut off from"
-                f" {list_names(names)}: they are still writing their heartbeat to the"
-                " snapshot store (unless backups were just copied into it: then wait"
-                " until this message ends)"
+                f" {list_names(names)}{where}: they are still writing their heartbeat"
+                " to the snapshot store (unless backups were just copied into it: then"
+                " wait until this message ends)"
             )
     return None
 
@@ -117,7 +120,7 @@ def _unreachable_voters(situation: Situation, stored: StoredCluster) -> list[str
     )
 
 
-def _is_on_time(situation: Situation, stored: StoredCluster) -> bool:
+def is_on_time(situation: Situation, stored: StoredCluster) -> bool:
     """Whether a cluster's next heartbeat is not overdue yet."""
     unasked = situation.observation.now - situation.recovery.store.asked_at
     still_for = stored.still_for + max(0.0, unasked - _ANSWER_SECONDS)
@@ -149,7 +152,7 @@ def explain_cut_off(step: Wait | Halt, situation: Situation) -> Wait | Halt:
     """
     Reword a wait or halt if the cluster is not lost, but serves without this node.
     """
-    if step.code not in _LOOKS_LOST:
+    if step.code not in LOOKS_LOST:
         return step
     serves = serves_elsewhere(situation, certain=True)
     if serves is None and step.code in _WITHOUT_QUORUM:

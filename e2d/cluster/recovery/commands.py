@@ -10,6 +10,7 @@ from attrs import evolve, frozen
 from e2d.advice import Advice, Command, joined, on_nodes
 from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
 from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
+from e2d.cluster.diagnosis.twins import has_twin, twin_halt
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.membership.requests import Refusal
 from e2d.cluster.recovery.choosing import describe_source, store_advice
@@ -148,6 +149,9 @@ def preview(
 
 
 def _serves_elsewhere(situation: Situation) -> Refusal | None:
+    if has_twin(situation):
+        halt = twin_halt(situation)
+        return Refusal(Advice(f"{halt.reason}. What to do: ", halt.remedy))
     serves = serves_elsewhere(situation)
     if serves is None:
         return None

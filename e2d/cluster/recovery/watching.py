@@ -19,6 +19,15 @@ time since the cluster seems lost counts: no node reports a quorum, and empty no
 may be out of its reach, have a fence. An operator has judged the latter.
 For this fence, one answer that an instance is gone or forgotten is enough. A failed
 lookup is not, nor is an instance that is being terminated: it may serve in its hook.
+
+Note [The store's clock]
+
+Nodes in another network may have the addresses, names or cloned disks of a living
+cluster's voters. So the heartbeat must be three intervals old even if all voters seem
+to be here. The store's clock may show that age, so that machines that had to boot do
+not wait. But every heartbeat is old just after an outage of the store. A node that saw
+the outage ignores the store's clock. One that started later cannot know of it, and so
+always leaves the old cluster the time to retry a failed heartbeat.
 """
 
 from __future__ import annotations
@@ -31,14 +40,17 @@ from e2d.cluster.conditions import Condition, QuorumUnheard, SeemsLost
 from e2d.cluster.policy import Policy
 from e2d.cluster.recovery.fencing import (
     PROVED,
+    Account,
     Fence,
     fences,
     silence_left,
     unaccounted,
     with_gone,
 )
+from e2d.cluster.recovery.view import RecoveryView
 from e2d.cluster.situation import Situation
 from e2d.model import (
+    ClusterID,
     GossipState,
     StoredCluster,
 )
@@ -59,6 +71,12 @@ This applies if the old cluster wrote a heartbeat after it seemed to have lost q
 
 HEARTBEAT_SECONDS = 10.0
 """The maximum number of seconds between two heartbeats."""
+
+RETRY_SECONDS = 2.0
+"""Seconds before a failed heartbeat is retried, but at most one heartbeat interval."""
+
+SHORTEST_WATCH = RETRY_SECONDS + 1.0
+"""Seconds of the watch that no age replaces: see Note [The store's clock]."""
 
 LONG_INTERVAL = 60.0
 """
@@ -217,10 +235,40 @@ def _watches(
         ):
             left = WATCHED_INTERVALS * interval - min(cluster.still_for, lost_for)
             yield left, delay if interval > HEARTBEAT_SECONDS else Delay.NONE
+        elif not hurried and cluster.voters and _needs_age(view, cluster, all_fences):
+            wanted = WATCHED_INTERVALS * (cluster.interval or interval)
+            unproved = max(wanted - cluster.age_when_seen, min(wanted, SHORTEST_WATCH))
+            yield unproved - cluster.still_for, Delay.NONE
+    doubted |= _restored_by_others(view) & {fence.cluster_id for fence in all_fences}
     if not hurried and doubted - {stored.cluster_id for stored in view.stored}:
         watched_for = min(view.store.watched_for, lost_for)
         left = WATCHED_INTERVALS * long_interval(policy) - watched_for
         yield left, Delay.NO_HEARTBEAT
+
+
+def _needs_age(
+    view: RecoveryView, stored: StoredCluster, all_fences: Sequence[Fence]
+) -> bool:
+    """
+    Whether a restore needs a cluster's heartbeat to be old: Note [The store's clock].
+
+    An operator may replace a cluster that runs on these nodes, and is still writing.
+    """
+    if view.order is None or view.order.by is None:
+        return True
+    own = [fence for fence in all_fences if fence.cluster_id == stored.cluster_id]
+    in_place = with_gone(own, lambda voter: voter.moved)
+    return not all(fence.holds({Account.PRESENT}) for fence in in_place)
+
+
+def _restored_by_others(view: RecoveryView) -> set[ClusterID]:
+    """The claimed clusters in whose restore no reachable node took part."""
+    return {
+        proposal.cluster_id
+        for proposal in view.claimed
+        if not view.holders(proposal.cluster_id)
+        and not any(proposal.names(node.node_id) for node in view.nodes)
+    }
 
 
 def may_outlive_quorum(situation: Situation, stored: StoredCluster) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
 from datetime import datetime
 
 from attrs import define, evolve, field
@@ -12,7 +13,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import ClusterHeartbeat
+from e2d.archive.manifest import ClusterHeartbeat, heartbeat_path
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.refusals import Alternative
 from e2d.interfaces import ISnapshotStore, StoreError
@@ -27,6 +28,7 @@ from e2d.snapshots.reading.lost import (
     look_elsewhere,
     newer_in_copy,
 )
+from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.support.services import start_logged
 
 CHECK_SECONDS = 10.0
@@ -54,6 +56,9 @@ A server whose listing of old versions is broken must not prevent every restore.
 _STALLED_SECONDS = 5.0
 """The maximum seconds that one slow check of the store adds to a heartbeat's age."""
 
+_MAX_AGE_SECONDS = 365 * 24 * 3600.0
+"""The greatest age of a heartbeat to believe: a store without times may give 1970."""
+
 _Times = Mapping[ClusterFolder, datetime]
 
 
@@ -71,12 +76,16 @@ class _HeartbeatWatch:
     :ivar changed_at: when each heartbeat was first seen with its present content.
     :ivar written_after: when each was last seen with its previous content. See
         `StoredCluster`, also for ``alive_after``.
+    :ivar ages: each heartbeat's age at ``changed_at``, once that is settled.
+    :ivar is_troubled: whether the store has failed or hung since the last update.
     :ivar in_copy_at: the time in a heartbeat that was seen in a newer copy.
     """
 
     since: float | None = None
     in_copy_at: datetime | None = None
     changed_at: dict[ClusterFolder, float] = field(factory=dict)
+    ages: dict[ClusterFolder, float] = field(factory=dict)
+    is_troubled: bool = False
     moved: set[ClusterFolder] = field(factory=set)
     written_after: dict[ClusterFolder, float | None] = field(factory=dict)
     alive_after: dict[ClusterFolder, float | None] = field(factory=dict)
@@ -91,6 +100,7 @@ class _HeartbeatWatch:
 
         The store may have hung for their writers, too.
         """
+        self.is_troubled |= seconds > 0
         if self.since is not None and seconds > 0:
             self.since += seconds
             self.changed_at = {
@@ -118,6 +128,10 @@ class _HeartbeatWatch:
             folder: self.changed_at[folder] if folder in same else now
             for folder in heartbeats
         }
+        self.ages = {folder: self.ages[folder] for folder in same & self.ages.keys()}
+        if self.is_troubled:  # an old heartbeat may only show that the store was down
+            self.ages = dict.fromkeys(heartbeats, 0.0) | self.ages
+            self.is_troubled = False
         self.written_after = {
             folder: self.written_after.get(folder)
             if folder in same
@@ -343,17 +357,20 @@ class StoreCheck:
             answer, heartbeats = await survey.run()
         except (StoreError, ArchiveError) as error:
             watch.since = None
+            watch.is_troubled = True
             # A claim stops an old member, whatever became of the rest of the look.
             return _with_claims(_unclear(str(error), self._answer), claims)
         now = self._clock.seconds()
         watch.leave_out(now - asked_at - _STALLED_SECONDS)
         watch.update(heartbeats, asked_at, now)
         assert watch.since is not None
+        await self._ask_ages(filter(heartbeats.get, heartbeats), now)
         clusters = (
             evolve(
                 cluster,
                 moved=folder in watch.moved,
                 still_for=max(0.0, asked_at - watch.changed_at[folder]),
+                age_when_seen=watch.ages.get(folder, 0.0),
                 written_after=watch.written_after.get(folder),
                 alive_after=watch.alive_after.get(folder),
                 write_seen_at=watch.note_write(folder, cluster.last_write_at, now),
@@ -367,6 +384,24 @@ class StoreCheck:
             asked_at=asked_at,
             watched_for=max(0.0, asked_at - watch.since),
         )
+
+    async def _ask_ages(self, folders: Iterable[ClusterFolder], read_at: float) -> None:
+        """
+        Ask the store once for the age of each heartbeat that may have stopped.
+
+        If a heartbeat was replaced since it was read, the age is only too low.
+        """
+        watch = self._watch
+        for folder in folders:
+            seen_at = watch.changed_at[folder]
+            has_just_moved = folder in watch.moved and seen_at == read_at
+            if folder not in watch.ages and not has_just_moved:
+                watch.ages[folder] = 0.0
+                with suppress(StoreError):  # the heartbeat is watched instead
+                    age = await AdaptedStore(self._store).age(heartbeat_path(folder))
+                    watched = self._clock.seconds() - seen_at
+                    if age is not None and watched < age < _MAX_AGE_SECONDS:
+                        watch.ages[folder] = age - watched
 
 
 def _folder(backup: NewestBackup) -> ClusterFolder | None:

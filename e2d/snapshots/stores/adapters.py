@@ -55,6 +55,15 @@ class AdaptedStore:
         """
         return set()
 
+    async def age(self, _name: str) -> float | None:
+        """
+        A lower bound on the seconds since an object was written, by the store's clock.
+
+        :return: None if the store gives no time. This machine's clock must not be used.
+        :raises StoreError: the store failed, or has no such object.
+        """
+        return None
+
     async def versions(self) -> IOldVersions | None:
         """The old versions of objects, if any are kept. May raise `NoOldVersions`."""
         return None

@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
-from tempfile import mkstemp
+from tempfile import NamedTemporaryFile, mkstemp
 from typing import BinaryIO, TypeVar
 
 from attrs import define, field, frozen
@@ -194,6 +194,27 @@ class DirectoryStore:
 
         await self.in_pool("remove", remove)
         return set(names)
+
+    async def age(self, name: str) -> float:
+        """
+        Compare the time of a file with that of a new temporary file beside it.
+
+        A network file system takes both from its server's clock.
+        """
+        path = self._path(name)
+        directory = os.path.dirname(path)
+
+        def compare() -> float:
+            with (
+                self._names.changing(directory),
+                NamedTemporaryFile(
+                    suffix=TEMPORARY_SUFFIX, prefix=".clock.", dir=directory
+                ) as new,
+                open(path, "rb") as old,  # without that, NFS may give a cached time
+            ):
+                return os.fstat(new.fileno()).st_mtime - os.fstat(old.fileno()).st_mtime
+
+        return await self.in_pool("read", compare)
 
     def _path(self, name: str) -> str:
         if name == ORIGINAL and self._original is not None:

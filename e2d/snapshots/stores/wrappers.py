@@ -91,6 +91,10 @@ class LazyStore:
         """Delete objects in batches if the store can, and return the deleted names."""
         return await (await self._open()).remove_at_once(names)
 
+    async def age(self, name: str) -> float | None:
+        """Return an object's age in seconds by the store's clock, if it has one."""
+        return await (await self._open()).age(name)
+
     async def versions(self) -> IOldVersions | None:
         """Return an interface to the store's old object versions, if it keeps any."""
         return await (await self._open()).versions()

@@ -16,7 +16,7 @@ from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_p
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import SizeInForce
 from e2d.cluster.instances import InstanceView
-from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
+from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS, RETRY_SECONDS
 from e2d.interfaces import (
     EtcdError,
     ISnapshotStore,
@@ -37,9 +37,6 @@ Seconds between checks of whether a heartbeat is due.
 
 A check contacts neither etcd nor the store.
 """
-
-RETRY_SECONDS = 5.0
-"""Seconds before a failed heartbeat is retried, but at most one heartbeat interval."""
 
 STALL_SECONDS = 10.0
 """Seconds after which a write counts as failed, so that another node takes over."""

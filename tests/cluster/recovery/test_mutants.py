@@ -83,7 +83,7 @@ class MutantTests(SynchronousTestCase):
 
     def test_single_node(self):
         """A single node watches the heartbeat."""
-        seen = without_node(without_node(prepared(store(1)), 2), 3)
+        seen = without_node(without_node(prepared(store(1, still_for=3.0)), 2), 3)
         edit = ("fencing", "accounts == [Account.REPLACED]", "False")
         self.caught(edit, PROPOSES, seen, evolve(POLICY, required_size=1))
 

@@ -49,7 +49,7 @@ from tests.cluster.restores import (
     with_job,
 )
 
-IN_PLACE = store(1, 2, 3)
+IN_PLACE = store(1, 2, 3, still_for=3.0)
 CLAIM = RestoreClaim.of(PROPOSAL)
 PROMISED = prepared(IN_PLACE, promises=(PROPOSAL,))
 
@@ -178,7 +178,7 @@ class FenceTests(SynchronousTestCase):
 
     def test_single(self):
         """A single node always watches: its address proves little."""
-        seen = without_node(without_node(prepared(store(1)), 2), 3)
+        seen = without_node(without_node(prepared(store(1, still_for=3.0)), 2), 3)
         self.assertEqual(code(seen, evolve(POLICY, required_size=1)), Code.RESTORE_DUE)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import threading
 import time
@@ -29,6 +30,7 @@ from tests.harness.watching import until
 
 __all__ = [
     "RestoreTestCase",
+    "age_heartbeats",
     "await_code",
     "await_no_quorum",
     "command",
@@ -55,6 +57,13 @@ def lose(*nodes: Node) -> None:
         each.crash()
     for each in nodes:
         each.lose_volume()
+
+
+def age_heartbeats(store: Path) -> None:
+    """Make a lost cluster's heartbeat as old as if new machines had taken a minute."""
+    for path in store.rglob("head.json"):
+        written = path.stat().st_mtime - 60
+        os.utime(path, (written, written))
 
 
 def elsewhere(cluster: Cluster, **keys: Any) -> list[Node]:  # noqa: ANN401 - YAML

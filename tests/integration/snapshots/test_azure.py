@@ -78,6 +78,11 @@ class AzuriteTests(AzureTestCase, StoreContract):
         self.open(shared_azurite(), shared_azurite().container())
 
     @driven
+    async def test_age(self) -> None:
+        """An object's age comes from the server's clock."""
+        await self.assert_ages()
+
+    @driven
     async def test_no_container(self) -> None:
         """A missing container is not an empty store."""
         self.store = open_plugin("az://missing", self.pool.run)

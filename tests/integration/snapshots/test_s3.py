@@ -28,6 +28,11 @@ class S3StoreTests(S3TestCase, StoreContract):
         self.store = self.open("/etcd.gz")
 
     @driven
+    async def test_age(self) -> None:
+        """An object's age comes from the server's clock."""
+        await self.assert_ages()
+
+    @driven
     async def test_places(self) -> None:
         """Snapshots are below the URL, or beside an object that it may name."""
         client: Any = self.server.client()

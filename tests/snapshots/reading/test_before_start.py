@@ -7,7 +7,7 @@ from pathlib import Path
 
 from attrs import evolve
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
@@ -174,6 +174,52 @@ class SurveyTests(SynchronousTestCase):
         self.saving.store.refusal = None
         (again,) = self.look(100).clusters
         self.assertEqual((again.moved, again.still_for), (True, 0.0))
+
+    def age_after(self, *ages):
+        """The heartbeat's age when first seen, if the store gives these in turn."""
+        self.saving.appointed, answers = False, list(ages)
+        self.saving.store.age = lambda _name: maybeDeferred(answers.pop(0))
+        self.look()
+        return self.look(5).clusters[0].age_when_seen
+
+    def test_age(self):
+        """The store's clock is asked once, and shows how old the heartbeat was."""
+        self.assertEqual(self.age_after(lambda: 40.0), 40.0)
+
+    def test_no_age(self):
+        """An age that is missing or absurd counts as none."""
+        for age in (None, -5.0, 57 * 365 * 86400.0, float("nan")):
+            self.check = evolve(self.check)
+            self.assertEqual(self.age_after(lambda age=age: age), 0.0)
+
+    def test_age_refused(self):
+        """A store that refuses to give the age still answers."""
+        self.assertEqual(self.age_after(lambda: fail(StoreError("403"))), 0.0)
+
+    def test_age_after_outage(self):
+        """The store's clock is not asked about a heartbeat from before an outage."""
+        self.assertEqual(self.age_after(lambda: 40.0), 40.0)
+        self.saving.store.refusal = StoreError("503")
+        self.look(1)
+        self.saving.store.refusal = None
+        self.assertEqual(self.age_after(lambda: 40.0), 0.0)
+
+    def test_age_after_hang(self):
+        """Nor is it asked after a check that has hung."""
+        held = self.saving.store.held = Deferred()
+        self.saving.appointed = False
+        self.look()
+        self.saving.pass_seconds(40)
+        self.saving.store.held = None
+        held.callback(None)
+        self.assertEqual(self.age_after(lambda: 40.0), 0.0)
+
+    def test_age_of_new_heartbeat(self):
+        """A heartbeat does not inherit an age, and is asked about once it stands."""
+        self.assertEqual(self.age_after(lambda: 40.0), 40.0)
+        self.saving.appointed = True
+        self.assertEqual(self.look(INTERVAL).clusters[0].age_when_seen, 0.0)
+        self.assertEqual(self.age_after(lambda: 7.0), 2.0)
 
     def test_written_after(self):
         """A new heartbeat is younger than the last look, unless the store fails."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 from twisted.internet.defer import Deferred, gatherResults
 from zope.interface.verify import verifyObject
 
@@ -13,6 +15,7 @@ from e2d.interfaces import (
     ObjectMissing,
     StoredObject,
 )
+from e2d.snapshots.stores.adapters import AdaptedStore
 from simulation.contracts.driving import DrivenTests, driven
 
 __all__ = ["StoreContract"]
@@ -125,6 +128,15 @@ class StoreContract(DrivenTests):
         for _ in range(2):
             await self.store.remove("a/b/c")
         self.assertEqual(await self.store.objects(), (StoredObject("a/b/d", 1),))
+
+    async def assert_ages(self) -> None:
+        """The store's clock shows that an object ages, and never too much."""
+        store, began = AdaptedStore(self.store), time.perf_counter()
+        await self.store.write("a/b/c", b"x")
+        while (age := await store.age("a/b/c")) is not None and age < 0:
+            pass  # it has only whole seconds
+        assert age is not None
+        assert age <= time.perf_counter() - began, age
 
     @driven
     async def test_reader_that_fails(self) -> None:

@@ -52,6 +52,15 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
         error = self.failureResultOf(Deferred.fromCoroutine(doing()), StoreError)
         return str(error.value)
 
+    def test_age(self) -> None:
+        """A file's age is measured against a new file, which does not stay."""
+        self.successResultOf(self.store.write("a/b", b"x"))
+        path = self.root / "a/b"
+        os.utime(path, (0, path.stat().st_mtime - 3600))
+        self.assertEqual(self.successResultOf(self.store.age("a/b")) // 3600, 1)
+        self.assertIn("a/none", self.failed(lambda: self.store.age("a/none")))
+        self.assertEqual(list(path.parent.iterdir()), [path])
+
     def test_remove_at_once(self) -> None:
         """Only the named files go, and a missing one is no error."""
         for name in "a/1", "a/2", "b/1":

@@ -76,7 +76,7 @@ class HeartbeatTests(SavingCase):
         self.store.refused = {"write": StoreError("the disk is full")}
         self.saving.pass_seconds(70)
         self.store.refused = {}
-        self.assertEqual(self.written_after(10), 75)
+        self.assertEqual(self.written_after(10), 72)
         self.assertEqual(len(self.said(LogLevel.warn)), 1)
 
     def test_store_hangs(self) -> None:

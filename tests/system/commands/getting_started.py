@@ -14,6 +14,7 @@ from tests.harness.etcd.lines import newest
 from tests.harness.machines.network import Network, namespaces_missing
 from tests.harness.manual.pages import Reader, shell_at
 from tests.harness.nodes.clusters import RESEATING
+from tests.harness.snapshots.restores import age_heartbeats
 from tests.harness.watching import is_running, until
 from tests.packaging.tree import ROOT
 
@@ -116,6 +117,7 @@ class GettingStartedCase(SynchronousTestCase):
         self.reader.type_again(5, *self.shells[1:])
         for home in self.homes:
             self.wait_stopped(home)
+        age_heartbeats(self.root / "store")
         self.install("9/keep/node")
         self.reader.type_again(2, *self.shells)
         self.wait(f"{ADMIN} get last | grep -x write")

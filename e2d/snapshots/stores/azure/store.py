@@ -10,7 +10,7 @@ import os
 import re
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 from itertools import chain, islice
 from threading import Lock
@@ -214,6 +214,20 @@ class AzureStore:
         with suppress(ObjectMissing):
             await self._ask(_REMOVE, lambda client: client.delete(name))
 
+    async def age(self, name: str) -> float | None:
+        """
+        Compare a blob's ``Last-Modified`` with Azure's time; None if that is not known.
+
+        The former is in whole seconds, so one second is subtracted.
+        """
+
+        def compare(client: Client) -> float | None:
+            if (now_at := _server_time(client, f"{name}.missing")) is None:
+                return None
+            return (now_at - client.head(name)["last_modified"]).total_seconds() - 1
+
+        return await self._ask(f"read {name}", compare)
+
     async def versions(self) -> NoReturn:
         """Raise `NoOldVersions`, since obstore cannot list old versions of blobs."""
         raise NoOldVersions(
@@ -271,6 +285,20 @@ class AzureStore:
             },
             retry_config={"max_retries": 2, "retry_timeout": _MAX_DOWNLOAD},
         )
+
+
+def _server_time(client: Client, missing: str) -> datetime | None:
+    """
+    Read Azure's clock from the error for a missing blob, since obstore hides ``Date``.
+
+    https://learn.microsoft.com/rest/api/storageservices/status-and-error-codes2
+    """
+    try:
+        client.get(missing)
+    except (BaseError, OSError) as error:
+        if found := re.search(r"Time:(\d{4}-[-\d]{5}T[:.\d]{8,20}Z)", str(error)):
+            return datetime.fromisoformat(found[1])
+    return None
 
 
 def _try_block(name: str, client: Client) -> None:

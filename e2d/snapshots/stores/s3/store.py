@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
+from email.utils import parsedate_to_datetime
 from enum import Enum, auto
 from functools import partial
 from http import HTTPStatus
@@ -290,6 +291,22 @@ class S3Store:
         except ObjectMissing:
             return None
         return StoredObject(ORIGINAL, answer["ContentLength"])
+
+    async def age(self, name: str) -> float | None:
+        """
+        Compare an object's ``Last-Modified`` with the ``Date`` of the same response.
+
+        Both are in whole seconds (RFC 9110, 5.6.7), so one second is subtracted.
+        """
+        answer = await self.ask(
+            f"read {name}", lambda client: client.head_object(**self._request_key(name))
+        )
+        try:
+            headers = answer["ResponseMetadata"]["HTTPHeaders"]
+            age = parsedate_to_datetime(headers["date"]) - answer["LastModified"]
+        except (KeyError, TypeError, ValueError):
+            return None
+        return float(age.total_seconds() - 1)
 
     def without_ranges(self) -> S3Store:
         """Turn off parallel range downloads to save memory, and return this store."""

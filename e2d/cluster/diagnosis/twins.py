@@ -1,0 +1,98 @@
+"""
+Detects that these nodes only look like the voters of a cluster that is alive elsewhere.
+
+Note [Twins]
+
+A twin has a living cluster's configuration and store, and its addresses or copies of
+its disks, but is in another network. It can tell that only from the heartbeat, which
+goes on although the voters seem to be here and have no quorum. One new heartbeat may
+have been late, or copied into the store, so a second one is awaited.
+
+After that, silence proves nothing to the twin: the other cluster may be in maintenance.
+So the twin records an order to stop, which outlasts e2d, and only an operator restores.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from e2d.advice import Advice, Command
+from e2d.cluster.codes import Code
+from e2d.cluster.conditions import Condition, TwinSuspected
+from e2d.cluster.diagnosis.cut_off import LOOKS_LOST, is_on_time
+from e2d.cluster.recovery.fencing import PROVED, fences
+from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Halt, Wait
+from e2d.model import OrderKind
+
+TWIN_SEEN = "a cluster with these nodes' addresses or disks was alive elsewhere"
+"""The reason in a twin's order to stop. It is stored, and identifies that order."""
+
+
+def twin_conditions(situation: Situation) -> Sequence[Condition]:
+    """Return `TwinSuspected` after the first heartbeat; see Note [Twins]."""
+    view = situation.recovery
+    if view.is_idle or not _lacks_quorum(situation):
+        return ()
+    stored = view.stored[-1]
+    if (
+        stored.alive_after is None
+        or view.successor(stored.cluster_id)
+        or situation.observation.generation not in (None, stored.generation)
+    ):
+        return ()  # a second generation is reported as two clusters
+    own = [
+        fence for fence in fences(situation) if fence.cluster_id == stored.cluster_id
+    ]
+    is_here = own and all(fence.holds(PROVED) for fence in own)
+    return (TwinSuspected(),) if is_here else ()
+
+
+def _lacks_quorum(situation: Situation) -> bool:
+    """Whether the store knows this cluster, and no reachable node has quorum."""
+    view = situation.recovery
+    return bool(view.stored) and not any(node.has_quorum for node in view.nodes)
+
+
+def has_twin(situation: Situation) -> bool:
+    """Whether a cluster with these nodes' addresses or disks is alive elsewhere now."""
+    since = situation.observation.since.get(TwinSuspected())
+    if since is None or not _lacks_quorum(situation):
+        return False
+    stored = situation.recovery.stored[-1]
+    after = stored.alive_after
+    return after is not None and after >= since and is_on_time(situation, stored)
+
+
+def is_stopped_for_twin(situation: Situation) -> bool:
+    """Whether a node has recorded that it saw such a cluster."""
+    order = situation.recovery.order
+    return bool(order and order.kind is OrderKind.STOP and order.problem == TWIN_SEEN)
+
+
+def twin_halt(situation: Situation) -> Halt:
+    """The halt of nodes that have seen such a cluster."""
+    stored = situation.recovery.stored[-1]
+    what = "disks" if stored.cluster_id in situation.recovery.held else "addresses"
+    state = "was alive in another network, and may only have paused"
+    if stored.alive_after is not None and is_on_time(situation, stored):
+        state = "is alive in another network, and writes to the same snapshot store"
+    return Halt(
+        code=Code.TWIN,
+        reason=f"a cluster with these nodes' {what} {state}; nothing is restored here",
+        remedy=Advice(
+            "if these nodes are a copy of that cluster, such as for staging, set"
+            " snapshot.file to a location of their own and restart e2d on them; if they"
+            " are to replace it, switch its machines off for good, wait 30 seconds, and"
+            " run ",
+            Command("e2d recover"),
+        ),
+    )
+
+
+def explain_twin(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+    """Replace a wait or halt for a lost cluster, if these nodes are its twin."""
+    looks_lost = step.code in LOOKS_LOST or step.code is Code.APART
+    if looks_lost and is_stopped_for_twin(situation) and _lacks_quorum(situation):
+        return twin_halt(situation)
+    return step
