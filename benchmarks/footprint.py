@@ -23,7 +23,8 @@ In the others, the two sides take turns:
 fetch-unmerged, fetch-merged, fetch-large
     Processor time of ``snapshot fetch`` from the distant stores of ``remote_store.py``.
 recovery
-    The time until the first write after three nodes with 100 MB were lost.
+    The time until the first write after three nodes with 100 MB were lost. It counts
+    from the start of the new nodes, 30 s after the loss.
 
 For a first impression: ``--settle 0 --seconds 20 --scale 0.1 --rounds 1``.
 The last line is JSON. The exit code is 1 if a part could not be measured.

@@ -8,9 +8,10 @@ From the exec of the new daemons until the restorer has served a write:
 ``moved``
     Three nodes at new addresses. Discovery says that the old instances are gone.
 ``survivor``
-    Two of three nodes are killed, and start at once on empty disks, with
+    Two of three nodes are killed, and start again on empty disks, with
     ``recovery.mode: survivor``. Another node survives in each round.
 
+The new daemons start 30 s or more after the loss, as on machines that have to boot.
 The backup and the script of ``etcdutl`` beside it are those of ``recovery.py``.
 
 Aims: 40 s with 100 MB and 45 s with 1 GB; for ``survivor``, 20 s with 100 MB.
@@ -37,6 +38,7 @@ from recovery import (
     MEGABYTES,
     ROUNDS,
     LostCluster,
+    await_boot,
     daemons,
     lose_cluster,
     now,
@@ -118,6 +120,7 @@ def replace_majority(lost: LostCluster, survivor: int) -> float:
             data = Path(command[-1]).with_suffix("")
             end_all(data)
             shutil.rmtree(data)
+        await_boot(now())
         (machines / "log").write_text("")
         return first_write(lost, commands)
 

@@ -3,8 +3,9 @@ How soon a cluster takes writes again after all three disks were lost.
 
 From the exec of three ``e2d run`` on empty directories at the old addresses, until the
 restorer has served a write; with ``recovery.serve: redundant`` and ``immediately``. The
-backup is in a directory: a snapshot, and a change log with 5,000 later revisions. All
-else is as by default.
+nodes start 30 s or more after the loss, as machines that have to boot: e2d restores
+nothing sooner. The backup is in a directory: a snapshot, and a change log with 5,000
+later revisions. All else is as by default.
 
 Beside it stands a script without any pause: ``etcdutl snapshot restore`` for three
 members at once, from a plain snapshot of the same state that is on the disk already,
@@ -60,6 +61,7 @@ ROUNDS = 3
 AIMS = {100: 3.0, 1000: 1.5}
 LOGGED_REVISIONS = 5000
 PATIENCE = 600.0
+BOOT_SECONDS = 30.0
 MODES = ("redundant", "immediately")
 E2D = (sys.executable, "-m", "e2d")
 
@@ -98,11 +100,13 @@ class LostCluster:
     :param directory: has the store as ``backups``, and the snapshot ``plain.db``.
     :param etcds: the command lines of its members.
     :param keys: how many it had.
+    :param lost_at: see `now`.
     """
 
     directory: Path
     etcds: Sequence[Sequence[str]]
     keys: int
+    lost_at: float
 
     @property
     def machines(self) -> Path:
@@ -110,11 +114,12 @@ class LostCluster:
         return self.directory / "machines"
 
     def replace_machines(self) -> None:
-        """Empty the disks, and put the store back as it was at the loss."""
+        """Empty the disks, put the store back as it was at the loss, and boot."""
         shutil.rmtree(self.machines)
         store = self.machines / "store"
         shutil.copytree(self.directory / "backups", store)
         os.sync()
+        await_boot(self.lost_at)
 
     def check(self) -> None:
         """End the benchmark unless each node has all keys."""
@@ -142,6 +147,11 @@ def daemons(machines: Path, mode: str = MODES[0]) -> list[list[str]]:
 def now() -> float:
     """The time of day, in seconds."""
     return time.time()  # noqa: TID251 - it is compared with the times in the logs
+
+
+def await_boot(lost_at: float) -> None:
+    """Sleep until machines that replace those lost at this time would have booted."""
+    time.sleep(max(0.0, lost_at + BOOT_SECONDS - now()))
 
 
 def until(so: Callable[[], object], machines: Path, poll: float = POLL) -> float:
@@ -213,7 +223,7 @@ def lose_cluster(
     if last - saved < LOGGED_REVISIONS:
         raise SystemExit(f"a later snapshot leaves {last - saved} revisions to replay")
     shutil.move(machines / "store", directory / "backups")
-    return LostCluster(directory=directory, etcds=etcds, keys=keys)
+    return LostCluster(directory=directory, etcds=etcds, keys=keys, lost_at=now())
 
 
 def restore_by_hand(lost: LostCluster) -> dict[str, float]:

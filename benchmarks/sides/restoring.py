@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster import POLL
-from recovery import LOGGED_REVISIONS, RESTORER, now, parts
+from recovery import LOGGED_REVISIONS, RESTORER, await_boot, now, parts
 from remote_store import BYTES_PER_SECOND, Commands, configure, fill_store
 from snapshot import fill, run
 from start import scratch
@@ -111,6 +111,7 @@ def recoveries(scale: float, rounds: int) -> Iterator[tuple[str, float]]:
             place = in_bucket(upload(store))
             for node in nodes:
                 node.configure(snapshot=node.keys["snapshot"] | place)
+            await_boot(now())  # the upload has made the heartbeat new
             with surviving(f"recovery, {side}"):
                 yield side, _restore(nodes, side, keys)
             _lose(nodes)
