@@ -10,9 +10,12 @@ from tests.harness.packaging.bundle import unavailable
 from tests.harness.snapshots.restores import (
     RestoreTestCase,
     await_code,
+    await_no_quorum,
     command,
+    lose,
     save,
     set_aside,
+    start,
 )
 from tests.harness.watching import until
 from tests.options import long
@@ -77,6 +80,45 @@ class MountTests(RestoreTestCase):
         done = node.run(*self.inside, *node.program, *RESTORE, "-c", str(node.config))
         self.assertIn("generation 2", done.out, done)
         cluster.check(node)
+
+    @long
+    def test_new_machine(self) -> None:
+        """An automatic restore waits with the steps, and goes on after them."""
+        cluster, node = self.alone()
+        self.isolate(node)
+        node.lose_volume()
+        (node.data / "member").mkdir(parents=True)
+        self.mount("member")
+        node.start()
+        halt = await_code(node, "E2D-H23", "in the way")
+        self.assertIn("is a mount point", command(node, "recover", "--yes", code=1).err)
+        self.follow(halt["remedy"])
+        node.wait_ready(FORMING)
+        cluster.check(node)
+
+    @long
+    def test_survivor(self) -> None:
+        """``e2d recover`` stops nothing; after the advised steps it keeps all keys."""
+        cluster = self.backed_up()
+        first, *others = nodes = cluster.prepare(3)
+        start(*nodes)
+        cluster.await_voters("n1", "n2", "n3")
+        save(cluster, first)
+        self.isolate(first)
+        self.mount("member/wal")
+        first.serve(FORMING)
+        warning, pid = self.warning(), first.etcd_pid()
+        lose(*others)
+        recover = ("recover", "--yes")
+        refused = command(first, *recover, code=1)
+        self.assertIn("member/wal is a mount point", refused.err)
+        self.assertEqual((first.etcd_pid(), set_aside(first)), (pid, []))
+        first.stop()
+        self.follow(warning)
+        start(*nodes)
+        await_no_quorum(first)
+        command(first, *recover)
+        cluster.check(first)
 
     @long
     def test_moved_mount(self) -> None:
