@@ -48,12 +48,16 @@ INVENTORY = b"/.e2d/inventory"
 CLOCK = b"/.e2d/clock"
 DRILL = b"/.e2d/drill"
 RESTORED = b"/.e2d/restored"
+PATRONI = b"/.e2d/patroni"
 _LEAVING = b"/.e2d/leaving/"
 _ASKED = b"/.e2d/asked/"
 _DEPARTED = b"/.e2d/departed/"
 
+INITIALIZE_SUFFIX = b"/initialize"
 LEADER_SUFFIX = b"/leader"
-"""The end of the leased key in which Patroni names its primary."""
+FAILOVER_SUFFIX = b"/failover"
+SYNC_SUFFIX = b"/sync"
+"""The ends of Patroni's keys: see ``AbstractDCS`` in its source."""
 
 KUBERNETES_MARKERS = (
     b"/registry/namespaces/kube-system",
@@ -234,6 +238,7 @@ class ClusterKeys:
         index and authentication is on. `read_keys` cannot know that.
     :param kubernetes_restored_at: the time of the restore, if Kubernetes uses the data.
         `read_keys` cannot know that either.
+    :param patroni: what the restore has to tell Patroni's owner, with its time.
     :param size: the target size; None if it has not been written yet.
     :param size_overruled: whether ``size`` is not what etcd has. See Note [Confirmed
         keys] in `e2d.cluster.membership.confirmed`.
@@ -259,6 +264,7 @@ class ClusterKeys:
     restored_as_of: datetime | None = None
     tokens_hang_since: datetime | None = field(default=None, eq=False)
     kubernetes_restored_at: datetime | None = field(default=None, eq=False)
+    patroni: Mapping[str, datetime] = field(factory=dict)
     size: SizeInForce | None = None
     size_overruled: bool = False
     stored_size: SizeInForce | None = None
@@ -427,6 +433,7 @@ def read_keys(pairs: Iterable[tuple[bytes, bytes]]) -> ClusterKeys:
         put_back=values.get(PUT_BACK),
         restored=_restored(values.get(RESTORED)),
         restored_as_of=_restored_as_of(values.get(RESTORED), generation),
+        patroni=read_patroni(values.get(PATRONI), _restored(values.get(RESTORED))),
         size=size,
         change=_change(values.get(CHANGE)),
         joining=_joining(values.get(JOINING)),
@@ -479,6 +486,24 @@ def _restored_as_of(value: bytes | None, generation: int) -> datetime | None:
     record = fields_in(value)
     is_own = record.if_valid("generation", check.integer) == generation
     return record.if_valid("as_of", _time) if is_own else None
+
+
+def orders_failover(value: bytes | None) -> bool:
+    """Whether Patroni's key ``failover`` holds an order. Patroni clears it to `{}`."""
+    return bool(fields_in(value).document.keys() & {"leader", "member"})
+
+
+def encode_patroni(cluster: ClusterID, notes: Mapping[str, datetime]) -> bytes:
+    """Encode for the key `PATRONI` what the restore of ``cluster`` found, and when."""
+    times = {name: at.isoformat() for name, at in notes.items()}
+    return _encode({"cluster": format_id(cluster), **times})
+
+
+def read_patroni(value: bytes | None, cluster: ClusterID | None) -> dict[str, datetime]:
+    """Decode the key `PATRONI`, unless it came back from an earlier cluster."""
+    record = fields_in(value if _restored(value) == cluster else None)
+    times = {name: record.if_valid(name, _time) for name in ("switchover", "sync")}
+    return {name: at for name, at in times.items() if at and cluster}
 
 
 def read_restore_time(value: bytes) -> datetime | None:

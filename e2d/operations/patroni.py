@@ -1,35 +1,68 @@
 """
-Deletes Patroni's leader keys from a restored cluster, before clients are let in.
+Deletes Patroni's keys ``leader`` and ``failover`` from a restored cluster, before
+clients are let in.
 
-A server that finds its name in that key promotes itself without asking the others, even
-if another has become the primary since the backup. Without the key, a running primary
-takes it again, and replicas first compare themselves with all servers. See
-``process_healthy_cluster`` and ``process_unhealthy_cluster`` in Patroni's ``ha.py``.
+Note [Patroni's keys]
+---------------------
+The names of functions are those in ``ha.py`` of Patroni 4.1.6.
+
+``leader``
+    A server that finds its name there promotes itself without asking the others
+    (``process_healthy_cluster``). Without the key, a running primary takes it again,
+    and replicas first ask whether a primary runs (``is_healthiest_node``).
+``failover``
+    Without a leader, its candidate promotes itself at once and asks nobody, whatever
+    the scheduled time (``manual_failover_process_no_leader``).
+``sync``
+    Replicas ask only the servers that it names, so they may overlook a newer primary.
+    It stays, or any replica could win if the primary is gone. To pause Patroni would
+    protect a running primary, but one that has stepped down would never return. So the
+    operator is told.
+
+The other keys stay, too: see docs/guide/production/patroni.rst. Each group of Citus has
+all these keys below a prefix of its own.
 """
 
 from __future__ import annotations
 
+import re
+from datetime import datetime
+
 from twisted.logger import Logger
 
-from e2d.cluster.etcd_keys import LEADER_SUFFIX
-from e2d.interfaces import EtcdRefused, IEtcdClient
-from e2d.model import LeaseID
+from e2d.cluster.etcd_keys import (
+    FAILOVER_SUFFIX,
+    INITIALIZE_SUFFIX,
+    LEADER_SUFFIX,
+    PATRONI,
+    SYNC_SUFFIX,
+    encode_patroni,
+    fields_in,
+    orders_failover,
+    read_patroni,
+)
+from e2d.interfaces import Delete, EtcdRefused, IEtcdClient, Put
+from e2d.model import ClusterID
 
 MAX_LEASES = 5000
 """The most leases that are searched. Each takes a request, while the loop waits."""
 
-_INITIALIZE_SUFFIX = b"/initialize"
-"""Patroni keeps this key beside the leader's: see ``AbstractDCS`` in its source."""
+_LEASED = re.compile(rb"(.*)/(?:leader|members/[^/]+)")
+"""Patroni's keys with a lease, after their prefix. A backup may have no leader."""
 
 _NOT_SEARCHED = (
-    "Could not search all restored leases for Patroni's leader keys: {reason}. If you"
-    " use Patroni, check with `patronictl list` that the right server is the primary"
+    "Could not search all restored leases for Patroni's keys: {reason}. If you use"
+    " Patroni, check with `patronictl list` that the right server is the primary"
 )
 
 
-async def delete_leader_keys(client: IEtcdClient, log: Logger) -> None:
+async def prepare_election(
+    client: IEtcdClient, log: Logger, cluster: ClusterID, now_at: datetime
+) -> None:
     """
     Find the keys by their leases, because Patroni's prefix is a setting. Idempotent.
+
+    What the operator has to hear goes into the key `PATRONI`, for all nodes to report.
 
     :raises EtcdUnavailable: etcd did not answer. A refusal is only logged, since it
         would hold up the restore for ever.
@@ -40,9 +73,13 @@ async def delete_leader_keys(client: IEtcdClient, log: Logger) -> None:
         log.warn(_NOT_SEARCHED, reason=error.message)
         return
     refusal = None
+    seen = set[bytes]()
     for lease in leases[:MAX_LEASES]:
         try:
-            await _delete_from(lease, client, log)
+            found = map(_LEASED.fullmatch, await client.lease_keys(lease))
+            for prefix in sorted({match[1] for match in found if match} - seen):
+                seen.add(prefix)
+                await _prepare(prefix, client, log, cluster, now_at)
         except EtcdRefused as error:
             refusal = error.message
     if refusal is not None:
@@ -51,16 +88,37 @@ async def delete_leader_keys(client: IEtcdClient, log: Logger) -> None:
         log.warn(_NOT_SEARCHED, reason=f"there are more than {MAX_LEASES:,}")
 
 
-async def _delete_from(lease: LeaseID, client: IEtcdClient, log: Logger) -> None:
-    for key in await client.lease_keys(lease):
-        if await _is_leader_key(client, key):
-            await client.delete(key, None)
-            log.info(
-                "Deleted Patroni's leader key {key!r} from the restored data",
-                key=key.decode(errors="replace"),
-            )
-
-
-async def _is_leader_key(client: IEtcdClient, key: bytes) -> bool:
-    scope = key.removesuffix(LEADER_SUFFIX)
-    return scope != key and await client.get(scope + _INITIALIZE_SUFFIX) is not None
+async def _prepare(
+    prefix: bytes,
+    client: IEtcdClient,
+    log: Logger,
+    cluster: ClusterID,
+    now_at: datetime,
+) -> None:
+    if await client.get(prefix + INITIALIZE_SUFFIX) is None:
+        return
+    deleted = []
+    notes = {}
+    if (leader := await client.get(prefix + LEADER_SUFFIX)) and leader.lease:
+        deleted.append(leader)
+    failover = await client.get(prefix + FAILOVER_SUFFIX)
+    if failover and orders_failover(failover.value):
+        deleted.append(failover)
+        notes["switchover"] = now_at
+    sync = await client.get(prefix + SYNC_SUFFIX)
+    if sync and fields_in(sync.value).document.get("leader"):
+        notes["sync"] = now_at
+    writes: list[Put | Delete] = [Delete(row.key) for row in deleted]
+    if notes:
+        earlier = await client.get(PATRONI)  # from another prefix or attempt
+        notes |= read_patroni(earlier.value if earlier else None, cluster)
+        writes.append(Put(PATRONI, encode_patroni(cluster, notes)))
+    if writes:
+        await client.transact([], writes, [])
+    for row in deleted:
+        log.info(
+            "Deleted Patroni's {name} key {key!r} from the restored data: {value!r}",
+            name=row.key.removeprefix(prefix + b"/").decode(),
+            key=row.key.decode(errors="replace"),
+            value=row.value[:200].decode(errors="replace"),
+        )

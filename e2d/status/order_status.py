@@ -41,6 +41,7 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
         as_of=None if keys is None else keys.restored_as_of,
         old_tokens_may_hang=old_tokens_may_hang(situation),
         kubernetes_restored=kubernetes_restored(situation),
+        patroni=patroni_notes(situation),
         committed=view.committed_generation or None,
         restores=restores,
         two_clusters=two_clusters(situation) is not None
@@ -71,6 +72,14 @@ def kubernetes_restored(situation: Situation) -> bool:
     keys = situation.observation.keys
     at = None if keys is None else keys.kubernetes_restored_at
     return at is not None and situation.observation.now_at - at < timedelta(days=1)
+
+
+def patroni_notes(situation: Situation) -> tuple[str, ...]:
+    """The names of the notes for Patroni's owner from a restore in the last day."""
+    keys = situation.observation.keys
+    now_at = situation.observation.now_at
+    notes = {} if keys is None else keys.patroni
+    return tuple(name for name, at in notes.items() if now_at - at < timedelta(days=1))
 
 
 def recovery_warnings(

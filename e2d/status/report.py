@@ -363,6 +363,8 @@ class RecoveryReport:
         may never answer a client that logged in before it. False after a day, and
         without authentication.
     :param kubernetes_restored: whether data of Kubernetes was restored in the last day.
+    :param patroni: ``switchover`` if a restore in the last day cancelled one of
+        Patroni's, and ``sync`` if it found ``synchronous_mode`` in use.
     """
 
     generation: int | None = None
@@ -378,6 +380,7 @@ class RecoveryReport:
     as_of: datetime | None = None
     old_tokens_may_hang: bool = False
     kubernetes_restored: bool = False
+    patroni: tuple[str, ...] = ()
 
 
 @frozen(kw_only=True)

@@ -274,6 +274,20 @@ CHECK_PODS = (
 )
 """See Note [Pods twice] in ``e2d/cli/backups/applications.py``."""
 
+_PATRONI = {
+    "switchover": "The restore cancelled a switchover or failover that was pending in"
+    " Patroni. If you still want it, order it again",
+    "sync": "Patroni uses synchronous_mode, so a replica may have replaced a healthy"
+    " primary after the restore, without its last commits. Check `patronictl list`. If"
+    " no server leads, run `patronictl failover --candidate NAME` for the last primary",
+}
+"""See Note [Patroni's keys] in ``e2d/operations/patroni.py``."""
+
+
+def patroni_advice(notes: tuple[str, ...]) -> list[str]:
+    """What Patroni's owner has to do after a restore that left these notes."""
+    return [text for name, text in _PATRONI.items() if name in notes]
+
 
 def restored_rows(status: Status) -> Iterator[str]:
     """
@@ -287,6 +301,7 @@ def restored_rows(status: Status) -> Iterator[str]:
         yield f"e2d 1.2 or older made that restore. {RESTART_CLIENTS}"
     if recovery.kubernetes_restored:
         yield CHECK_PODS
+    yield from patroni_advice(recovery.patroni)
 
 
 def restore_loss(as_of: datetime | None) -> str:

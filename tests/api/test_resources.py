@@ -120,6 +120,7 @@ class ReadsTests(ReadsCase):
                     "old_tokens_may_hang",
                     "order",
                     "order_id",
+                    "patroni",
                     "problem",
                     "remedy",
                     "restores",

@@ -1,5 +1,6 @@
 """Tests of `e2d.operations.patroni`."""
 
+from datetime import UTC, datetime
 from random import Random
 from types import SimpleNamespace
 
@@ -8,15 +9,22 @@ from twisted.internet.task import Clock
 from twisted.logger import Logger, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.cluster.etcd_keys import PATRONI, RESTORED, read_keys
 from e2d.interfaces import EtcdRefused, EtcdUnavailable
 from e2d.operations import patroni
 from tests.options import thorough
+from tests.packaging.tree import ROOT
 from tests.simulation.changed import load_changed
 from tests.undo.simulated import now, one_etcd
 
+AT = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
+SWITCHOVER = (
+    b'{"leader":"pg1","member":"pg2","scheduled_at":"2026-01-02T23:00:00+00:00"}'
+)
 
-class DeleteLeaderKeysTests(SynchronousTestCase):
-    """`delete_leader_keys`."""
+
+class PrepareElectionTests(SynchronousTestCase):
+    """`prepare_election`."""
 
     def setUp(self) -> None:
         """Start an empty etcd."""
@@ -31,7 +39,7 @@ class DeleteLeaderKeysTests(SynchronousTestCase):
     def delete(self, client) -> str:
         """Call it, and return its log."""
         events = []
-        now(patroni.delete_leader_keys(client, Logger(observer=events.append)))
+        now(patroni.prepare_election(client, Logger(observer=events.append), 9, AT))
         return "\n".join(map(formatEvent, events))
 
     def test_any_prefix(self) -> None:
@@ -49,6 +57,64 @@ class DeleteLeaderKeysTests(SynchronousTestCase):
         before = now(self.client.revision())
         self.assertEqual(self.delete(self.client), "")
         self.assertEqual(now(self.client.revision()), before)
+
+    def notes(self, cluster: bytes = b"9") -> dict:
+        """What the status of a restored cluster reads."""
+        pairs = {RESTORED: b'{"cluster":"%s"}' % cluster}
+        if row := now(self.client.get(PATRONI)):
+            pairs[PATRONI] = row.value
+        return read_keys(pairs.items()).patroni
+
+    def test_switchover(self) -> None:
+        """It is deleted and named, and the note outlasts a repetition of the step."""
+        self.put([b"/a/initialize"], [b"/a/leader", b"/a/members/pg1"])
+        now(self.client.put(b"/a/failover", SWITCHOVER, None))
+        self.assertIn("23:00", self.delete(self.client))
+        self.assertIsNone(now(self.client.get(b"/a/failover")))
+        self.assertEqual(self.delete(self.client), "")
+        self.assertEqual(self.notes(), {"switchover": AT})
+
+    def test_in_the_middle_of_a_failover(self) -> None:
+        """A backup without a leader key is recognized by a member's key."""
+        self.put([b"/a/initialize"], [b"/a/members/pg1"])
+        now(self.client.put(b"/a/failover", b'{"member":"pg2"}', None))
+        self.delete(self.client)
+        self.assertIsNone(now(self.client.get(b"/a/failover")))
+
+    def test_nothing_to_say(self) -> None:
+        """Patroni leaves empty keys after a switchover, and an empty sync is off."""
+        self.put([b"/a/initialize"], [b"/a/leader"])
+        now(self.client.put(b"/a/failover", b"{}", None))
+        now(self.client.put(b"/a/sync", b'{"leader":null,"sync_standby":null}', None))
+        self.assertNotIn("failover", self.delete(self.client))
+        self.assertEqual(self.notes(), {})
+
+    def test_synchronous_mode(self) -> None:
+        """The key stays, or any replica could win. The operator is told."""
+        self.put([b"/a/initialize"], [b"/a/leader"])
+        now(self.client.put(b"/a/sync", b'{"leader":"pg1","sync_standby":null}', None))
+        self.delete(self.client)
+        self.assertIsNotNone(now(self.client.get(b"/a/sync")))
+        self.assertEqual(self.notes(), {"sync": AT})
+
+    def test_notes_add_up(self) -> None:
+        """Those for two clusters of Patroni are both kept."""
+        self.put([b"/a/initialize", b"/b/initialize"], [b"/a/leader", b"/b/leader"])
+        now(self.client.put(b"/a/failover", SWITCHOVER, None))
+        now(self.client.put(b"/b/sync", b'{"leader":"pg1"}', None))
+        self.delete(self.client)
+        self.assertEqual(self.notes(), {"switchover": AT, "sync": AT})
+
+    def test_stored_note(self) -> None:
+        """Its stored form stays readable, but a later restore does not revive it."""
+        note = (ROOT / "tests/fixtures/released/patroni-1.json").read_bytes()
+        now(self.client.put(PATRONI, note, None))
+        self.assertEqual(self.notes(b"8"), {"switchover": AT})
+        self.assertEqual(self.notes(), {})
+        self.put([b"/a/initialize"], [b"/a/leader"])
+        now(self.client.put(b"/a/sync", b'{"leader":"pg1"}', None))
+        self.delete(self.client)
+        self.assertEqual(self.notes(), {"sync": AT})
 
     def test_too_many_leases(self) -> None:
         """The log says that the search was incomplete."""
@@ -72,7 +138,7 @@ class DeleteLeaderKeysTests(SynchronousTestCase):
             return keys
 
         real = {
-            name: getattr(self.client, name) for name in ("leases", "get", "delete")
+            name: getattr(self.client, name) for name in ("leases", "get", "transact")
         }
         log = self.delete(SimpleNamespace(lease_keys=lease_keys, **real))
         self.assertIn("too large", log)
@@ -87,15 +153,22 @@ class DeleteLeaderKeysTests(SynchronousTestCase):
         """A test fails with this edit."""
         name = "operations.patroni"
         mutant = load_changed(old, [name], [(name, old, new)], [name])[name]
-        self.patch(patroni, "delete_leader_keys", mutant.delete_leader_keys)
+        self.patch(patroni, "prepare_election", mutant.prepare_election)
         self.assertRaises(self.failureException, test)
 
     @thorough
     def test_mutant_keeps_key(self) -> None:
         """The old primary would promote itself."""
-        self.caught("await client.delete(key, None)", "pass", self.test_any_prefix)
+        self.caught("deleted.append(leader)", "pass", self.test_any_prefix)
 
     @thorough
     def test_mutant_takes_any_leader(self) -> None:
         """Another application would lose its key."""
-        self.caught("scope + _INITIALIZE_SUFFIX", "key", self.test_other_keys)
+        self.caught(
+            "prefix + INITIALIZE_SUFFIX", "prefix + LEADER_SUFFIX", self.test_other_keys
+        )
+
+    @thorough
+    def test_mutant_keeps_switchover(self) -> None:
+        """Its candidate would promote itself beside the primary."""
+        self.caught("deleted.append(failover)", "pass", self.test_switchover)

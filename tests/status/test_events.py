@@ -477,6 +477,16 @@ class TroubleTests(EventCase):
         at = WELL.now_at - timedelta(days=1)
         self.assertNotIn("pods", self.restored(kubernetes_restored_at=at))
 
+    def test_patroni_restored(self) -> None:
+        """The event names a cancelled switchover, and what to check."""
+        text = self.restored(patroni={"switchover": WELL.now_at, "sync": WELL.now_at})
+        self.assertRegex(text, "cancelled a switchover.*patronictl failover")
+
+    def test_patroni_restored_a_day_ago(self) -> None:
+        """That advice has ended."""
+        notes = {"switchover": WELL.now_at - timedelta(days=1), "sync": WELL.now_at}
+        self.assertNotIn("switchover", self.restored(patroni=notes))
+
     def test_restored_above_old_tokens(self) -> None:
         """No client needs a restart."""
         self.assertRegex(self.restored(), "may be lost.$")

@@ -17,7 +17,7 @@ from attrs import frozen
 
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.rows import key_in
-from e2d.cluster.etcd_keys import LEADER_SUFFIX
+from e2d.cluster.etcd_keys import INITIALIZE_SUFFIX
 from e2d.support.files import database_in
 from e2d.undo.kubernetes_roots import MARKER
 
@@ -40,8 +40,32 @@ If Kubernetes uses this etcd: volumes do not go back, and Jobs may run again. So
 pod runs twice, keep its API servers, kubelets and containers stopped meanwhile."""
 
 STOP_REPLICAS = """\
-With Patroni, also stop its replicas until the right server leads again: the backup may
-name a former leader, which would become a second primary."""
+If you use Patroni: its leader key is deleted, and a scheduled switchover is CANCELLED.
+With synchronous_mode, or if the primary is newer than the backup, a replica may replace
+a healthy primary. To prevent that, BEFORE the restore run `patronictl pause --wait` if
+etcd still serves, and stop Patroni on the replicas. Start it again when
+`patronictl list` shows the primary as the leader, and end any pause with
+`patronictl resume`. If no server leads, run `patronictl failover --candidate NAME` for
+the last primary."""
+"""
+See Note [Patroni's keys] in ``e2d/operations/patroni.py``. Without the pause, the
+replicas' PostgreSQL stops too, and the primary steps down while etcd is away.
+"""
+
+STOP_PATRONI = """\
+With Patroni, the backup may name a former leader, or hold an old switchover: either can
+make a second primary. So before you stop etcd, run `patronictl pause --wait` if etcd
+still serves, and stop Patroni on ALL servers."""
+
+START_PATRONI = """\
+With Patroni, wait until `patronictl list` shows no servers. Then start it on the last
+primary, which CANCELS a scheduled switchover. If that server does not lead, run
+`patronictl failover --candidate NAME` for it. Only then start Patroni on the replicas,
+and end any pause with `patronictl resume`."""
+
+KUBERNETES = b"/" + MARKER
+PATRONI = INITIALIZE_SUFFIX
+"""The ends of the keys by which the applications are recognized."""
 
 
 @frozen
@@ -54,18 +78,13 @@ class Applications:
 
 def applications_in(file: BinaryIO) -> Applications:
     """Search a database or snapshot, including its history. Blocks."""
-    return Applications(has_kubernetes(file), _has_key(file, LEADER_SUFFIX))
+    return Applications(_has_key(file, KUBERNETES), _has_key(file, PATRONI))
 
 
-def has_kubernetes(file: BinaryIO) -> bool | None:
-    """Whether an API server has used a database; None if it is unreadable. Blocks."""
-    return _has_key(file, b"/" + MARKER)
-
-
-def member_has_kubernetes(data_dir: str) -> bool | None:
-    """Apply `has_kubernetes` to the database in a data directory, if any. Blocks."""
+def member_has(ending: bytes, data_dir: str) -> bool | None:
+    """Whether a member has had a key with this end; None if it is not known. Blocks."""
     with suppress(OSError), open(database_in(data_dir), "rb") as file:
-        return has_kubernetes(file)
+        return _has_key(file, ending)
     return None
 
 
@@ -82,9 +101,14 @@ def _has_key(file: BinaryIO, ending: bytes) -> bool | None:
 
 def preview_lines(applications: Applications) -> list[str]:
     """The precautions before a restore of a cluster that e2d runs."""
-    if applications.kubernetes is None:
+    patroni = "" if applications.patroni is False else STOP_REPLICAS
+    return [*_kubernetes_lines(applications.kubernetes), *patroni.splitlines()]
+
+
+def _kubernetes_lines(found: bool | None) -> list[str]:
+    if found is None:
         return IF_KUBERNETES.splitlines()
-    if not applications.kubernetes:
+    if not found:
         return []
     return [
         *KUBERNETES_WARNING.splitlines(),

@@ -33,7 +33,7 @@ from e2d.cli.terminal import (
     require_terminal,
 )
 from e2d.model.recovery import CANCELLING
-from e2d.status.sentences import RESTART_CLIENTS, job_row
+from e2d.status.sentences import RESTART_CLIENTS, job_row, patroni_advice
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
@@ -177,7 +177,7 @@ def recover(
 
 
 async def _precautions(daemon: DaemonClient, preview: RecoveryAnswer) -> list[str]:
-    """Say what to stop first, unless this node's data shows no Kubernetes."""
+    """Say what to stop first, for the applications that this node's data may have."""
     from e2d.cli.backups import applications
     from e2d.support.deadlines import TimedOut, within
     from e2d.tap.threads import SnapshotThreads
@@ -185,16 +185,23 @@ async def _precautions(daemon: DaemonClient, preview: RecoveryAnswer) -> list[st
     data_dir = (await daemon.status()).node.data_dir
     pool = SnapshotThreads(daemon.reactor)
     pool.threads.start()
+
+    async def has(marker: bytes) -> bool | None:
+        search = pool.run(partial(applications.member_has, marker, data_dir))
+        try:
+            return await within(daemon.reactor, _SEARCH_SECONDS, search)
+        except TimedOut:
+            return None
+
     try:
-        search = pool.run(partial(applications.member_has_kubernetes, data_dir))
-        found = await within(daemon.reactor, _SEARCH_SECONDS, search)
-    except TimedOut:
-        found = None
+        found = applications.Applications(
+            await has(applications.KUBERNETES), await has(applications.PATRONI)
+        )
     finally:
         pool.stop()
-    lines = applications.preview_lines(applications.Applications(found))
-    if found and preview.action == "survivors":
-        return ["The following applies if any writes are lost.", *lines]
+    lines = applications.preview_lines(found)
+    if found.kubernetes and preview.action == "survivors":
+        return ["What follows on Kubernetes applies if any writes are lost.", *lines]
     return lines
 
 
@@ -350,6 +357,7 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
         message = f"{done}: {_READS_ONLY if 'NOSPACE' in alarms else 'etcd serves'}"
         if recovery.old_tokens_may_hang:
             message += f". {RESTART_CLIENTS}"
+        message = ". ".join([message, *patroni_advice(recovery.patroni)])
         return {"generation": generation, "ready": True, "message": message}
     alone = plan.code == "E2D-W25" and plan.remedy is not None
     if not (alone or plan.kind == "halt" or plan.code in _LASTING_CODES):

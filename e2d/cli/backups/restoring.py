@@ -76,7 +76,7 @@ class RestoreByHand:
     """
     One run of ``e2d snapshot restore`` for a cluster that e2d manages.
 
-    :param clients: lines for the preview, on Kubernetes, users and authentication.
+    :param clients: lines for the preview, on applications, users and authentication.
     :param fetches_itself: whether the command downloads the backup, because that needs
         a file or keys that the daemon doesn't have.
     """

@@ -19,8 +19,9 @@ from e2d.cli.backups.applications import (
     IF_KUBERNETES,
     KUBERNETES_WARNING,
     RESTART_KUBELETS,
+    START_PATRONI,
+    STOP_PATRONI,
     STOP_PODS,
-    STOP_REPLICAS,
     Applications,
 )
 from e2d.cli.init.distributions import KUBEADM, PLAIN, STATIC_PODS, Distribution
@@ -88,6 +89,10 @@ class EtcdSetup:
     def _has_kubernetes(self) -> bool | None:
         return self.distribution != PLAIN or self.applications.kubernetes
 
+    @property
+    def _may_have_patroni(self) -> bool:
+        return self.distribution == PLAIN and self.applications.patroni is not False
+
     def steps(
         self, restored: str, label: str, line: MinorVersion | None, *then: str
     ) -> list[str]:
@@ -131,6 +136,8 @@ class EtcdSetup:
             yield "On a fresh machine, put your copy back first.\n"
         elif self._has_kubernetes is None:
             yield IF_KUBERNETES
+        if self._may_have_patroni:
+            yield STOP_PATRONI
         servers = "etcd and the API servers" if self._has_kubernetes else "etcd"
         yield f"When every member has its directory, stop {servers} on ALL machines."
         if not self.is_pod:
@@ -141,8 +148,6 @@ class EtcdSetup:
             yield f"  {quoted('mv', '-b', *paths, _PARKED)}"
         if self._has_kubernetes:
             yield _KILL_PODS if distribution.program else STOP_PODS
-        if distribution == PLAIN and self.applications.patroni is not False:
-            yield STOP_REPLICAS
 
     def _start(self, etcd: str, *then: str) -> Iterator[str]:
         """Yield the steps after the swap."""
@@ -152,6 +157,8 @@ class EtcdSetup:
         if self._has_kubernetes and not distribution.program:
             yield RESTART_KUBELETS
         yield from then
+        if self._may_have_patroni:
+            yield START_PATRONI
         if distribution == PLAIN:
             yield "Then start its clients."
         elif distribution == KUBEADM and not self.is_pod:

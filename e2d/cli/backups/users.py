@@ -13,9 +13,11 @@ from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError
 from e2d.cli.backups.applications import (
+    KUBERNETES,
+    PATRONI,
     Applications,
-    has_kubernetes,
-    member_has_kubernetes,
+    applications_in,
+    member_has,
     preview_lines,
 )
 from e2d.cli.backups.output import progress_bar
@@ -52,14 +54,15 @@ async def describe_clients(
 ) -> list[str]:
     """
     Describe how a restore would change etcd's users, roles and authentication, and
-    what it means for Kubernetes.
+    what it means for Kubernetes and Patroni.
 
     An error becomes one of the lines, since it does not prevent the restore.
     """
     auth = None if backup.manifest is None else backup.manifest.auth
     lines = []
     database = database_in(configuration.data_dir)
-    kubernetes = await pool.run(partial(member_has_kubernetes, configuration.data_dir))
+    kubernetes = await pool.run(partial(member_has, KUBERNETES, configuration.data_dir))
+    patroni = await pool.run(partial(member_has, PATRONI, configuration.data_dir))
     client = make_client(configuration, pool)
     current = None
     folder = None
@@ -78,7 +81,8 @@ async def describe_clients(
             current and (current.auth, folder) != (auth, backup.folder)
         ):
             restored, in_backup = await _fetch(fetcher, backup)
-            kubernetes = kubernetes or in_backup
+            kubernetes = kubernetes or in_backup.kubernetes
+            patroni = patroni or in_backup.patroni
             auth = restored.auth
             if current is not None:
                 lines += _differences("Users", current.users, restored.users)
@@ -88,7 +92,7 @@ async def describe_clients(
     finally:
         await client.close()
     lines = lines or ["Users and roles stay the same."]
-    lines = [*preview_lines(Applications(kubernetes)), *lines]
+    lines = [*preview_lines(Applications(kubernetes, patroni)), *lines]
     if auth is None:
         return [*lines, "WARNING: authentication may be OFF after the restore."]
     if current is not None and current.auth.enabled == auth.enabled:
@@ -99,8 +103,8 @@ async def describe_clients(
 
 async def _fetch(
     fetcher: SnapshotFetcher, backup: Backup
-) -> tuple[_Users, bool | None]:
-    """Read a snapshot's users, and whether it holds Kubernetes."""
+) -> tuple[_Users, Applications]:
+    """Read a snapshot's users, and which applications it holds."""
     size = 0 if backup.manifest is None else backup.manifest.snapshot_bytes
     with scratch_file(size) as file, progress_bar("reading users", size) as show:
 
@@ -110,7 +114,7 @@ async def _fetch(
 
         await fetcher.write(evolve(backup, up_to=None), file, grown)
         file.flush()
-        return read_users(file), has_kubernetes(file)
+        return read_users(file), applications_in(file)
 
 
 def _read_steady(file: BinaryIO) -> _Users:

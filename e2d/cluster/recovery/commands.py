@@ -653,8 +653,7 @@ def _describe_fencing(situation: Situation, order: RecoveryOrder) -> Iterator[st
     size = situation.policy.required_size
     yield (
         f"The new cluster has a target size of {size}; its keys under /_e2d/ are"
-        " deleted. If you use Patroni, its leader key is deleted too; stop Patroni on"
-        " the replicas first if the primary was added after this backup."
+        " deleted."
     )
     yield f"The voters to be replaced: {describe_fences(all_fences)}."
     if is_assumed(all_fences):

@@ -28,7 +28,11 @@ from e2d.model import (
 )
 from e2d.model.etcd import endpoints_of
 from e2d.model.maintenance import DefragRequest
-from e2d.status.order_status import kubernetes_restored, old_tokens_may_hang
+from e2d.status.order_status import (
+    kubernetes_restored,
+    old_tokens_may_hang,
+    patroni_notes,
+)
 from e2d.status.report import PlanReport
 from e2d.status.verdict import BackupVerdict
 from e2d.status.warnings import StatusWarning
@@ -53,6 +57,7 @@ class ClusterSummary:
         survivor's data.
     :param old_tokens_may_hang: as in `e2d.status.report.RecoveryReport`.
     :param kubernetes_restored: likewise.
+    :param patroni: likewise.
     :param full: whether the alarm NOSPACE is raised; None if that is not known.
     :param keys: e2d's own keys in etcd; None if they are not known.
     :param restart: the record of rolling restarts; None if it is not known.
@@ -69,6 +74,7 @@ class ClusterSummary:
     restored_here: bool = False
     old_tokens_may_hang: bool = False
     kubernetes_restored: bool = False
+    patroni: tuple[str, ...] = ()
     full: bool | None = None
     keys: ClusterKeys | None = None
     restart: RestartRecord | None = None
@@ -195,6 +201,7 @@ def _cluster(situation: Situation) -> ClusterSummary | None:
         restored_here=restored_here,
         old_tokens_may_hang=old_tokens_may_hang(situation),
         kubernetes_restored=kubernetes_restored(situation),
+        patroni=patroni_notes(situation),
         full=None
         if observation.alarms is None
         else bool(observation.alarmed(Alarm.NO_SPACE)),

@@ -26,7 +26,12 @@ from e2d.model.warning_codes import WarningCode
 from e2d.status.events import Event
 from e2d.status.events.facts import ClusterSummary, Summary
 from e2d.status.json_form import to_json
-from e2d.status.sentences import CHECK_PODS, RESTART_CLIENTS, restore_loss
+from e2d.status.sentences import (
+    CHECK_PODS,
+    RESTART_CLIENTS,
+    patroni_advice,
+    restore_loss,
+)
 from e2d.status.text import format_count
 from e2d.status.warnings import CONCERNS
 
@@ -305,6 +310,7 @@ def _restore(before: Summary | None, now: Summary) -> Change | None:
             text += f". {RESTART_CLIENTS}"
         if cluster.kubernetes_restored:
             text += f". {CHECK_PODS}"
+        text = ". ".join([text, *patroni_advice(cluster.patroni)])
         event = _event(now, EventKind.RESTORE_DONE, text, generation=generation)
         sender = Sender.THIS_NODE if cluster.restored_here else Sender.ANOTHER_NODE
         return Change((event,), sender, may_flap=False)

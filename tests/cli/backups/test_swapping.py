@@ -153,6 +153,12 @@ class StepsTests(Case):
             self.assertNotRegex(text, "(?i)kube|API server")
             self.assertEqual("Patroni" in text, patroni)
 
+    def test_patroni(self) -> None:
+        """It is paused while etcd still runs, and its primary starts first."""
+        text = text_of(EtcdSetup(applications=Applications(False, patroni=True)))
+        order = "(?s)patronictl pause.*systemctl stop.*systemctl start.*last.primary"
+        self.assertRegex(text, order)
+
     def sh(self, script):
         """Run steps in the directory, whose programs come first."""
         path = {"PATH": f"{self.root}:{os.defpath}"}

@@ -27,16 +27,25 @@ class StoryTests(RestoreTestCase):
     def restore_leaves_out_the_leader(
         self, cluster: Cluster, node: Node, lease: str
     ) -> None:
-        """A restore leaves the leader's key out, but not the others of its lease."""
+        """
+        A restore leaves out the leader's key and a switchover, but no other keys. It
+        says so before and afterwards.
+        """
+        node.ctl("put", "/db/a/failover", '{"leader":"pg1","member":"pg2"}')
+        node.ctl("put", "/db/a/sync", '{"leader":"pg1","sync_standby":"pg2"}')
         node.ctl("put", "/db/a/initialize", "1")
         for key in ("/db/a/leader", "/db/a/members/pg1"):
             node.ctl("put", key, "pg1", "--lease", lease)
         save(cluster, node)
-        command(node, "snapshot", "restore", "--yes")
-        self.assertEqual([*node.all("/db/")], ["/db/a/initialize", "/db/a/members/pg1"])
+        done = command(node, "snapshot", "restore", "--yes")
+        kept = ["/db/a/initialize", "/db/a/members/pg1", "/db/a/sync"]
+        self.assertEqual([*node.all("/db/")], kept)
+        self.assertRegex(done.out + done.err, "(?s)CANCELLED.*patronictl pause")
+        for text in (done.out, node.e2d("status").out):
+            self.assertRegex(text, "(?s)restore cancelled.*uses synchronous_mode")
 
     @step
     def restored_lease_holds_its_key(self, node: Node, lease: str) -> None:
         """The member's key is still deleted when its lease ends."""
         node.ctl("lease", "revoke", lease)
-        self.assertEqual([*node.all("/db/")], ["/db/a/initialize"])
+        self.assertEqual([*node.all("/db/")], ["/db/a/initialize", "/db/a/sync"])
