@@ -7,7 +7,14 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from e2d.archive.rows import split_row
-from e2d.cluster.etcd_keys import LEADER_SUFFIX, PREFIX, VOLATILE
+from e2d.cluster.etcd_keys import (
+    FAILOVER_SUFFIX,
+    LEADER_SUFFIX,
+    PREFIX,
+    SYNC_SUFFIX,
+    VOLATILE,
+    orders_failover,
+)
 from e2d.interfaces import KeyValue
 from e2d.model.changes import Change
 from e2d.undo.temporary_files import require_space, scratch_database
@@ -85,7 +92,15 @@ class Difference(NamedTuple):
 
     @property
     def named_leader(self) -> bool:
-        """Whether its past value could make a second leader, as with Patroni."""
+        """
+        Whether its past value could make a second or a wrong leader.
+
+        See Note [Patroni's keys] in ``e2d/operations/patroni.py``.
+        """
+        if self.key.endswith(FAILOVER_SUFFIX):
+            return orders_failover(self.was)
+        if self.key.endswith(SYNC_SUFFIX):  # an old one is still better than none
+            return all(b'"sync_standby"' in (v or b"") for v in (self.was, self.now))
         return bool(self.lease) and self.key.endswith(LEADER_SUFFIX)
 
 

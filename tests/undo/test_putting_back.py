@@ -85,6 +85,25 @@ class PlanTests(SynchronousTestCase):
         self.assertCountEqual(tally.keys[Fate.LEADER], [b"a/leader", b"b/leader"])
         self.assertEqual(tally.keys[Fate.PUT_BACK], [b"team/leader"])
 
+    def test_switchover(self) -> None:
+        """Patroni gets no old order to switch over."""
+        order = b'{"leader":"pg1","member":"pg2"}'
+        past = {b"a/failover": order, b"b/failover": order, b"dns/failover": b"on"}
+        comparison = compared(past, {b"a/failover": b"{}"})
+        tally, _ = UndoPlan(comparison, overwrite=True).preview()
+        self.assertCountEqual(tally.keys[Fate.LEADER], [b"a/failover", b"b/failover"])
+        self.assertEqual(tally.keys[Fate.PUT_BACK], [b"dns/failover"])
+
+    def test_synchronous_servers(self) -> None:
+        """Patroni's list of them is put back if it is missing, but never replaced."""
+        old = b'{"leader":"pg1","quorum":0,"sync_standby":"pg2"}'
+        past = {b"a/sync": old, b"b/sync": old, b"git/sync": b"on"}
+        present = {b"a/sync": old.replace(b"pg2", b"pg3"), b"git/sync": b"off"}
+        tally, _ = UndoPlan(compared(past, present), overwrite=True).preview()
+        self.assertEqual(tally.keys[Fate.LEADER], [b"a/sync"])
+        self.assertEqual(tally.keys[Fate.PUT_BACK], [b"b/sync"])
+        self.assertEqual(tally.keys[Fate.OVERWRITTEN], [b"git/sync"])
+
     def test_many(self) -> None:
         """All are counted and measured, but not all are named."""
         past = {b"%d" % number: bytes(1000) for number in range(2 * MAX_NAMED_KEYS)}

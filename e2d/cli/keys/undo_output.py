@@ -180,7 +180,7 @@ _PLANNED = {
     Fate.ADDED: "Leave {keys}, added since",
     Fate.LEASE_GONE: "Leave out {keys} whose lease has ended",
     Fate.OWN: "Leave out {keys} of e2d's own",
-    Fate.LEADER: "Leave out {keys} with a former leader, or two could lead",
+    Fate.LEADER: "Leave out {keys} with an old leader or switchover, or two could lead",
     Fate.STALE_INDEX: "Leave out {keys} of e2db indexes, for rows changed since",
 }
 _WRITTEN = {
