@@ -364,6 +364,7 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
         return None
     reason = joined("; ", filter(None, (plan.reason, plan.remedy)))
     message = Advice(f"{done}, but etcd does not serve here yet: ", reason)
+    message = joined(". ", [message, *patroni_advice(recovery.patroni)])
     return {"generation": generation, "ready": False, "message": message}
 
 
