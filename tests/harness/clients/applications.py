@@ -172,7 +172,7 @@ class Site(ExitStack):
         servers = [self.add_server(self.network.machine(n)) for n in (21, 22)]
         self.start_writer()
         for server in servers:
-            self._type(server.shell, "nohup patroni")
+            server.start()
             self.await_primary()
 
     def start_writer(self) -> None:

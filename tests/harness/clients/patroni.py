@@ -15,7 +15,8 @@ import yaml
 
 from tests.docs.pages import blocks
 from tests.harness.machines.network import Machine, namespaces_missing
-from tests.harness.manual.pages import shell_at
+from tests.harness.manual.pages import shell_at, type_block
+from tests.harness.nodes.clusters import FORMING
 from tests.harness.watching import arguments_of, processes_of, until
 from tests.packaging.tree import ROOT
 
@@ -46,6 +47,7 @@ class Patroni:
         self._config = home / "patroni.yml"
         self._config.write_text(text.replace("10.0.2.", "10.77.0."))
         variables = {"PATH": f"{PROGRAMS}:{os.defpath}", "HOME": str(home)}
+        variables["PATRONICTL_CONFIG_FILE"] = str(self._config)
         self._shell = shell_at(machine, home, variables)
 
     def use_password(self) -> None:
@@ -63,6 +65,22 @@ class Patroni:
         done = self.shell(f"patronictl -c patroni.yml {words}")
         assert done.returncode == 0, done.stdout
         return done.stdout
+
+    def start(self) -> None:
+        """Start Patroni as the page does."""
+        (block,) = (each for each in blocks("patroni", "console") if "nohup pa" in each)
+        type_block(block, {}, self.shell)
+
+    def stop(self) -> None:
+        """Stop Patroni as a service manager does. It stops PostgreSQL unless paused."""
+
+        def running() -> list[int]:
+            pids = processes_of(self.home)
+            return [pid for pid in pids if "patroni.yml" in arguments_of(pid)]
+
+        for pid in running():
+            os.kill(pid, signal.SIGTERM)
+        until(f"Patroni has ended on {self.name}", lambda: not running(), FORMING, 0.5)
 
     def log(self) -> str:
         """What Patroni and PostgreSQL wrote, without the writes that were refused."""
