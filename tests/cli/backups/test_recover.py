@@ -64,3 +64,15 @@ class FollowTests(SynchronousTestCase):
         error = self.failureResultOf(self.command, Failed).value
         self.assertEqual(error.message, "nothing was restored: no key")
         self.assertEqual(self.printed.getvalue(), "stopping etcd\n")
+
+    def test_patroni_before_etcd_serves(self) -> None:
+        """The cancelled switchover is named, though the command ends early."""
+        before = self.daemon.shown
+        self.daemon.shown = evolve(
+            before,
+            plan=evolve(before.plan, code="E2D-W25", remedy="start the others"),
+            recovery=RecoveryReport(committed=2, patroni=("switchover",)),
+        )
+        self.daemon.reactor.advance(0.25)
+        message = self.successResultOf(self.command)["message"]
+        self.assertRegex(message, "does not serve.*cancelled a switchover")
