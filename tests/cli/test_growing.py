@@ -76,6 +76,16 @@ class StepTests(SynchronousTestCase):
             node = settings.checked(Steps.read(said, "10.0.0.").edited(OF_INIT))
             self.assertEqual(str(node.network), "10.0.0.0/24")
 
+    def test_loopback_without_tls(self):
+        """Before the steps, it says that etcd would be open to the network."""
+        for scheme, host, is_told in (
+            ("http", "127.0.0.1", True),
+            ("https", "127.0.0.1", False),
+            ("http", "10.0.0.1", False),
+        ):
+            said = printed(etcd=dict.fromkeys(ON_NETWORK, f"{scheme}://{host}:1"))
+            self.assertEqual("TLS" in said.partition("\n1. ")[0], is_told)
+
     def test_store(self):
         """Only a directory has to be shared."""
         self.assertIn("share", printed(store="file:///backups/"))
