@@ -393,6 +393,8 @@ def _dead(view: MemberView, membership: Membership) -> _Removal | None:
         return None
     leaving = membership.stopped_cleanly(view.member_id)
     patience = membership.eviction_delay(view.member_id)
+    if not view.voter and patience > membership.policy.learner_patience:
+        return None  # it is removed as idle before then
     evidence = (
         "stopped cleanly and not back"
         if leaving

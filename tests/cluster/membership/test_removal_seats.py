@@ -213,6 +213,16 @@ class IdleTests(RemovalTests):
         gone = dead(with_learner(cluster(3, voters=2), 3), 3)
         self.assertEqual(self.removed(gone, 60.0), (member_id(3), RemovalReason.IDLE))
 
+    def test_also_after_a_clean_stop(self) -> None:
+        """The wait does not promise a learner the 30 minutes of a voter."""
+        gone = dead(with_learner(cluster(3, voters=2), 3), 3)
+        for seen in (
+            evolve(gone, ring_ends={member_id(3): GossipState.LEFT}),
+            evolve(gone, may_have_missed_stops=True),
+        ):
+            self.assertIn("lasts for 1 m", self.kept(seen, 59.9))
+            self.assertEqual(self.removed(seen, 60.0)[0], member_id(3))
+
     def test_it_was_never_taken(self) -> None:
         """The record counts the seat as not taken, so that the next one comes later."""
         offer = mute(with_offer(cluster(3, voters=2), 3), 3, unanswered=False)
