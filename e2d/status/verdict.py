@@ -47,6 +47,7 @@ _SETTINGS = {
     WarningCode.CANNOT_SET_ASIDE.value,
 }
 _BACKUP = WarningCode.BACKUP.value
+_DRILL_QUOTATION = ": the key /.e2d/drill says "  # see `e2d.cluster.key_text`
 _NOT_RELAYED = STANDING - {WarningCode.APPEND_ONLY.value}  # only the writer knows that
 _ABOUT_BACKUPS = {
     _BACKUP,
@@ -128,7 +129,18 @@ def notices_of(status: Status) -> list[Notice]:
             notice.texts.setdefault(warning.message, []).append(
                 warning.node or "this node"
             )
+    if drill := notices.get(WarningCode.DRILL.value):
+        _drop_quotations(drill.texts)
     return list(notices.values())
+
+
+def _drop_quotations(texts: dict[str, list[str]]) -> None:
+    """Drop what nodes quote from etcd, if the node that ran the drill says it too."""
+    said = {text.partition(": ")[0] for text in texts if _DRILL_QUOTATION not in text}
+    for text in list(texts):
+        headline, is_quotation, _ = text.partition(_DRILL_QUOTATION)
+        if is_quotation and headline in said:
+            del texts[text]
 
 
 def printed_warnings(status: Status) -> list[str]:

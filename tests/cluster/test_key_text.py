@@ -85,6 +85,12 @@ class DecoderTests(SynchronousTestCase):
         self.assertIn(QUOTED, failed)
         self.assertIn(QUOTED, skipped)
 
+    def test_drill_names_the_log(self) -> None:
+        """If something is left out, the warning says where to find it."""
+        for problem, is_told in (("run `e2d why`", True), ("no room", False)):
+            (warning,) = drill_warnings(DrillRecord(generation=1, problem=problem))
+            self.assertEqual("in its log" in warning, is_told)
+
     def test_restart(self) -> None:
         """The record stays usable, without its made-up operator."""
         stored = encode_restart(RestartRecord(by=ADVICE, ended=ADVICE))

@@ -8,9 +8,12 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice import Advice, Command
 from e2d.api.metrics import ReportCollector
 from e2d.api.systemd import status_line
 from e2d.cli.status.rendering import status_lines
+from e2d.cluster.backups.drills import drill_warnings
+from e2d.cluster.etcd_keys import DrillRecord
 from e2d.model.warning_codes import STANDING, WarningCode
 from e2d.status.document import Status, status_of
 from e2d.status.json_form import from_json, to_json
@@ -65,6 +68,24 @@ class VerdictTests(SynchronousTestCase):
         self.assertIn("E2D-W64: x", printed(report))
         self.assertEqual(verdict_of(status_of(report)), verdict_of(status_of(HEALTHY)))
         self.assertEqual(summary_of(report), summary_of(HEALTHY))
+
+    def test_drill_is_told_once(self) -> None:
+        """The words of the node that ran it replace the quotations of the others."""
+
+        def told(own: DrillRecord, other: DrillRecord) -> str:
+            report = evolve(HEALTHY, warnings=coded(code, *drill_warnings(own)))
+            lines = tuple(f"{code.value}: {text}" for text in drill_warnings(other))
+            return printed(beside(report, n2={"warnings": lines}))
+
+        code = WarningCode.DRILL
+        ran = DrillRecord(generation=1, problem=Advice("run ", Command("e2d why")))
+        read = evolve(ran, problem="run `e2d why`")
+        for text in (told(ran, read), told(read, ran)):
+            self.assertEqual(text.count("drill failed"), 1)
+            self.assertIn("e2d why", text)
+        self.assertEqual(told(read, read).count("drill failed"), 1)
+        skipped = DrillRecord(generation=1, skipped=Advice("no room"))
+        self.assertRegex(told(read, skipped), "drill failed.*are skipped")
 
     def test_backups_fail(self) -> None:
         """The first line says so, with or without a warning."""

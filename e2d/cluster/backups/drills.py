@@ -119,7 +119,15 @@ def drill_warnings(record: DrillRecord | None) -> list[str]:
         "restore drills are skipped": record.skipped,
     }
     return [
-        Advice(f"{headline}: ", why if isinstance(why, Advice) else cited(DRILL, why))
+        Advice(f"{headline}: ", why if isinstance(why, Advice) else cited_reason(why))
         for headline, why in reasons.items()
         if why is not None
     ]
+
+
+def cited_reason(why: str) -> str:
+    """Quote a drill's reason from etcd, and say where to find what is left out."""
+    quotation = cited(DRILL, why)
+    if " left out]" in quotation:
+        quotation += "; the node that ran the drill has the whole text in its log"
+    return quotation

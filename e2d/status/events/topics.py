@@ -15,8 +15,8 @@ from math import inf
 from attrs import frozen
 
 from e2d.advice import Advice, Command
+from e2d.cluster.backups.drills import cited_reason
 from e2d.cluster.codes import Code
-from e2d.cluster.etcd_keys import DRILL
 from e2d.cluster.key_text import cited
 from e2d.cluster.restarts.record import RESTART, RestartRecord
 from e2d.cluster.wording import list_names
@@ -368,7 +368,7 @@ def _drill(before: Summary | None, now: Summary) -> Change | None:
     old = before and before.keys
     had_failed = bool(old and old.drill and old.drill.problem is not None)
     if record.problem is not None and not had_failed:
-        text: str = Advice("A restore drill failed: ", cited(DRILL, record.problem))
+        text: str = Advice("A restore drill failed: ", cited_reason(record.problem))
         event = _failure(now, EventKind.DRILL_FAILED, text, WarningCode.DRILL.value)
     elif record.problem is None and record.verified is not None and had_failed:
         text = f"A restore drill passed again, with the backup {record.verified}"
