@@ -13,7 +13,7 @@ from e2d.cluster.etcd_keys import (
     PREFIX,
     SYNC_SUFFIX,
     VOLATILE,
-    orders_failover,
+    fields_in,
 )
 from e2d.interfaces import KeyValue
 from e2d.model.changes import Change
@@ -98,10 +98,20 @@ class Difference(NamedTuple):
         See Note [Patroni's keys] in ``e2d/operations/patroni.py``.
         """
         if self.key.endswith(FAILOVER_SUFFIX):
-            return orders_failover(self.was)
+            return _orders_failover(self.was)
         if self.key.endswith(SYNC_SUFFIX):  # an old one is still better than none
-            return all(b'"sync_standby"' in (v or b"") for v in (self.was, self.now))
+            return "sync_standby" in fields_in(self.now).document
         return bool(self.lease) and self.key.endswith(LEADER_SUFFIX)
+
+
+def _orders_failover(value: bytes | None) -> bool:
+    """Whether a value has the form that ``manual_failover`` writes in Patroni."""
+    order = fields_in(value).document
+    return (
+        bool(order.keys() & {"leader", "member"})
+        and order.keys() <= {"leader", "member", "scheduled_at"}
+        and all(isinstance(each, str) for each in order.values())
+    )
 
 
 class Comparison:

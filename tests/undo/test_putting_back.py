@@ -94,6 +94,21 @@ class PlanTests(SynchronousTestCase):
         self.assertCountEqual(tally.keys[Fate.LEADER], [b"a/failover", b"b/failover"])
         self.assertEqual(tally.keys[Fate.PUT_BACK], [b"dns/failover"])
 
+    def test_other_failover(self) -> None:
+        """Another application's key of that name is put back."""
+        past = {
+            b"a/failover": b'{"leader":"db1","timeout":30}',
+            b"b/failover": b'{"member":["db1","db2"]}',
+        }
+        tally, _ = UndoPlan(compared(past, {}), overwrite=False).preview()
+        self.assertCountEqual(tally.keys[Fate.PUT_BACK], past)
+
+    def test_synchronous_servers_added(self) -> None:
+        """Patroni's list of them is not deleted, or any replica could win."""
+        present = {b"a/sync": b'{"leader":"pg1","quorum":0,"sync_standby":"pg2"}'}
+        tally, _ = UndoPlan(compared({}, present), overwrite=True).preview()
+        self.assertEqual(tally.counts[Fate.LEADER], 1)
+
     def test_synchronous_servers(self) -> None:
         """Patroni's list of them is put back if it is missing, but never replaced."""
         old = b'{"leader":"pg1","quorum":0,"sync_standby":"pg2"}'
