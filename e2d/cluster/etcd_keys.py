@@ -488,11 +488,6 @@ def _restored_as_of(value: bytes | None, generation: int) -> datetime | None:
     return record.if_valid("as_of", _time) if is_own else None
 
 
-def orders_failover(value: bytes | None) -> bool:
-    """Whether Patroni's key ``failover`` holds an order. Patroni clears it to `{}`."""
-    return bool(fields_in(value).document.keys() & {"leader", "member"})
-
-
 def encode_patroni(cluster: ClusterID, notes: Mapping[str, datetime]) -> bytes:
     """Encode for the key `PATRONI` what the restore of ``cluster`` found, and when."""
     times = {name: at.isoformat() for name, at in notes.items()}

@@ -38,7 +38,6 @@ from e2d.cluster.etcd_keys import (
     SYNC_SUFFIX,
     encode_patroni,
     fields_in,
-    orders_failover,
     read_patroni,
 )
 from e2d.interfaces import Delete, EtcdRefused, IEtcdClient, Put
@@ -49,6 +48,12 @@ MAX_LEASES = 5000
 
 _LEASED = re.compile(rb"(.*)/(?:leader|members/[^/]+)")
 """Patroni's keys with a lease, after their prefix. A backup may have no leader."""
+
+_SYSTEM_ID = re.compile(rb"[0-9]{10,20}")
+"""
+The value of ``initialize``: see ``sysid_valid``. Other applications may have keys of
+the same names, and must keep them.
+"""
 
 _NOT_SEARCHED = (
     "Could not search all restored leases for Patroni's keys: {reason}. If you use"
@@ -73,13 +78,17 @@ async def prepare_election(
         log.warn(_NOT_SEARCHED, reason=error.message)
         return
     refusal = None
-    seen = set[bytes]()
+    # The restored leases are running out, so all are read before the slower writes.
+    prefixes = set[bytes]()
     for lease in leases[:MAX_LEASES]:
         try:
             found = map(_LEASED.fullmatch, await client.lease_keys(lease))
-            for prefix in sorted({match[1] for match in found if match} - seen):
-                seen.add(prefix)
-                await _prepare(prefix, client, log, cluster, now_at)
+            prefixes.update(match[1] for match in found if match)
+        except EtcdRefused as error:
+            refusal = error.message
+    for prefix in sorted(prefixes):
+        try:
+            await _prepare(prefix, client, log, cluster, now_at)
         except EtcdRefused as error:
             refusal = error.message
     if refusal is not None:
@@ -95,14 +104,15 @@ async def _prepare(
     cluster: ClusterID,
     now_at: datetime,
 ) -> None:
-    if await client.get(prefix + INITIALIZE_SUFFIX) is None:
+    initialize = await client.get(prefix + INITIALIZE_SUFFIX)
+    if initialize is None or not _SYSTEM_ID.fullmatch(initialize.value):
         return
     deleted = []
     notes = {}
     if (leader := await client.get(prefix + LEADER_SUFFIX)) and leader.lease:
         deleted.append(leader)
     failover = await client.get(prefix + FAILOVER_SUFFIX)
-    if failover and orders_failover(failover.value):
+    if failover and failover.value != b"{}":  # which is how Patroni clears it
         deleted.append(failover)
         notes["switchover"] = now_at
     sync = await client.get(prefix + SYNC_SUFFIX)

@@ -18,6 +18,7 @@ from tests.simulation.changed import load_changed
 from tests.undo.simulated import now, one_etcd
 
 AT = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
+SYSTEM_ID = b"7310452398871234567"
 SWITCHOVER = (
     b'{"leader":"pg1","member":"pg2","scheduled_at":"2026-01-02T23:00:00+00:00"}'
 )
@@ -34,7 +35,8 @@ class PrepareElectionTests(SynchronousTestCase):
         """Write keys without a lease, and keys with one each."""
         for key in (*plain, *leased):
             lease = now(self.client.grant_lease(30)) if key in leased else None
-            now(self.client.put(key, b"pg1", lease))
+            value = SYSTEM_ID if key.endswith(b"/initialize") else b"pg1"
+            now(self.client.put(key, value, lease))
 
     def delete(self, client) -> str:
         """Call it, and return its log."""
@@ -57,6 +59,33 @@ class PrepareElectionTests(SynchronousTestCase):
         before = now(self.client.revision())
         self.assertEqual(self.delete(self.client), "")
         self.assertEqual(now(self.client.revision()), before)
+
+    def test_same_names(self) -> None:
+        """Another application keeps such keys, since it has no system ID."""
+        self.put([], [b"/a/leader", b"/a/members/x"])
+        now(self.client.put(b"/a/failover", b'{"leader":"x"}', None))
+        for value in (b"", b"1", b"true", b"2026-01-02"):
+            now(self.client.put(b"/a/initialize", value, None))
+            before = now(self.client.revision())
+            self.assertEqual(self.delete(self.client), "")
+            self.assertEqual(now(self.client.revision()), before)
+
+    def test_leases_end_meanwhile(self) -> None:
+        """All clusters are found before the first write, which may be slow."""
+        self.put([b"/a/initialize", b"/b/initialize"], [b"/a/leader", b"/b/leader"])
+        orders = (b"/a/failover", b"/b/failover")
+        for key in orders:
+            now(self.client.put(key, SWITCHOVER, None))
+
+        async def transact(*parts):
+            for lease in await self.client.leases():
+                await self.client.revoke_lease(lease)
+            return await self.client.transact(*parts)
+
+        names = ("leases", "lease_keys", "get")
+        real = {name: getattr(self.client, name) for name in names}
+        self.delete(SimpleNamespace(transact=transact, **real))
+        self.assertEqual([now(self.client.get(key)) for key in orders], [None, None])
 
     def notes(self, cluster: bytes = b"9") -> dict:
         """What the status of a restored cluster reads."""
@@ -164,9 +193,7 @@ class PrepareElectionTests(SynchronousTestCase):
     @thorough
     def test_mutant_takes_any_leader(self) -> None:
         """Another application would lose its key."""
-        self.caught(
-            "prefix + INITIALIZE_SUFFIX", "prefix + LEADER_SUFFIX", self.test_other_keys
-        )
+        self.caught('rb"[0-9]{10,20}"', 'rb".*"', self.test_same_names)
 
     @thorough
     def test_mutant_keeps_switchover(self) -> None:

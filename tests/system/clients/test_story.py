@@ -33,7 +33,7 @@ class StoryTests(RestoreTestCase):
         """
         node.ctl("put", "/db/a/failover", '{"leader":"pg1","member":"pg2"}')
         node.ctl("put", "/db/a/sync", '{"leader":"pg1","sync_standby":"pg2"}')
-        node.ctl("put", "/db/a/initialize", "1")
+        node.ctl("put", "/db/a/initialize", "7310452398871234567")
         for key in ("/db/a/leader", "/db/a/members/pg1"):
             node.ctl("put", key, "pg1", "--lease", lease)
         save(cluster, node)
