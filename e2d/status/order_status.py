@@ -77,9 +77,12 @@ def kubernetes_restored(situation: Situation) -> bool:
 def patroni_notes(situation: Situation) -> tuple[str, ...]:
     """The names of the notes for Patroni's owner from a restore in the last day."""
     keys = situation.observation.keys
+    status = situation.observation.status
+    if keys is None or status is None or keys.restored != status.cluster_id:
+        return ()  # a mirror may have copied the notes from another cluster
     now_at = situation.observation.now_at
-    notes = {} if keys is None else keys.patroni
-    return tuple(name for name, at in notes.items() if now_at - at < timedelta(days=1))
+    notes = keys.patroni.items()
+    return tuple(name for name, at in notes if abs(now_at - at) < timedelta(days=1))
 
 
 def recovery_warnings(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from datetime import timedelta
+from types import SimpleNamespace
 
 from attrs import evolve
 
@@ -21,6 +22,7 @@ from e2d.status.document import status_of
 from e2d.status.events import Event, event_document
 from e2d.status.events.facts import summarize
 from e2d.status.events.log import EventLog
+from e2d.status.order_status import patroni_notes
 from e2d.status.report import PlanReport
 from e2d.status.summary import other_nodes
 from e2d.status.verdict import BackupVerdict, verdict_of
@@ -486,6 +488,18 @@ class TroubleTests(EventCase):
         """That advice has ended."""
         notes = {"switchover": WELL.now_at - timedelta(days=1), "sync": WELL.now_at}
         self.assertNotIn("switchover", self.restored(patroni=notes))
+
+    def test_patroni_note_from_the_future(self) -> None:
+        """A client's write cannot make the advice last for years."""
+        notes = {"switchover": WELL.now_at + timedelta(days=2)}
+        self.assertNotIn("switchover", self.restored(patroni=notes))
+
+    def test_patroni_note_of_another_cluster(self) -> None:
+        """A mirror copies the note together with the key that names its cluster."""
+        notes = {"switchover": WELL.now_at}
+        for named, told in ((WELL.status.cluster_id, ("switchover",)), (9, ())):
+            seen = keyed(restored=ClusterID(named), patroni=notes)
+            self.assertEqual(patroni_notes(SimpleNamespace(observation=seen)), told)
 
     def test_restored_above_old_tokens(self) -> None:
         """No client needs a restart."""
