@@ -41,16 +41,17 @@ pod runs twice, keep its API servers, kubelets and containers stopped meanwhile.
 
 STOP_REPLICAS = """\
 If you use Patroni: its leader key is deleted, and a scheduled switchover is CANCELLED.
-With synchronous_mode, or if the primary is newer than the backup, a replica may replace
-a healthy primary. To prevent that, BEFORE the restore run `patronictl pause --wait` if
-etcd still serves, and stop Patroni on the replicas. Start it again when
-`patronictl list` shows the primary as the leader, and end any pause with
-`patronictl resume`. If no server leads, run `patronictl failover --candidate NAME` for
-the last primary."""
-"""
-See Note [Patroni's keys] in ``e2d/operations/patroni.py``. Without the pause, the
-replicas' PostgreSQL stops too, and the primary steps down while etcd is away.
-"""
+A replica may replace a healthy primary if synchronous_mode is on, if the primary is
+newer than the backup, or if a node with e2d 1.3 restores, which keeps the switchover.
+To prevent that:
+1. BEFORE the restore, run `patronictl pause --wait` if etcd still serves.
+2. Stop Patroni on the replicas. Without the pause, this stops their PostgreSQL, and the
+   primary takes no writes until etcd is back, even with failsafe_mode.
+3. After the restore, wait until `patronictl list` shows the primary as the leader. If
+   no server leads, run `patronictl failover --candidate NAME` for the last primary.
+4. Start Patroni on the replicas. Run `patronictl resume` if the list shows maintenance
+   mode, which the restore may have ended already."""
+"""See Note [Patroni's keys] in ``e2d/operations/patroni.py``."""
 
 STOP_PATRONI = """\
 With Patroni, the backup may name a former leader, or hold an old switchover: either can
@@ -60,8 +61,8 @@ still serves, and stop Patroni on ALL servers."""
 START_PATRONI = """\
 With Patroni, wait until `patronictl list` shows no servers. Then start it on the last
 primary, which CANCELS a scheduled switchover. If that server does not lead, run
-`patronictl failover --candidate NAME` for it. Only then start Patroni on the replicas,
-and end any pause with `patronictl resume`."""
+`patronictl failover --candidate NAME` for it. Only then start Patroni on the replicas.
+Run `patronictl resume` if the list shows maintenance mode."""
 
 KUBERNETES = b"/" + MARKER
 PATRONI = INITIALIZE_SUFFIX

@@ -17,6 +17,15 @@ class PreviewTests(SynchronousTestCase):
         wanted = "switchover.*synchronous_mode.*patronictl pause"
         self.assertRegex(self.text(patroni=True), wanted)
 
+    def test_steps(self) -> None:
+        """A leader is chosen before the replicas start, and the pause ends last."""
+        wanted = "pause --wait.*patronictl failover.*on the replicas.*patronictl resume"
+        self.assertRegex(self.text(patroni=True), wanted)
+
+    def test_limits(self) -> None:
+        """It names the outage that the steps can cause, and older restorers."""
+        self.assertRegex(self.text(patroni=True), r"1\.3.*failsafe_mode")
+
     def test_unknown(self) -> None:
         """Data that could not be searched may have Patroni."""
         self.assertIn("Patroni", self.text(patroni=None))
