@@ -365,6 +365,7 @@ class StoreCheck:
         watch.update(heartbeats, asked_at, now)
         assert watch.since is not None
         await self._ask_ages(filter(heartbeats.get, heartbeats), now)
+        watch.leave_out(self._clock.seconds() - now - _STALLED_SECONDS)
         clusters = (
             evolve(
                 cluster,

@@ -214,6 +214,15 @@ class SurveyTests(SynchronousTestCase):
         held.callback(None)
         self.assertEqual(self.age_after(lambda: 40.0), 0.0)
 
+    def test_age_hangs(self):
+        """The time in which the store did not give the age is not watched either."""
+        self.saving.appointed, held = False, Deferred()
+        self.saving.store.age = lambda _name: held
+        self.look()
+        self.saving.pass_seconds(60)
+        held.callback(None)
+        self.assertLess(self.look(1).clusters[0].still_for, 10.0)
+
     def test_age_of_new_heartbeat(self):
         """A heartbeat does not inherit an age, and is asked about once it stands."""
         self.assertEqual(self.age_after(lambda: 40.0), 40.0)
