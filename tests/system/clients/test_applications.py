@@ -17,6 +17,7 @@ from tests.harness.etcd.lines import line_at_hand, newest
 from tests.harness.manual.pages import Reader
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, RESEATING
+from tests.harness.snapshots.restores import age_heartbeats
 from tests.harness.watching import until
 from tests.options import long
 
@@ -254,6 +255,7 @@ class ApplicationTests(SiteTestCase):
         """Two nodes come back empty at once, while the leases are still valid."""
         lost = self.nodes[1:]
         self.site.lose(*lost)
+        age_heartbeats(self.site.root / "store")
         for node in lost:
             node.start()
 

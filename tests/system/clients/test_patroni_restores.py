@@ -15,7 +15,7 @@ from tests.harness.clients.applications import Site, e2d, now
 from tests.harness.clients.patroni import Patroni, patroni_missing
 from tests.harness.etcd.lines import newest
 from tests.harness.nodes.clusters import FORMING
-from tests.harness.snapshots.restores import await_no_quorum, command
+from tests.harness.snapshots.restores import age_heartbeats, await_no_quorum, command
 from tests.harness.stories import step
 from tests.harness.watching import until
 from tests.options import long
@@ -154,6 +154,7 @@ class RestoreTests(SynchronousTestCase):
         e2d(nodes[0], "wait", "--for", "backed-up")
         since = self.site.await_primary().time
         self.site.lose(*nodes)
+        age_heartbeats(self.site.root / "store")  # or the primary would give up first
         for node in nodes:
             node.start()
         self.site.await_voters()

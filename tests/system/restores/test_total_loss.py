@@ -157,7 +157,7 @@ class SecuredTests(RestoreTestCase):
         lose(*nodes)
         start(*nodes)
         self.assert_restored(cluster, *nodes)
-        cluster.check_logs()
+        cluster.check_logs(" restores in ")  # until the heartbeat is old
         header = json.loads(first.ctl("get", "after", "-w", "json"))["header"]
         self.assertGreater(header["revision"], revision + 1_000_000_000)
         first.options = cluster.options
