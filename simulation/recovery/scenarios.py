@@ -200,6 +200,7 @@ SCENARIOS = {
     "twin_alone": _S(twin_stories.lies_in_wait, size=1),
     "twin_waits": _S(twin_stories.lies_in_wait),
     "twin_takes_over": _S(twin_stories.takes_over),
+    "twin_replaces": _S(twin_stories.replaces, size=1),
     "twin_joins": _S(twin_stories.joins_later),
     "twin_in_outage": _S(twin_stories.during_an_outage),
     "twin_after_outage": _S(twin_stories.after_an_outage),

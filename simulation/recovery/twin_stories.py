@@ -17,6 +17,9 @@ from simulation.recovery.run import RecoveryRun
 NOTICED = 50.0
 """Seconds in which a twin sees two heartbeats, also after a pause of their writer."""
 
+RECORDED = NOTICED + 150.0
+"""Seconds in which it also records the order to stop, with the scenarios' interval."""
+
 OUTAGE = 45.0
 """Seconds after which a heartbeat is old enough for a restore."""
 
@@ -76,7 +79,7 @@ def lies_in_wait(run: RecoveryRun) -> None:
     """The twin is forgotten and restarts, while the cluster loses its store."""
     old = run.form()
     twin = _start_twin(run, old)
-    run.expect_no_restore(NOTICED)
+    run.expect_no_restore(RECORDED)
     _store(run).cut_off.update(host.name for host in old)
     run.switch_off(twin)
     run.switch_on(twin)
@@ -89,7 +92,7 @@ def takes_over(run: RecoveryRun) -> None:
     """An operator lets the twin replace the cluster. A later loss needs no operator."""
     old = run.form()
     twin = _start_twin(run, old)
-    run.expect_no_restore(NOTICED)
+    run.expect_no_restore(RECORDED)
     run.command(twin[0])
     run.expect_no_restore(10.0)
     run.switch_off(old)
@@ -100,10 +103,21 @@ def takes_over(run: RecoveryRun) -> None:
     run.until(lambda: len(run.checks.committed) > 1)
 
 
+def replaces(run: RecoveryRun) -> None:
+    """A deployment starts the new machines first, and then ends the old ones."""
+    old = run.form()
+    new = _start_twin(run, old)
+    run.expect_no_restore(NOTICED)
+    _expect_code(run, new, Code.TWIN)
+    run.switch_off(old)
+    run.until(lambda: run.checks.committed)
+
+
 def joins_later(run: RecoveryRun) -> None:
     """A twin's node moves into the cluster's network, and later helps to restore it."""
     old = run.form()
     twin = _start_twin(run, old)
+    run.expect_no_restore(RECORDED - NOTICED)
     _end(run, twin)
     for host in twin:
         run.simulation.move(host)

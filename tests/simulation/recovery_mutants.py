@@ -395,6 +395,11 @@ MUTANTS = (
     _mutant(
         "a twin forgets the cluster that it saw",
         ("twin_waits", 0, "unwanted"),
-        _never(_ORDERS, "has_twin(situation)"),
+        _never(_ORDERS, "has_lasting_twin(situation)"),
+    ),
+    _mutant(
+        "a replacement that starts early halts for good",
+        ("twin_replaces", 0, "comeback"),
+        ("cluster.diagnosis.twins", "_OVERLAP_INTERVALS * interval", "0.0"),
     ),
 )

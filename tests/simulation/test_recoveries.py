@@ -39,6 +39,7 @@ SHORT = (
     "partition_after",
     "twin",
     "twin_after_outage",
+    "twin_replaces",
     "minority_replaced",
     "back_during_order",
     "majority_back",

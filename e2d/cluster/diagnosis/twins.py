@@ -8,8 +8,11 @@ its disks, but is in another network. It can tell that only from the heartbeat, 
 goes on although the voters seem to be here and have no quorum. One new heartbeat may
 have been late, or copied into the store, so a second one is awaited.
 
-After that, silence proves nothing to the twin: the other cluster may be in maintenance.
-So the twin records an order to stop, which outlasts e2d, and only an operator restores.
+A replacement that starts before the old machines end looks the same, and has to restore
+once they have ended. So at first the nodes halt only while the heartbeat goes on. After
+ten minutes they are taken for a copy, to which silence proves nothing: the other
+cluster may be in maintenance. They record an order to stop, which outlasts e2d, and
+only an operator restores.
 """
 
 from __future__ import annotations
@@ -21,12 +24,16 @@ from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, TwinSuspected
 from e2d.cluster.diagnosis.cut_off import LOOKS_LOST, is_on_time
 from e2d.cluster.recovery.fencing import PROVED, fences
+from e2d.cluster.recovery.watching import long_interval
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.model import OrderKind
 
 TWIN_SEEN = "a cluster with these nodes' addresses or disks was alive elsewhere"
 """The reason in a twin's order to stop. It is stored, and identifies that order."""
+
+_OVERLAP_INTERVALS = 10.0
+"""For how many of `long_interval` a cluster may run beside its replacement."""
 
 
 def twin_conditions(situation: Situation) -> Sequence[Condition]:
@@ -37,6 +44,7 @@ def twin_conditions(situation: Situation) -> Sequence[Condition]:
     stored = view.stored[-1]
     if (
         stored.alive_after is None
+        or not is_on_time(situation, stored)
         or view.successor(stored.cluster_id)
         or situation.observation.generation not in (None, stored.generation)
     ):
@@ -60,8 +68,19 @@ def has_twin(situation: Situation) -> bool:
     if since is None or not _lacks_quorum(situation):
         return False
     stored = situation.recovery.stored[-1]
+    # A member has seen earlier heartbeats, and its cluster's last may be on its way.
+    since += (stored.interval or 0.0) / 2
     after = stored.alive_after
     return after is not None and after >= since and is_on_time(situation, stored)
+
+
+def has_lasting_twin(situation: Situation) -> bool:
+    """Whether that cluster has run for too long to be one that these nodes replace."""
+    if not has_twin(situation):
+        return False
+    interval = long_interval(situation.policy, situation.recovery.stored[-1])
+    lasted = situation.observation.lasted(TwinSuspected()) or 0.0
+    return lasted >= _OVERLAP_INTERVALS * interval
 
 
 def is_stopped_for_twin(situation: Situation) -> bool:
@@ -93,6 +112,7 @@ def twin_halt(situation: Situation) -> Halt:
 def explain_twin(step: Wait | Halt, situation: Situation) -> Wait | Halt:
     """Replace a wait or halt for a lost cluster, if these nodes are its twin."""
     looks_lost = step.code in LOOKS_LOST or step.code is Code.APART
-    if looks_lost and is_stopped_for_twin(situation) and _lacks_quorum(situation):
+    is_twin = has_twin(situation) or is_stopped_for_twin(situation)
+    if looks_lost and is_twin and _lacks_quorum(situation):
         return twin_halt(situation)
     return step

@@ -21,7 +21,7 @@ from e2d.advice.recovery import gone_option, restore_command
 from e2d.cluster.conditions import SeemsLost
 from e2d.cluster.diagnosis.cut_off import serves_elsewhere
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
-from e2d.cluster.diagnosis.twins import TWIN_SEEN, has_twin, is_stopped_for_twin
+from e2d.cluster.diagnosis.twins import TWIN_SEEN, has_lasting_twin, is_stopped_for_twin
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.peers import UNCLEAR
 from e2d.cluster.recovery.documents import MAX_TEXT, as_text
@@ -111,7 +111,7 @@ def _record(
 
 def stop_twin(situation: Situation) -> RecordRecovery | None:
     """Record a twin's order to stop: Note [Twins] in `e2d.cluster.diagnosis.twins`."""
-    if not has_twin(situation) or is_stopped_for_twin(situation):
+    if not has_lasting_twin(situation) or is_stopped_for_twin(situation):
         return None
     stop = evolve(new_order(situation, OrderKind.STOP, None), problem=TWIN_SEEN)
     return _record(situation, stop, f"stopping all restores: {TWIN_SEEN}")

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import TwinSuspected
-from e2d.cluster.diagnosis.twins import twin_conditions
+from e2d.cluster.diagnosis.twins import has_twin, twin_conditions
 from e2d.cluster.recovery.fencing import fences
 from e2d.cluster.recovery.orders import new_order
 from e2d.cluster.recovery.watching import seconds_to_watch
@@ -144,7 +144,7 @@ class HaltTests(SynchronousTestCase):
 
     def halted(self, seen):
         """The observation once the node has recorded what it saw."""
-        seen = lasting(seen, 10.0, POLICY)
+        seen = lasting(seen, 601.0, POLICY)
         return evolve(seen, recovery_record=step(seen, POLICY).record)
 
     def test_halts(self):
@@ -152,6 +152,29 @@ class HaltTests(SynchronousTestCase):
         halt = step(self.halted(lost(BEATING)), POLICY)
         self.assertEqual(halt.code, Code.TWIN)
         self.assertIn("addresses is alive", halt.reason)
+
+    def test_overlap(self):
+        """A cluster that ends within minutes was being replaced: it is restored."""
+        seen = lasting(lost(BEATING), 599.0, POLICY)
+        self.assertEqual(step(seen, POLICY).code, Code.TWIN)
+        self.assertIn("is alive", typed(seen, now=True).reason)
+        (old,) = BEATING.clusters
+        ended = evolve(BEATING, clusters=(evolve(old, still_for=180.0),))
+        seen = evolve(prepared(ended), since=seen.since)
+        self.assertEqual(step(seen, POLICY).record.promises, (PROPOSAL,))
+
+    def test_last_heartbeat(self):
+        """One that arrives just after the members have lost quorum is their own."""
+        seen = lasting(clones(BEATING), 3.0, POLICY)
+        self.assertFalse(has_twin(Situation(seen, POLICY)))
+        seen = lasting(seen, 10.0, POLICY)
+        self.assertTrue(has_twin(Situation(seen, POLICY)))
+
+    def test_suspicion_ends(self):
+        """Two late heartbeats that are hours apart do not add up to a twin."""
+        (old,) = BEATING.clusters
+        ended = evolve(BEATING, clusters=(evolve(old, still_for=30.0),))
+        self.assertEqual(twin_conditions(Situation(lost(ended), POLICY)), ())
 
     def test_one_heartbeat(self):
         """A single one may have been late, or copied into the store."""

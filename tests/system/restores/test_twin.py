@@ -86,12 +86,18 @@ class TakeoverTests(TwinCase):
     """The two ways out of E2D-H30."""
 
     def halted(self) -> tuple[Cluster, Cluster, list[Node]]:
-        """Production, the twin, and its nodes, which have halted."""
+        """Production, the twin, and its nodes, which have halted for good."""
         production, twin = self.both("2s")
         save(production, production["n1"])
         nodes = list(twin.nodes.values())
         start(*nodes)
         self.assert_halted(nodes)
+        until(
+            "all have the order to stop",
+            lambda: all(record_of(each).order for each in nodes),
+            FORMING,
+            POLL,
+        )
         return production, twin, nodes
 
     def test_takes_over(self) -> None:
