@@ -124,9 +124,9 @@ class SimulationTests(SynchronousTestCase):
             "stop_e2d",
             "pause_node",
         )
-        wrong = trace(8, walls=1.0, faults=faults)
+        wrong = trace(9, walls=1.0, faults=faults)
         self.assertGreater(sum("wall clock" in line for line in wrong), 2)
-        self.assertEqual(wrong, trace(8, walls=0.0, faults=faults))
+        self.assertEqual(wrong, trace(9, walls=0.0, faults=faults))
 
     @thorough
     def test_the_same_on_gossip(self) -> None:
