@@ -510,7 +510,7 @@ def read_size(value: bytes | None) -> SizeInForce | None:
     """Decode the cluster's target size; None if the value is missing or invalid."""
     record = fields_in(value)
     size = record.if_valid("size", check.integer)
-    configured = record.if_valid("configured", check.integer)
+    configured = record.if_valid("configured", check.number(MAX_SIZE))
     if size is None or configured is None or not 1 <= size <= MAX_SIZE:
         return None
     ids = record.if_valid("leaving", check.list_of(_member_id)) or ()

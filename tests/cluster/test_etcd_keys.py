@@ -241,6 +241,7 @@ class UnclearTests(SynchronousTestCase):
             b'{"size": 0, "configured": 3}',
             b'{"size": 10, "configured": 3}',
             b'{"size": 3, "configured": 3.5}',
+            b'{"size": 3, "configured": 1%s}' % (b"0" * 500),
         ):
             keys = read_keys([(SIZE, value)])
             self.assertIsNone(keys.size, value)
