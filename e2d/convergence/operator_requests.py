@@ -105,9 +105,9 @@ class OperatorRequests:
             )
         key = removal_request_key(target.member_id)
         waited = await or_refuse(self._client.delete(key, None))
-        self._confirmed.confirm_request(
-            target.member_id, None, membership.status.revision
-        )
+        # The last turn's revision may be older than the request, and not outrank it.
+        status = await or_refuse(self._client.status())
+        self._confirmed.confirm_request(target.member_id, None, status.revision)
         if waited:
             self._log.info(
                 "{by} withdrew the request to remove {member}",

@@ -6,8 +6,9 @@ from attrs import evolve
 
 from twisted.internet.defer import Deferred
 
-from e2d.cluster.etcd_keys import CHANGE, SIZE, removal_request_key
+from e2d.cluster.etcd_keys import CHANGE, SIZE, SizeInForce, removal_request_key
 from e2d.model import Announcement, format_id
+from e2d.snapshots.writing.duties import SnapshotDuties
 from tests.convergence.requests import RequestsCase
 from tests.options import slow, thorough
 
@@ -48,6 +49,24 @@ class UnconfirmedTests(ConfirmedCase):
         self.told(self.requests.scale(3, "uid 0"))
         self.run_for(6)
         self.assertEqual({*map(self.warnings, self.hosts)}, {""})
+
+    def test_heartbeat_before_the_next_turn(self) -> None:
+        """The heartbeat gets the confirmed size, though no turn has seen the key."""
+        writing = self.world.client(self.leader()).put(SIZE, ONE, None)
+        self.successResultOf(Deferred.fromCoroutine(writing))
+        duties = SnapshotDuties(self.nodes[self.first].loop)
+        self.assertEqual(duties.confirmed_size(), SizeInForce(size=3, configured=3))
+
+    def test_cancelled_before_gossip(self) -> None:
+        """A node withdraws a request that it has not heard of, and it stays so."""
+        member_id = self.member_id(self.third)
+        key, word = removal_request_key(member_id), format_id(member_id)
+        Deferred.fromCoroutine(self.requests.replace_member(word, "uid 0"))
+        request = self.value(key)
+        assert request is not None
+        self.told(self.nodes[self.second].requests.cancel_removal(word, "uid 0"))
+        self.write(key, request)
+        self.assertIn(f"--cancel {word}", self.warnings(self.first))
 
     def test_other_configured_size(self) -> None:
         """The key cannot make the configuration look new, and so undo ``e2d scale``."""
@@ -134,3 +153,49 @@ class ConfirmedTests(ConfirmedCase):
             Deferred.fromCoroutine(replacing)
         self.run_for(10)
         self.assertEqual(len(self.nodes[self.third].view.report().cluster.leaving), 2)
+
+
+@thorough
+class ConfiguredTests(ConfirmedCase):
+    """A size that the configurations agree on needs no command."""
+
+    def configure(self, size: int, *hosts: str) -> None:
+        """Restart one e2d after the other with another ``requiredClusterSize``."""
+        for host in hosts:
+            self.kill(host)
+            self.start_again(host, required_size=size)
+            self.run_for(6)
+
+    def assert_in_force(self, size: int) -> None:
+        """All nodes have this target size, and ignore no key."""
+        for host in self.hosts:
+            self.assertEqual(self.nodes[host].view.report().cluster.size, size)
+            self.assertNotIn("is ignored", self.warnings(host))
+
+    def test_growth(self) -> None:
+        """The node with the old configuration believes the majority."""
+        self.configure(5, *self.followers)
+        self.configure(3, self.leader())  # so that one of those two coordinates
+        self.assert_in_force(5)
+
+    def test_shrink_is_undone(self) -> None:
+        """A majority can raise the size again while the voters are still there."""
+        client = self.world.client(self.leader())
+        lease = self.successResultOf(Deferred.fromCoroutine(client.grant_lease(600)))
+        self.successResultOf(Deferred.fromCoroutine(client.put(CHANGE, b"{}", lease)))
+        self.configure(1, *self.hosts)
+        self.assert_in_force(1)
+        self.configure(3, *self.followers)
+        self.configure(1, self.leader())  # so that one of those two coordinates
+        self.assert_in_force(3)
+
+    def test_node_dies_meanwhile(self) -> None:
+        """A shrink that nobody could confirm in time goes on when all are back."""
+        first, last = self.followers
+        self.configure(1, self.leader(), first)
+        self.kill(last)
+        self.write(SIZE, b'{"size":1,"configured":1}')
+        self.assertEqual(self.voters(), self.hosts)
+        self.start_again(last, required_size=1)
+        self.run_for(40)
+        self.assertEqual(len(self.voters()), 1)

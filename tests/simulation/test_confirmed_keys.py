@@ -114,7 +114,7 @@ class ConfirmedKeysTests(SynchronousTestCase):
         self.check(
             smaller_size,
             (CONFIRMED, "        if has_older:", "        if True:"),
-            ("snapshots.writing.duties", "keys and keys.size_overruled", "False"),
+            ("snapshots.writing.duties", "keys.size if keys else None", "None"),
         )
 
     def test_removal_request(self) -> None:

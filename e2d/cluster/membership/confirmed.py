@@ -126,7 +126,7 @@ class ConfirmedKeys:
         elif confirmed is None:
             # The first size counts. The earlier a node saw it, the higher the serial.
             self.confirm_size(_without_surplus(stored, membership), -revision)
-        elif stored == agreed_size(membership, _without_surplus(confirmed, membership)):
+        elif stored == agreed_size(membership, confirmed):
             self.confirm_size(stored, revision)
 
     def _size(self, membership: Membership) -> SizeInForce | None:

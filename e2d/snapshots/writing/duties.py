@@ -186,10 +186,10 @@ class SnapshotDuties:
         return member_instances(self._loop.last_situation())
 
     def confirmed_size(self) -> SizeInForce | None:
-        """The target size for the heartbeat, if it overrules the one in etcd."""
+        """The confirmed target size, for the heartbeat; None if unknown."""
         last = self._loop.last_situation()
         keys = last and last.observation.keys
-        return keys.size if keys and keys.size_overruled else None
+        return keys.size if keys else None
 
     def runs_drills(self) -> bool:
         """Whether this node is responsible for starting restore drills."""

@@ -60,7 +60,7 @@ class HeartbeatWriter:
     :param interval: see `heartbeat_interval`.
     :param instances: returns the instance ids of members; None if it is too early.
     :param logged: returns up to which revision a cluster's change log is stored.
-    :param size: returns the confirmed target size, if the one in etcd is not that.
+    :param size: returns the confirmed target size; None if it is not known.
     """
 
     _taker: SnapshotTaker
