@@ -19,6 +19,7 @@ __all__ = [
     "FIRST",
     "LAST",
     "RELEASE_1_2",
+    "RELEASE_1_3",
     "install",
     "old_source",
     "roll_back",
@@ -32,6 +33,8 @@ LAST = "ba3a8d1"
 """The last release without a change log."""
 
 RELEASE_1_2 = "fb4ffc6"
+
+RELEASE_1_3 = "062a34b1"
 
 
 @cache

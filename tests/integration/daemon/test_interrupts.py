@@ -95,6 +95,13 @@ class InFlightTests(SynchronousTestCase):
         self.interrupt("member remove n2 --yes", "/member/remove", answers)
         self.assertRegex(self.answered(0), "too late to interrupt.*\nn2 is removed")
 
+    def test_removal_without_an_answer(self) -> None:
+        """After a second Ctrl-C, the command says how to withdraw the request."""
+        self.interrupt("member replace n2 --yes", "/member/replace", {})
+        self.await_waiting()
+        self.command.send_signal(signal.SIGINT)
+        self.assertRegex(self.rest(1), "`e2d member remove --cancel .*n2.*`")
+
     def test_withdrawn(self) -> None:
         """The order is withdrawn by the id in its answer."""
         answers = {"/recover/preview": ORDER, "/recover": ORDER}

@@ -16,13 +16,12 @@ from tests.harness.machines.network import Network, namespaces_missing
 from tests.harness.manual.growing import Steps
 from tests.harness.manual.pages import shell_at
 from tests.harness.nodes.clusters import RESEATING
-from tests.harness.nodes.releases import old_source
+from tests.harness.nodes.releases import RELEASE_1_3, old_source
 from tests.harness.snapshots.steady_writes import meanwhile
 from tests.harness.watching import is_running, until
 from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 
-RELEASE_1_3 = "062a34b1"
 RUN = "e2d run -c node/e2d.yaml"
 SERVING = f"e2d wait --for serving --timeout {scaled(60):.0f}s"
 BACKED_UP = f"e2d wait --for backed-up --timeout {scaled(90):.0f}s"

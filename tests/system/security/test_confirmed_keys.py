@@ -7,6 +7,7 @@ import subprocess
 
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL, ClusterTestCase
+from tests.harness.nodes.releases import RELEASE_1_3, install
 from tests.harness.watching import until
 from tests.options import long
 
@@ -91,3 +92,23 @@ class ConfirmedKeysTests(ClusterTestCase):
         self.assertEqual(len(leader.listed()), 3)
         self.typed(leader, "scale", "3", "--yes")
         await_warning(leader, "is ignored", shown=False)
+
+    @long
+    def test_beside_1_3(self) -> None:
+        """Old and new nodes form a cluster, and an old command outlasts the upgrade."""
+        cluster = self.cluster()
+        old, *new = cluster.prepare(3)
+        install(old, RELEASE_1_3)
+        for each in (old, *new):
+            each.start()
+        cluster.await_voters(*cluster.nodes)
+        self.typed(old, "scale", "5", "--yes")
+        cluster.await_looks(1, *new)
+
+        install(old)
+        self.typed(old, "reexec")
+        cluster.await_looks(1, old, *new)
+        old.ctl("put", "/.e2d/size", '{"size":1,"configured":3}')
+        for each in (old, *new):
+            await_warning(each, "The target size stays 5")
+        self.assertEqual(len(old.listed()), 3)
