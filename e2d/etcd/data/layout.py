@@ -39,17 +39,25 @@ def require_plain_tree(data_directory: str, program: str = "e2d") -> None:
                 f" {fstab_path()}, and run `{quoted('umount', path)}`"
             )
         steps = f"remove it from {fstab_path()}, stop {program}"
-        raise _in_the_way(path, "a mount point", steps, "umount")
+        # The files below a mount that e2d 1.3 has moved may be the current ones.
+        move = "-T" if _was_moved(root, path) else "-bT"
+        raise _in_the_way(path, "a mount point", steps, "umount", move)
     for path in (f"{root}/{name}" for name in _LINKS):
         if os.path.islink(path):
-            raise _in_the_way(path, "a symbolic link", f"stop {program}", "rm")
+            raise _in_the_way(path, "a symbolic link", f"stop {program}", "rm", "-T")
     require_listed_mounts(data_directory)
 
 
-def _in_the_way(path: str, kind: str, steps: str, detach: str) -> DataDirectoryError:
+def _in_the_way(
+    path: str, kind: str, steps: str, detach: str, move: str
+) -> DataDirectoryError:
+    """
+    The refusal, with the commands that replace a mount or link by a copy of its files.
+
+    :param move: the options of ``mv``. With ``-b``, it renames what the mount has
+        hidden. Without, it refuses to replace a directory that has files.
+    """
     copy = f"{path}.copy"
-    # A mount may hide data. A directory with files is never replaced, but a file is.
-    move = "-T" if os.path.isdir(path) else "-bT"
     commands = [("cp", "-aHT", path, copy), (detach, path), ("mv", move, copy, path)]
     if _is_empty(path):  # an empty wal/ would look like the remains of a start
         commands = (
@@ -120,13 +128,18 @@ def require_no_moved_mount(data_directory: str) -> None:
     root = os.path.realpath(data_directory)
     for name in ("member/wal", "member/snap"):
         path = f"{root}/{name}"
-        left = glob(f"e2d/aside/*/{name}", root_dir=root)
-        if path in present_mounts() and any(_is_empty(f"{root}/{old}") for old in left):
+        if path in present_mounts() and _was_moved(root, path):
             raise DataDirectoryError(
                 f"the disk at {path} has data from before a restore or a rejoin, and"
                 f" hides the current data: remove it from {fstab_path()}, and run"
                 f" `{quoted('umount', path)}`"
             )
+
+
+def _was_moved(root: str, path: str) -> bool:
+    """Whether the set-aside data has an empty mount point in place of this path."""
+    left = glob(f"e2d/aside/*{path.removeprefix(root)}", root_dir=root)
+    return any(_is_empty(f"{root}/{old}") for old in left)
 
 
 def _within(root: str, mounts: set[str]) -> list[str]:

@@ -87,6 +87,13 @@ class InTheWayTests(LayoutCase):
             self.assertIn(f"{self.path / name} is a mount point", self.refusal())
             self.assertIsInstance(self.examine(), HoldsMember)
 
+    def test_hidden_files(self) -> None:
+        """The advice renames the files below a mount, unless they may be current."""
+        self.table("mounts", "member/wal")
+        self.assertIn("mv -bT", self.refusal())
+        (self.path / OLD / "wal").mkdir(parents=True)
+        self.assertIn("mv -T", self.refusal())
+
     def test_other_mounts(self) -> None:
         """The data directory itself may be one, as may what is never renamed."""
         self.table("mounts", "", "..", "e2d/drill", "e2d/changes", "member.old")

@@ -67,8 +67,11 @@ class MountTests(RestoreTestCase):
         """It serves, warns and refuses; after the advised steps it is restored."""
         cluster, node = self.alone()
         self.isolate(node)
-        self.mount("member/wal")
+        # The old files stay below the mount, and lack the writes that follow.
+        disk = node.root / "disk"
+        self.sh(f"cp -aT member/wal {disk}; mount --bind {disk} member/wal")
         node.serve()
+        save(cluster, node)
         warning, pid = self.warning(), node.etcd_pid()
         refused = command(node, *RESTORE, code=1)
         self.assertIn("member/wal is a mount point", refused.err)
