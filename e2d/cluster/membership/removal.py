@@ -209,10 +209,14 @@ def _wait(case: _Removal, forbidden: str | None) -> Wait:
         if case.reason not in _REQUESTED_REASONS:
             limit = "" if case.limit is None else f" for {duration_text(case.limit)}"
             outlook += f" if this lasts{limit}"
+    reason = f"member {title(case.view.member)} {outlook} ({case.reason.value}:"
+    reason += f" {evidence})" + ("" if because is None else "; " + because)
+    if case.reason is RemovalReason.ASKED:
+        cancel = Command("e2d member remove --cancel", format_id(case.view.member_id))
+        reason += Advice("; to withdraw the request, run ", cancel)
     return Wait(
         code=Code.CHANGING,
-        reason=f"member {title(case.view.member)} {outlook} ({case.reason.value}:"
-        f" {evidence})" + ("" if because is None else "; " + because),
+        reason=reason,
         due=case.remaining_seconds if case.remaining_seconds > 0.0 else None,
     )
 

@@ -172,6 +172,11 @@ class AskedTests(RemovalTests):
         assert isinstance(step, RemoveMember)
         self.assertIsNone(step.departed)
 
+    def test_names_cancel(self) -> None:
+        """While the wrong member's removal waits, the plan says how to withdraw it."""
+        seen = with_keys(dead(cluster(3), 3), asked={2: False})
+        self.assertIn("run `e2d member remove --cancel a2`", self.kept(seen, 10.0))
+
     def test_another_was_asked_to_go(self) -> None:
         """No other member is removed."""
         self.assertIsNone(decided(with_keys(cluster(3), asked={7: False})))
