@@ -35,8 +35,8 @@ def growing_steps(status: Status, size: int) -> Iterator[str]:
         raise Failed(
             "nothing was changed: other nodes cannot find this one, and it has no"
             " configuration file. Put its settings into a file, with `dataDir:"
-            f" {status.node.data_dir}`, start e2d with -c FILE, and run this command"
-            " again"
+            f" {status.node.data_dir}`, start e2d with `-c FILE`, and run this"
+            " command again"
         )
     is_service = status.node.socket == PACKAGED_SOCKET
     run = quoted("e2d", "run", "-c", file)

@@ -225,7 +225,8 @@ def mentions_in(source):
 _MENTIONS = {
     "cli/backups/reading.py": {"e2d snapshot verify"},
     "cli/backups/restore_command.py": {"e2d snapshot verify"},
-    "cli/init/instructions.py": {"e2d status"},
+    "cli/init/instructions.py": {"e2d status", "e2d scale 3"},
+    "cli/init/settings.py": {"e2d scale 3"},
     "cli/init/store.py": {"e2d run"},
     "cli/keys/commands.py": {"e2d keys history"},
     "cli/keys/history.py": {"e2d keys diff"},
