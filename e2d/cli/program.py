@@ -27,8 +27,8 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
     "explain": ("explain", "Explain a code from the status or the log."),
     "endpoints": ("endpoints", "Print the URLs at which clients reach etcd."),
     "etcdctl": ("etcdctl", "Run etcdctl on this cluster."),
-    "member": ("members", "Remove and replace members of etcd."),
-    "scale": ("members", "Change how many members the cluster has."),
+    "member": ("members.commands", "Remove and replace members of etcd."),
+    "scale": ("members.commands", "Change how many members the cluster has."),
     "snapshot": ("backups.commands", "Take and restore snapshots of etcd."),
     "keys": (
         "keys.commands",

@@ -9,7 +9,7 @@ import click
 
 from e2d.cli.options import config_option
 from e2d.config.original_flags import FLAGS
-from e2d.support.linux import require_linux
+from e2d.support.machine.linux import require_linux
 
 _SHORT = {"required-cluster-size": ["-n"]}
 _SWITCH = {"is_flag": False, "flag_value": "true"}

@@ -43,8 +43,8 @@ from e2d.model import (
     StoreAnswer,
     VoterList,
 )
-from e2d.model.confirmations import Confirmation
 from e2d.model.maintenance import ReportedRestart, Space
+from e2d.model.peer_state import Confirmation
 from e2d.model.trust import CAFile
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from e2d.model import (
     RecoveryRecord,
     RestoreProposal,
 )
-from e2d.model.confirmations import Confirmation
+from e2d.model.peer_state import Confirmation
 
 
 class DataDirectoryError(Exception):

@@ -16,7 +16,7 @@ from botocore.awsrequest import AWSResponse
 from botocore.httpsession import get_cert_path
 from botocore.session import Session
 
-from e2d.support.host_cas import cas_in, host_cas
+from e2d.support.machine.host_cas import cas_in, host_cas
 from e2d.support.processes import BlockingProcess
 
 PROCESS_SECONDS = 60.0

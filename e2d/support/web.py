@@ -50,7 +50,7 @@ from e2d.support.connections import (
     is_cancellation,
 )
 from e2d.support.files import RunInPool
-from e2d.support.host_cas import host_cas
+from e2d.support.machine.host_cas import host_cas
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
 """

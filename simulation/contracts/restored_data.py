@@ -15,7 +15,7 @@ from e2d.model import (
     RestoreProposal,
     SnapshotSource,
 )
-from e2d.model.confirmations import Confirmation
+from e2d.model.peer_state import Confirmation
 from simulation.contracts.data_directory import (
     FOUNDING,
     STARTED,

@@ -40,7 +40,7 @@ from e2d.model import (
     RestoreProposal,
     Unreadable,
 )
-from e2d.model.confirmations import Confirmation
+from e2d.model.peer_state import Confirmation
 from simulation.etcd.member import RULES, FakeEtcd, Logged, Rules
 
 __all__ = [

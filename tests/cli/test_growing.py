@@ -6,8 +6,8 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cli.growing import growing_steps
 from e2d.cli.init import settings
+from e2d.cli.members.growing import growing_steps
 from e2d.cli.terminal import Failed, WrongUsage
 from e2d.status.document import status_of
 from e2d.status.report import SnapshotReport

@@ -1,4 +1,4 @@
-"""Tests of `e2d.cli.members`, without a daemon."""
+"""Tests of `e2d.cli.members.commands`, without a daemon."""
 
 from __future__ import annotations
 

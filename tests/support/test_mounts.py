@@ -1,4 +1,4 @@
-"""Tests of `e2d.support.mounts`, with their own tables."""
+"""Tests of `e2d.support.machine.mounts`, with their own tables."""
 
 import os
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import StoreError
-from e2d.support.mounts import missing_mount
+from e2d.support.machine.mounts import missing_mount
 from e2d.tap.backups.stores import make_store
 from tests.config.loading import loaded
 from tests.snapshots.saved import at_once

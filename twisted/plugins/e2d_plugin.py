@@ -2,7 +2,7 @@
 
 from twisted.application.service import ServiceMaker
 
-from e2d.support.linux import require_linux
+from e2d.support.machine.linux import require_linux
 
 
 class _LinuxServiceMaker(ServiceMaker):

@@ -15,7 +15,7 @@ from attrs import frozen
 from e2d.config import Configuration
 from e2d.config.portable import SERVICE_DIRECTORY
 from e2d.snapshots.stores.azure import settings as azure_settings
-from e2d.support.host_cas import cas_in, host_ca_file
+from e2d.support.machine.host_cas import cas_in, host_ca_file
 
 SECRET = "SECRET"  # noqa: S105 - printed in the place of one
 

@@ -35,7 +35,7 @@ from e2d.cluster.membership.size import agreed_size, odd
 from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Membership, Situation
 from e2d.model import ClusterID, MemberID, RestorePhase, format_id
-from e2d.model.confirmations import MAX_CONFIRMATIONS, Confirmation
+from e2d.model.peer_state import MAX_CONFIRMATIONS, Confirmation
 
 _OF_SIZE = MemberID(0)
 

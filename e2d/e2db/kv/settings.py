@@ -14,7 +14,7 @@ from urllib.parse import quote, urlsplit
 from attrs import field, frozen
 
 from e2d.e2db.errors import UsageError
-from e2d.support.host_cas import host_ca_file
+from e2d.support.machine.host_cas import host_ca_file
 
 Path: TypeAlias = str | os.PathLike[str]
 

@@ -81,7 +81,7 @@ from e2d.model import (
     RestoreProposal,
     Unreadable,
 )
-from e2d.model.confirmations import Confirmation, read_confirmations
+from e2d.model.peer_state import Confirmation, read_confirmations
 from e2d.support.files import RunInPool, remove_file
 
 _T = TypeVar("_T")

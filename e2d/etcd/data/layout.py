@@ -17,7 +17,7 @@ from glob import glob
 
 from e2d.advice import quoted
 from e2d.interfaces import DataDirectoryError
-from e2d.support.mounts import fstab_path, listed_mounts, present_mounts
+from e2d.support.machine.mounts import fstab_path, listed_mounts, present_mounts
 
 _TREES = ("member", "e2d/aside", "e2d/restoring")
 _LINKS = ("member/snap/db", "member/snap", "member/wal", *_TREES, "e2d")

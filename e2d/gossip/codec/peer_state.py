@@ -52,9 +52,9 @@ from e2d.model import (
     VoterList,
     proposal_problem,
 )
-from e2d.model.confirmations import read_confirmations
 from e2d.model.instances import read_instance_id
 from e2d.model.maintenance import MaintenanceReport
+from e2d.model.peer_state import read_confirmations
 from e2d.model.summary import NodeSummary
 from e2d.model.trust import TrustReport
 

@@ -20,7 +20,7 @@ from e2d.support.files import (
     reserve_bytes,
     sync_directory,
 )
-from e2d.support.mounts import is_mount_point
+from e2d.support.machine.mounts import is_mount_point
 from e2d.support.temporary import locked_directory
 
 _MEBIBYTE = 1024 * 1024

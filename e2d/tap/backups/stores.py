@@ -22,7 +22,7 @@ from e2d.snapshots.stores.azure.settings import URL, account_of
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.stores.wrappers import LazyStore
 from e2d.support.files import RunInPool
-from e2d.support.mounts import missing_mount
+from e2d.support.machine.mounts import missing_mount
 
 _T = TypeVar("_T")
 

@@ -193,7 +193,12 @@ class BackupTests(SynchronousTestCase):
 
     def test_drill_without_comparison(self):
         """It does not pass for a full drill."""
-        record = DrillRecord(generation=1, verified_at=before(5), keys_compared=False)
+        record = DrillRecord(
+            generation=1,
+            verified="0e428e9a",
+            verified_at=before(5),
+            keys_compared=False,
+        )
         page = Shown(backed_up(drill=DrillReport(record=record)), listed())
         self.assertIn("without a comparison of the keys", page["backups"])
 

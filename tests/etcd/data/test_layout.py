@@ -25,7 +25,7 @@ from e2d.model import Empty, HoldsMember, MemberID
 from e2d.snapshots.restoring.drill.workspace import remove_leftovers
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.snapshots.writing.changes.spool import Spool
-from e2d.support import mounts
+from e2d.support.machine import mounts
 from tests.etcd.on_disk import NOW_AT, ORIGINAL, OnDisk
 from tests.etcd.written_logs import WrittenLog
 

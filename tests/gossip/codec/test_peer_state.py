@@ -22,8 +22,8 @@ from e2d.model import (
     NodeName,
     PeerState,
 )
-from e2d.model.confirmations import Confirmation
 from e2d.model.maintenance import MaintenanceReport, ReportedRestart
+from e2d.model.peer_state import Confirmation
 from e2d.model.summary import NodeSummary
 from tests.gossip.samples import INVITATION, PEER_STATE, PROPOSAL, peer_states
 from tests.options import examples, slow

@@ -15,7 +15,7 @@ from attrs import define, field
 
 from e2d.snapshots.restoring.drill.room import DrillRunning, DrillSkipped
 from e2d.support.files import make_directory
-from e2d.support.mounts import is_mount_point
+from e2d.support.machine.mounts import is_mount_point
 from e2d.support.temporary import locked_directory
 
 

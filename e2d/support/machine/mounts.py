@@ -12,7 +12,7 @@ _ESCAPE = re.compile(rb"\\([0-3][0-7]{2})")
 """The pattern of an octal escape in fstab(5), such as that of a space."""
 
 _MOUNTS = "/proc/self/mounts"
-"""Unlike `os.path.ismount`, this table has bind mounts and waiting automounts."""
+"""Unlike ``os.path.ismount``, this table has bind mounts and waiting automounts."""
 
 
 def fstab_path() -> str:

@@ -148,7 +148,7 @@ def scale(
 def _require_gossip(status: Status, size: int) -> None:
     """If this is a single node that others cannot find, say how to grow it, and end."""
     if status.gossip is None and len(status.cluster.members or ()) == 1:
-        from e2d.cli.growing import growing_steps
+        from e2d.cli.members.growing import growing_steps
 
         for line in growing_steps(status, size):
             echo(line, err=True)

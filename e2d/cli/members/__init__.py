@@ -1,0 +1,1 @@
+"""``e2d member`` and ``e2d scale``, and the steps from one node to a cluster."""
