@@ -48,7 +48,7 @@ class RefusalTests(ClusterTestCase):
         pid = node.etcd_pid()
         set_flag(node, "many")
         done = roll(node)
-        self.assertIn('invalid value "many"', done.err)
+        self.assertIn("invalid value 'many'", done.err)  # within a quotation
         self.assertEqual((done.code, node.etcd_pid()), (1, pid))
 
 
