@@ -34,7 +34,7 @@ from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.s3.store import open_s3_store
 from e2d.snapshots.stores.wrappers import LazyStore
-from e2d.tap.threads import SnapshotThreads
+from e2d.support.machine.threads import SnapshotThreads
 
 sys.path.append(str(Path(__file__).parent.parent))
 

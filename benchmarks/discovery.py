@@ -36,7 +36,7 @@ from e2d.discovery.context import ProviderContext
 from e2d.discovery.providers import make_provider
 from e2d.discovery.service import look_up
 from e2d.interfaces import IDaemonReactor
-from e2d.tap.clock import wall_clock
+from e2d.support.machine.clock import wall_clock
 
 __all__: list[str] = []
 

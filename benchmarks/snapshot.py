@@ -39,10 +39,10 @@ from e2d.config import HostFacts, read_configuration
 from e2d.config.configuration import Configuration
 from e2d.interfaces import IDaemonReactor
 from e2d.snapshots.reading.encryption_keys import load_keys
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.tap.backups.building import make_taker
 from e2d.tap.backups.stores import make_store
 from e2d.tap.etcd import make_client
-from e2d.tap.threads import SnapshotThreads
 
 MEGABYTES = 100
 ROUNDS = 5

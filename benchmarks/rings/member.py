@@ -40,8 +40,8 @@ from e2d.model import (
     NodeName,
     NodeStatus,
 )
+from e2d.support.machine.clock import RunningTimeClock, boottime
 from e2d.support.services import OrderedServices
-from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.ring import ring_parts, ring_settings
 
 Options = dict[str, Any]

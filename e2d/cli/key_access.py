@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
     from e2d.etcd.client.etcd_client import EtcdClient
     from e2d.interfaces import IDaemonReactor
-    from e2d.tap.threads import SnapshotThreads
+    from e2d.support.machine.threads import SnapshotThreads
 
 _T = TypeVar("_T")
 
@@ -40,8 +40,8 @@ def with_etcd(
 
     async def run(reactor: IDaemonReactor) -> _T:
         from e2d.interfaces import EtcdDenied, EtcdError, EtcdUnavailable
+        from e2d.support.machine.threads import SnapshotThreads
         from e2d.tap.etcd import make_client
-        from e2d.tap.threads import SnapshotThreads
 
         pool = SnapshotThreads(reactor)
         pool.threads.start()

@@ -31,15 +31,15 @@ from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.status.performance import AgentPerformance
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, coded
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.services import ResourceService
 from e2d.tap.api import api_parts
 from e2d.tap.backups.building import backup_parts
-from e2d.tap.clock import wall_clock
 from e2d.tap.configuration import etcd_url, name_from_host, policy_of
 from e2d.tap.events import event_parts
 from e2d.tap.feature import Feature
 from e2d.tap.process import BaseComposition, CompositionError, Parts
-from e2d.tap.threads import SnapshotThreads
 
 
 @frozen(eq=False, repr=False)

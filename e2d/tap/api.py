@@ -17,9 +17,9 @@ from e2d.interfaces import Command, IDaemonReactor, IDaemonView, IFeature
 from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, coded
+from e2d.support.machine.heap import HeapTrimmer
 from e2d.tap.feature import Feature
 from e2d.tap.footprint import (
-    HeapTrimmer,
     clean_up_after_start,
     import_without,
     may_use_tls,

@@ -37,17 +37,17 @@ from e2d.interfaces import Command, IFeature, IGossipRing, ILoop
 from e2d.model import Absent, HoldsMember, NodeKeys, NodeName
 from e2d.status.performance import Performance
 from e2d.support.loop_state import LoopState
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.services import ResourceService
 from e2d.tap.api import api_parts
 from e2d.tap.backups.restoring import LazyRestorer, make_restorer
 from e2d.tap.backups.tools import make_tools
-from e2d.tap.clock import wall_clock
 from e2d.tap.configuration import etcd_url, name_from_host, policy_of
 from e2d.tap.etcd import EtcdParts, etcd_parts, released
 from e2d.tap.events import event_parts
 from e2d.tap.feature import Feature, LateFeature
 from e2d.tap.process import BaseComposition, CompositionError, Parts
-from e2d.tap.threads import SnapshotThreads
 
 if TYPE_CHECKING:
     from e2d.tap.backups.parts import BackupParts

@@ -11,7 +11,7 @@ from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.status.performance import Performance
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning
-from e2d.tap.clock import wall_clock
+from e2d.support.machine.clock import wall_clock
 from e2d.tap.etcd import EtcdParts
 from e2d.tap.feature import Feature
 

@@ -16,9 +16,9 @@ from e2d.discovery.last_answer import LastAnswerFile
 from e2d.discovery.providers import make_provider
 from e2d.discovery.service import DiscoveryService
 from e2d.interfaces import IDaemonReactor
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import DaemonThreadPool
 from e2d.support.services import ResourceService
-from e2d.tap.clock import wall_clock
-from e2d.tap.threads import DaemonThreadPool
 
 
 def provider_context(

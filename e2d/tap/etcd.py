@@ -45,11 +45,11 @@ from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, coded
 from e2d.support.files import RunInPool
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import ShrinkingThreadPool, SnapshotThreads
 from e2d.support.services import ResourceService
-from e2d.tap.clock import wall_clock
 from e2d.tap.configuration import etcd_url
 from e2d.tap.feature import Feature
-from e2d.tap.threads import ShrinkingThreadPool, SnapshotThreads
 
 if TYPE_CHECKING:
     from e2d.etcd.certs.gateway_user import GatewayUser

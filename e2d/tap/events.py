@@ -32,9 +32,9 @@ from e2d.status.report import PlanReport, Report
 from e2d.status.verdict import BackupVerdict, verdict_of
 from e2d.status.warnings import StatusWarning
 from e2d.support.files import RunInPool
+from e2d.support.machine.threads import DaemonThreadPool
 from e2d.support.services import ResourceService, shielded
 from e2d.tap.feature import Feature
-from e2d.tap.threads import DaemonThreadPool
 
 _T = TypeVar("_T")
 

@@ -15,8 +15,8 @@ from e2d.etcd.client.member_search import MemberSearch, SearchResult
 from e2d.etcd.client.peers import usable_address
 from e2d.interfaces import DiscoveryFailed, IDaemonReactor
 from e2d.model import Address, Instance, InstanceState
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.tap.discovery import provider_context
-from e2d.tap.threads import SnapshotThreads
 
 
 async def search_members(

@@ -30,13 +30,13 @@ from e2d.status.warnings import StatusWarning, choices, coded
 from e2d.support.exposure import exposure_warnings
 from e2d.support.jobs import JobRunner
 from e2d.support.loop_state import LoopState
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.services import OrderedServices
 from e2d.tap.api import make_notifier, socket_of
-from e2d.tap.clock import wall_clock
 from e2d.tap.events import EventParts
 from e2d.tap.feature import Feature
 from e2d.tap.reexec import Reexec
-from e2d.tap.threads import SnapshotThreads
 
 if TYPE_CHECKING:
     from e2d.convergence.restarts import TrialReload

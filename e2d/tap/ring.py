@@ -45,13 +45,13 @@ from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning
 from e2d.support.files import RunInPool
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import ShrinkingThreadPool
 from e2d.support.services import ResourceService
 from e2d.swim.encryption import Keyring
 from e2d.swim.messages import PeerAddress
 from e2d.swim.settings import LAN, LOCAL, WAN
-from e2d.tap.clock import wall_clock
 from e2d.tap.feature import Feature
-from e2d.tap.threads import ShrinkingThreadPool
 
 if TYPE_CHECKING:
     from e2d.discovery.service import DiscoveryService

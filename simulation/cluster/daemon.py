@@ -68,7 +68,7 @@ _NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
 
 BEAT_SECONDS = 1.0
 LATE_SECONDS = 2.0
-"""As in `e2d.tap.clock`: the clock leaves out pauses longer than both together."""
+"""As in ``RunningTimeClock``: the clock leaves out pauses longer than both together."""
 
 
 @define(eq=False)

@@ -18,7 +18,7 @@ from tests.packaging.tree import ROOT
 TRIMMING = """
 import mmap, pathlib
 from twisted.internet.task import Clock
-from e2d.tap.footprint import TRIM_SECONDS, HeapTrimmer
+from e2d.support.machine.heap import TRIM_SECONDS, HeapTrimmer
 
 def resident():
     return int(pathlib.Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE

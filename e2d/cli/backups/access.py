@@ -36,7 +36,7 @@ from e2d.status.text import printable
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
     from e2d.interfaces import IDaemonReactor, ISnapshotStore
-    from e2d.tap.threads import SnapshotThreads
+    from e2d.support.machine.threads import SnapshotThreads
 
 
 _T = TypeVar("_T")
@@ -313,7 +313,7 @@ async def note_ways_back(
 @contextmanager
 def store_threads(reactor: IDaemonReactor) -> Iterator[SnapshotThreads]:
     """Run a backup store's thread pool, and turn errors into command failures."""
-    from e2d.tap.threads import SnapshotThreads
+    from e2d.support.machine.threads import SnapshotThreads
 
     pool = SnapshotThreads(reactor)
     pool.threads.spares = pool.threads.max  # a command ends soon, and works in bursts

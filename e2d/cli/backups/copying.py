@@ -160,7 +160,7 @@ def _check_age(run: CopyRun, interval: float) -> None:
     This makes a scheduled copy fail, since nothing else would report it.
     """
     from e2d.snapshots.writing.copy.service import allowed_lag
-    from e2d.tap.clock import wall_clock
+    from e2d.support.machine.clock import wall_clock
 
     at = max((own.beat.written_at for own in run.folders if own.beat), default=None)
     if at and (wall_clock() - at).total_seconds() > allowed_lag(interval):

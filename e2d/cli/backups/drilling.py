@@ -22,11 +22,11 @@ from e2d.snapshots.restoring.drill.trial import DrillResult
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.status.text import printable
 from e2d.support.files import explain_error
+from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.mounts import is_mount_point
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.temporary import deleted_after_kill, temporary_directory
 from e2d.tap.backups.building import drill_directory, make_drill
-from e2d.tap.clock import wall_clock
-from e2d.tap.threads import SnapshotThreads
 
 
 async def drill_by_hand(

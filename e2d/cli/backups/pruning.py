@@ -30,7 +30,7 @@ from e2d.status.text import format_count, printable
 
 if TYPE_CHECKING:
     from e2d.snapshots.writing.pruning import Pruning
-    from e2d.tap.threads import SnapshotThreads
+    from e2d.support.machine.threads import SnapshotThreads
 
 _MAX_PRUNED = 10_000
 """The approximate limit on a cluster's snapshots that one ``prune`` removes."""

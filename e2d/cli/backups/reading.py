@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
     from e2d.interfaces.snapshot_store import Period
     from e2d.model import Revision
-    from e2d.tap.threads import SnapshotThreads
+    from e2d.support.machine.threads import SnapshotThreads
 
 _NOT_DRILLED = "; your etcd's certificates, passwords and quota were not tested"
 

@@ -180,7 +180,7 @@ async def _precautions(daemon: DaemonClient, preview: RecoveryAnswer) -> list[st
     """Say what to stop first, for the applications that this node's data may have."""
     from e2d.cli.backups import applications
     from e2d.support.deadlines import TimedOut, within
-    from e2d.tap.threads import SnapshotThreads
+    from e2d.support.machine.threads import SnapshotThreads
 
     data_dir = (await daemon.status()).node.data_dir
     pool = SnapshotThreads(daemon.reactor)

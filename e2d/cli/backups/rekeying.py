@@ -34,7 +34,7 @@ from e2d.snapshots.reading.protection import Weakness
 from e2d.status.text import format_count, printable
 
 if TYPE_CHECKING:
-    from e2d.tap.threads import SnapshotThreads
+    from e2d.support.machine.threads import SnapshotThreads
 
 _COPY_UNCHANGED = "note: any copy of the store still needs the old keys, so keep them"
 
@@ -69,7 +69,7 @@ def rekey(config: str | None, *, yes: bool, as_json: bool, opening: KeyOptions) 
         from twisted.internet.task import deferLater
 
         from e2d.snapshots.writing.rekeying import Rekeyer
-        from e2d.tap.clock import wall_clock
+        from e2d.support.machine.clock import wall_clock
 
         async def wait(seconds: float) -> None:
             click.echo(f"checking for {seconds:.0f} s whether a cluster runs", err=True)

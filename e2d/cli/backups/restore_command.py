@@ -42,7 +42,7 @@ from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.status.text import printable
 
 if TYPE_CHECKING:
-    from e2d.tap.threads import SnapshotThreads
+    from e2d.support.machine.threads import SnapshotThreads
 
 
 @click.command()

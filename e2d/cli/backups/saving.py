@@ -28,7 +28,7 @@ from e2d.interfaces import EtcdError, ISnapshotStore
 
 if TYPE_CHECKING:
     from e2d.snapshots.writing.taking import TakenSnapshot
-    from e2d.tap.threads import SnapshotThreads
+    from e2d.support.machine.threads import SnapshotThreads
 
 
 @click.command()

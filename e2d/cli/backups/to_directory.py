@@ -58,10 +58,10 @@ from e2d.status.json_form import Document
 from e2d.status.sentences import RESTART_CLIENTS
 from e2d.status.text import format_size, printable
 from e2d.support.files import database_in, explain_error, require_room, sync_directory
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.temporary import temporary_directory
 from e2d.tap.backups.restoring import LazyRestorer
 from e2d.tap.backups.tools import make_tools
-from e2d.tap.threads import SnapshotThreads
 
 _LIST_MEMBERS = "list all new members with --initial-cluster NAME=PEER_URL,..."
 

@@ -31,8 +31,8 @@ from e2d.interfaces import (
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.support.files import database_in
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.tap.etcd import make_client
-from e2d.tap.threads import SnapshotThreads
 from e2d.undo.sources import look_at_cluster
 from e2d.undo.temporary_files import UndoError, require_space, scratch_file
 

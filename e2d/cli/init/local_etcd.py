@@ -28,8 +28,8 @@ from e2d.interfaces import EtcdDenied, EtcdError, EtcdRefused, IDaemonReactor
 from e2d.rpc import methods
 from e2d.status.text import printable
 from e2d.support.deadlines import within
-from e2d.tap.clock import wall_clock
-from e2d.tap.threads import SnapshotThreads
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.undo.kubernetes_roots import served_roots
 
 _T = TypeVar("_T")

@@ -32,7 +32,7 @@ may still succeed.
 Note [Deadlines]
 ----------------
 The deadline of a call is measured on the reactor's clock, which leaves out the time in
-which e2d was stopped (`e2d.tap.clock`). gRPC's own clock goes on in that time. With a
+which e2d was stopped (``RunningTimeClock``). gRPC's own clock goes on in that time. With a
 deadline of gRPC's, a pending call would fail as soon as e2d continues, and a healthy
 member would look dead.
 

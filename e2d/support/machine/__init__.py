@@ -1,1 +1,1 @@
-"""Facts about this machine: its system, its mounts, and the CAs that it trusts."""
+"""This machine: its system, clocks, threads, heap, mounts and trusted CAs."""

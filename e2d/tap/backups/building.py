@@ -58,6 +58,8 @@ from e2d.snapshots.writing.vanished.check import InventoryCheck
 from e2d.snapshots.writing.waiting import BackupChecks
 from e2d.support.files import database_in
 from e2d.support.jobs import JobRunner
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import SnapshotThreads, StoreThreads
 from e2d.support.services import ResourceService
 from e2d.tap.backups.parts import BackupParts, Rechecks, store_warnings
 from e2d.tap.backups.retention import make_pruner
@@ -68,8 +70,6 @@ from e2d.tap.backups.stores import (
     make_store,
     unmounted,
 )
-from e2d.tap.clock import wall_clock
-from e2d.tap.threads import SnapshotThreads, StoreThreads
 
 if TYPE_CHECKING:
     from e2d.agent.duties import AgentDuties

@@ -14,6 +14,8 @@ from e2d.snapshots.writing.copy.run import CopyRun
 from e2d.snapshots.writing.copy.service import CopyService
 from e2d.snapshots.writing.copy.transfers import Transfers
 from e2d.snapshots.writing.duties import SnapshotDuties
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import StoreThreads
 from e2d.tap.backups.retention import make_copy_retention
 from e2d.tap.backups.stores import (
     load_library,
@@ -21,8 +23,6 @@ from e2d.tap.backups.stores import (
     make_store,
     require_apart,
 )
-from e2d.tap.clock import wall_clock
-from e2d.tap.threads import StoreThreads
 
 _CONCURRENT_TRANSFERS = 4
 """

@@ -20,8 +20,8 @@ from e2d.etcd.process.command_line import EtcdSettings
 from e2d.interfaces import FirstMember, IDaemonReactor, IRestorer, ReportProgress
 from e2d.model import RestoredData, RestoreRequest
 from e2d.snapshots.restoring.work_directory import WorkDirectory
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.tap.backups.tools import make_tools
-from e2d.tap.threads import SnapshotThreads
 
 
 def make_restorer(

@@ -18,7 +18,7 @@ from e2d.snapshots.stores.listing import backups_after
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep, log_bases
 from e2d.snapshots.writing.pruning import Pruner
 from e2d.support.files import RunInPool
-from e2d.tap.clock import wall_clock
+from e2d.support.machine.clock import wall_clock
 
 
 def make_pruner(configuration: Configuration, store: ISnapshotStore) -> Pruner:

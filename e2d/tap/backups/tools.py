@@ -15,7 +15,7 @@ from e2d.etcd.process.choice import BinaryChooser
 from e2d.etcd.process.command_line import EtcdSettings, inherited_environment
 from e2d.interfaces import IEtcdTools
 from e2d.support.files import RunInPool
-from e2d.tap.threads import SnapshotThreads
+from e2d.support.machine.threads import SnapshotThreads
 
 
 def make_tools(

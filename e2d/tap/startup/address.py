@@ -20,13 +20,13 @@ from e2d.host import choose_address
 from e2d.interfaces import ClusterChangeRefused, Command, IDaemonView, IFeature
 from e2d.status.node_status import cluster_report, waiting_report
 from e2d.status.report import ChildReport, Report
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.reporting import BaseReporter
 from e2d.support.services import InterruptibleService, ResourceService
 from e2d.tap.api import api_parts
-from e2d.tap.clock import wall_clock
 from e2d.tap.feature import Feature
 from e2d.tap.process import BaseComposition, Parts
-from e2d.tap.threads import SnapshotThreads
 
 POLL_SECONDS = 1.0
 _IDLE_SECONDS = 5.0

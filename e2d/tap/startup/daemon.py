@@ -45,13 +45,14 @@ from e2d.interfaces import (
     DataDirectoryError,
     IDaemonReactor,
 )
+from e2d.support.machine.clock import RunningTimeClock, boottime
+from e2d.support.machine.heap import share_one_arena
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.services import start_logged
-from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
 from e2d.tap.footprint import (
     install_small_reactor,
     may_use_tls,
-    share_one_arena,
 )
 from e2d.tap.log_format import json_line, line_observer, text_line
 from e2d.tap.process import BaseComposition, CompositionError, Parts
@@ -65,7 +66,6 @@ from e2d.tap.startup.loading import (
     load,
     read_file,
 )
-from e2d.tap.threads import SnapshotThreads
 
 _log = Logger(namespace="e2d.tap.Daemon")
 

@@ -25,10 +25,10 @@ from twisted.python.failure import Failure
 import e2d
 from e2d.cli.init import files, settings
 from e2d.config import HostFacts, load
-from e2d.tap.clock import wall_clock
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import ShrinkingThreadPool
 from e2d.tap.composition import Composition
 from e2d.tap.feature import Feature
-from e2d.tap.threads import ShrinkingThreadPool
 from simulation.etcd.world import EtcdWorld
 from simulation.network.hosts import MemoryNetwork
 from tests.harness.counts import fakes
@@ -104,7 +104,7 @@ class Cluster:
         # The CA is valid from now on, and the log is merged by the time of day.
         today = wall_clock().replace(hour=0, minute=0, second=0, microsecond=0)
         replace(
-            "e2d.tap.clock.wall_clock",
+            "e2d.support.machine.clock.wall_clock",
             lambda: today + timedelta(days=1, seconds=clock.seconds()),
         )
         secrets.token_bytes = chance.randbytes

@@ -25,9 +25,9 @@ from e2d.model import (
     SnapshotSource,
     SurvivorSource,
 )
+from e2d.support.machine.threads import SnapshotThreads
 from e2d.tap.backups.restoring import make_restorer
 from e2d.tap.backups.tools import make_tools
-from e2d.tap.threads import SnapshotThreads
 from tests.harness.cases import TestCase
 from tests.harness.etcd.etcds import EtcdLine, Etcds, Node
 from tests.harness.watching import PATIENCE, arguments_of

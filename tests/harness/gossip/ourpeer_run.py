@@ -24,7 +24,7 @@ from twisted.protocols.basic import LineOnlyReceiver
 from twisted.python.failure import Failure
 
 from e2d.interfaces import IDaemonReactor
-from e2d.tap.clock import RunningTimeClock, boottime
+from e2d.support.machine.clock import RunningTimeClock, boottime
 from tests.harness.gossip.ourpeer import RunningPeer
 
 _LINE_BYTES = 4 * 1024 * 1024

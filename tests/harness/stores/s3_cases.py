@@ -15,7 +15,7 @@ from e2d.config import HostFacts, load
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from e2d.snapshots.stores.s3.store import open_s3_store
-from e2d.tap.threads import SnapshotThreads
+from e2d.support.machine.threads import SnapshotThreads
 from tests.harness.cases import TestCase
 from tests.harness.stores.s3_proxy import Fault, FaultyProxy
 from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, shared_s3

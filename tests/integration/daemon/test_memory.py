@@ -26,7 +26,7 @@ def further_arenas(pid: int) -> int:
 
 @on_newest_line
 class ArenaTests(DaemonTestCase):
-    """See Note [One arena] in `e2d.tap.footprint`."""
+    """See Note [One arena] in `e2d.support.machine.heap`."""
 
     if platform.libc_ver()[0] != "glibc" or platform.architecture()[0] != "64bit":
         skip = "needs glibc with 64 bits"

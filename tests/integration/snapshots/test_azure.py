@@ -15,7 +15,7 @@ from e2d.interfaces import RemovalDenied, StoredObject, StoreError
 from e2d.snapshots.plugins import open_plugin
 from e2d.snapshots.stores.adapters import try_upload
 from e2d.snapshots.stores.objects import read_document
-from e2d.tap.threads import SnapshotThreads
+from e2d.support.machine.threads import SnapshotThreads
 from simulation.contracts.driving import driven
 from tests.harness.cases import TestCase
 from tests.harness.stores.azurite import (

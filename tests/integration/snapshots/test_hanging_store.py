@@ -17,7 +17,7 @@ from twisted.internet import reactor  # noqa: TID251 - real threads
 from twisted.internet.defer import CancelledError, Deferred
 
 from e2d.snapshots.stores.s3.client import MultipartUpload
-from e2d.tap.threads import StoreThreads
+from e2d.support.machine.threads import StoreThreads
 from tests.harness.cases import TestCase
 from tests.harness.clients.load import Gateway
 from tests.harness.clouds.discovery_sources import serve

@@ -17,7 +17,7 @@ from urllib3 import HTTPResponse
 from e2d.snapshots.stores.objects import exists, read_document
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from e2d.snapshots.stores.s3.quick import QuickClient
-from e2d.tap.clock import wall_clock
+from e2d.support.machine.clock import wall_clock
 from simulation.certificates import TestAuthority
 from simulation.contracts.driving import driven
 from tests.harness.cases import SynchronousTestCase

@@ -21,7 +21,7 @@ WRONG_CLOCK = """
 from datetime import timedelta
 from pathlib import Path
 
-from e2d.tap import clock
+from e2d.support.machine import clock
 
 right = clock.wall_clock
 ahead = Path(__file__).with_name("ahead")

@@ -11,8 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.snapshots.stores import directory_names
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.support.loop_state import LoopState
+from e2d.support.machine.clock import wall_clock
 from e2d.tap.backups.building import backup_parts
-from e2d.tap.clock import wall_clock
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.config.loading import loaded
 from tests.options import slow

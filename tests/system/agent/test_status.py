@@ -3,7 +3,7 @@
 import contextlib
 
 from e2d.cluster.etcd_keys import DrillRecord, encode_drill
-from e2d.tap.clock import wall_clock
+from e2d.support.machine.clock import wall_clock
 from tests.harness.clients.load import Gateway
 from tests.harness.monitoring.hooks import appending_to, events_in
 from tests.harness.monitoring.prometheus import PROMETHEUS, Prometheus

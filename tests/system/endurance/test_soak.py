@@ -21,7 +21,7 @@ from typing import Any
 
 from e2d.archive.change_log import LogName
 from e2d.snapshots.writing.changes.tidying import UPKEEP_SECONDS
-from e2d.tap.clock import wall_clock
+from e2d.support.machine.clock import wall_clock
 from tests.harness.children import resident_bytes
 from tests.harness.clients.load import Gateway, GatewayError
 from tests.harness.monitoring.trends import Sample, growth, table

@@ -11,7 +11,7 @@ from random import Random
 
 from twisted.trial.unittest import SkipTest
 
-from e2d.tap.clock import wall_clock
+from e2d.support.machine.clock import wall_clock
 from tests.harness.etcd.lines import newest
 from tests.harness.nodes.clusters import FORMING
 from tests.harness.snapshots.restores import await_code, command, lose

@@ -1,10 +1,10 @@
-"""Tests of `e2d.tap.threads`, with real threads."""
+"""Tests of `e2d.support.machine.threads`, with real threads."""
 
 from threading import Barrier
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.tap.threads import DaemonThreadPool
+from e2d.support.machine.threads import DaemonThreadPool
 from tests.harness.watching import until
 
 

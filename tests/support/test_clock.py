@@ -1,4 +1,4 @@
-"""Tests of `e2d.tap.clock`."""
+"""Tests of `e2d.support.machine.clock`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from twisted.internet.testing import EventLoggingObserver
 from twisted.logger import globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.tap.clock import RunningTimeClock, boottime
+from e2d.support.machine.clock import RunningTimeClock, boottime
 
 
 class SteadyClockTests(SynchronousTestCase):

@@ -11,7 +11,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.python.threadpool import ThreadPool
 
 from e2d.interfaces import IDaemonReactor
-from e2d.tap.footprint import share_one_arena
+from e2d.support.machine.heap import share_one_arena
 
 _T = TypeVar("_T")
 
