@@ -49,10 +49,10 @@ from start import scratch, started
 from e2d.archive.change_log import LogName, LogObject, spans_of
 from e2d.cli.terminal import run_with_reactor
 from e2d.interfaces import IDaemonReactor
+from e2d.snapshots.opening import make_store
 from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.support.machine.threads import SnapshotThreads
-from e2d.tap.backups.stores import make_store
 
 PARTS = ("replay", "processor", "peak", "memory", "bytes")
 AIM_REPLAY = 20.0

@@ -313,7 +313,7 @@ def _slash_warnings(loaded: Loaded) -> Iterator[Problem]:
         if url is None or url.endswith("/") or other_scheme(url):
             continue
         from e2d.interfaces import StoreError
-        from e2d.tap.backups.stores import folder_url
+        from e2d.snapshots.opening import folder_url
 
         try:
             folder = folder_url(url)

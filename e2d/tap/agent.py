@@ -35,7 +35,7 @@ from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.services import ResourceService
 from e2d.tap.api import api_parts
-from e2d.tap.backups.building import backup_parts
+from e2d.tap.backups.building import make_snapshots
 from e2d.tap.configuration import etcd_url, name_from_host, policy_of
 from e2d.tap.events import event_parts
 from e2d.tap.feature import Feature
@@ -101,7 +101,7 @@ class AgentComposition(BaseComposition):
         name = configuration.override_name or name_from_host(socket.gethostname(), "")
         client = self._connect(pool)
         loop = self._make_loop("e2d.agent")
-        backups = backup_parts(
+        backups = make_snapshots(
             reactor,
             lambda: self._loaded.configuration,
             client,
@@ -156,7 +156,8 @@ class AgentComposition(BaseComposition):
             lambda: view.report(),  # noqa: PLW0108 - the view is made later
             lambda: disk.warnings,
         )
-        features: list[IFeature] = [self._process(), Feature(services), events, backups]
+        features: list[IFeature] = [self._process(), Feature(services), events]
+        features += [Feature([backups.last_writes]), backups]
         roles = RoleCheck(clock=reactor, loop=loop, client=client)
         features.append(_Checks([keys, watch, roles], files, keys, disk, roles))
         view: AgentReporter = AgentReporter(

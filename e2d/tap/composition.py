@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 import secrets
 import socket
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from attrs import evolve, frozen
+from attrs import frozen
 
 from twisted.application.service import IService
 
@@ -50,7 +50,8 @@ from e2d.tap.feature import Feature, LateFeature
 from e2d.tap.process import BaseComposition, CompositionError, Parts
 
 if TYPE_CHECKING:
-    from e2d.tap.backups.parts import BackupParts
+    from e2d.gossip.service import GossipService
+    from e2d.snapshots.feature import Backups
     from e2d.tap.ring import RingParts
     from e2d.tap.rotation import RotationParts
 
@@ -149,9 +150,7 @@ class Composition(BaseComposition):
         gossip = None if ring is None else ring.gossip
         etcd = etcd_parts(reactor, configuration, gossip, loop)
         backups = self._make_backups(etcd, loop, gossip)
-        refresh = None
-        if backups is not None and ring is not None:
-            backups, refresh = self._with_writer_lag(backups, ring, loop)
+        refresh = None if backups is None else backups.refresh
         rotation = self._make_rotation(etcd, ring, loop)
         defragmenter = self._make_defragmenter(etcd)
         restorer = make_restorer(reactor, configuration)
@@ -206,7 +205,7 @@ class Composition(BaseComposition):
         )
         # The ring stops after etcd, so that the other nodes hear of that first.
         # Between them, the resources of the backups store etcd's last writes.
-        last_writes = None if backups is None else Feature(_resources(backups.services))
+        last_writes = None if backups is None else Feature(list(backups.last_writes))
         first = (self._process(), etcd, events, ring, last_writes, turns)
         listed = (*first, rotation, backups, maintenance, diagnosis, api)
         features: list[IFeature] = [
@@ -375,37 +374,23 @@ class Composition(BaseComposition):
         return _LoopParts(services, step_runner, restarts, make_commands)
 
     def _make_backups(
-        self, etcd: EtcdParts, loop: ILoop, ring: IGossipRing | None
-    ) -> BackupParts | None:
+        self, etcd: EtcdParts, loop: ILoop, ring: GossipService | None
+    ) -> Backups | None:
         if self._current().snapshot.file is None:
             return None
         # Imported here: without snapshots there is no need to load the compressors.
-        from e2d.tap.backups.building import backup_parts
+        from e2d.tap.backups.building import make_snapshots
 
-        return backup_parts(
+        return make_snapshots(
             self._reactor,
             self._current,
             etcd.client,
             self._jobs,
             loop,
             ring=ring,
+            skipped_seconds=self._skipped_seconds,
             has_crashed=etcd.server.has_crashed,
         )
-
-    def _with_writer_lag(
-        self, backups: BackupParts, ring: RingParts, loop: ILoop
-    ) -> tuple[BackupParts, Callable[[], Awaitable[None]]]:
-        from e2d.tap.backups.lag import WriterLag
-
-        lag = WriterLag(
-            clock=self._reactor,
-            loop=loop,
-            ring=ring.gossip,
-            own_lag=backups.own_lag,
-            skipped_seconds=self._skipped_seconds,
-        )
-        services = (*backups.services, lag)
-        return evolve(backups, services=services, heard_lag=lag.seconds), lag.refresh
 
     def _make_defragmenter(self, etcd: EtcdParts) -> Defragmenter:
         reactor = self._reactor
@@ -455,7 +440,7 @@ class Composition(BaseComposition):
         self,
         etcd: EtcdParts,
         ring: RingParts | None,
-        backups: BackupParts | None,
+        backups: Backups | None,
         rotation: RotationParts | None,
         defragmenter: Defragmenter,
     ) -> Observer:

@@ -29,7 +29,7 @@ from e2d.tap.feature import Feature
 if TYPE_CHECKING:
     from e2d.etcd.largest_prefixes import LargestPrefixes
     from e2d.etcd.repair import SpaceRepair
-    from e2d.tap.backups.parts import BackupParts
+    from e2d.snapshots.feature import Backups
 
 
 @frozen(eq=False, repr=False)
@@ -75,7 +75,7 @@ def maintenance_parts(
     reactor: IDaemonReactor,
     current: Callable[[], Configuration],
     etcd: EtcdParts,
-    backups: BackupParts | None,
+    backups: Backups | None,
     loop: ILoop,
     *,
     defragmenter: Defragmenter,

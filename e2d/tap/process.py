@@ -40,7 +40,7 @@ from e2d.tap.reexec import Reexec
 
 if TYPE_CHECKING:
     from e2d.convergence.restarts import TrialReload
-    from e2d.tap.backups.parts import BackupParts
+    from e2d.snapshots.feature import Backups
 
 _CHECK_SECONDS = 10.0
 """
@@ -64,7 +64,7 @@ class Parts:
 
     _services: Sequence[IService]
     _events: EventParts | None
-    _backups: BackupParts | None
+    _backups: Backups | None
 
     @cached_property
     def service(self) -> OrderedServices:

@@ -1,4 +1,4 @@
-"""The real services of one process, wired as in `e2d.tap.backups.building`."""
+"""The real services of one process, wired as in `e2d.snapshots.building`."""
 
 from __future__ import annotations
 

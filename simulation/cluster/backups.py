@@ -1,4 +1,4 @@
-"""The real parts that back a simulated daemon up, as in `e2d.tap.backups.building`."""
+"""The real parts that back a simulated daemon up, as in `e2d.snapshots.building`."""
 
 from __future__ import annotations
 

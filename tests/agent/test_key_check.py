@@ -7,8 +7,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.agent.key_check import KeyCheck
+from e2d.snapshots.opening import store_of_file
 from e2d.snapshots.writing.unlogged import UnloggedChanges
-from e2d.tap.backups.stores import store_of_file
 
 LAST = Fields(name="a/000001-0000000000000001/b")
 STANDBY = Fields(

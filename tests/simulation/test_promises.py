@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.backups import change_log
 from e2d.model.summary import LossCost
-from e2d.tap.backups.lag import WriterLag
+from e2d.snapshots.writing.lag import WriterLag
 from simulation.cluster.backups import TICK_SECONDS
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.simulation import WALL_ERROR

@@ -46,7 +46,7 @@ from tests.cluster.builders import (
 from tests.cluster.restores import ordered
 from tests.docs.pages import DOCS
 from tests.options import slow
-from tests.tap.backups.samples import parts
+from tests.snapshots.samples import parts
 
 WELL = cluster()
 BLIND = evolve(WELL, members=None, keys=None, alarms=None)

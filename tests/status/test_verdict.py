@@ -27,7 +27,7 @@ from tests.api.page.samples import HEALTHY
 from tests.api.page.shown import Shown, beside
 from tests.cluster.builders import NOON
 from tests.options import slow
-from tests.tap.backups.samples import parts
+from tests.snapshots.samples import parts
 
 
 def printed(report) -> str:

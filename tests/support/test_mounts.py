@@ -6,8 +6,8 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import StoreError
+from e2d.snapshots.opening import make_store
 from e2d.support.machine.mounts import missing_mount
-from e2d.tap.backups.stores import make_store
 from tests.config.loading import loaded
 from tests.snapshots.saved import at_once
 

@@ -197,8 +197,8 @@ async def _warn_of_copy(
     store: ISnapshotStore,
     point: Point | None,
 ) -> None:
+    from e2d.snapshots.opening import make_copy_store
     from e2d.snapshots.reading.lost import newer_in_copy
-    from e2d.tap.backups.stores import make_copy_store
 
     copy = make_copy_store(configuration, pool.run)
     if copy is None or point is None or point.is_replaced:
@@ -267,7 +267,7 @@ def with_store(
         )
 
     async def run(reactor: IDaemonReactor) -> _T:
-        from e2d.tap.backups.stores import make_store, store_of_file
+        from e2d.snapshots.opening import make_store, store_of_file
 
         with store_threads(reactor) as pool:
             if path is not None:
@@ -291,9 +291,9 @@ async def note_ways_back(
     """
     Print where else backups may be found, if the backup store is empty or lacks some.
     """
+    from e2d.snapshots.opening import make_copy_store, unmounted
     from e2d.snapshots.reading.before_start import StoreSurvey
     from e2d.snapshots.reading.lost import lacks_backups, look_elsewhere
-    from e2d.tap.backups.stores import make_copy_store, unmounted
 
     if reason := await pool.run(lambda: unmounted(store.url)):
         print_note(reason)

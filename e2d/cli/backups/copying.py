@@ -113,10 +113,10 @@ async def _run(
     *,
     back: bool,
 ) -> tuple[CopyRun, Point | None]:
+    from e2d.snapshots.opening import make_store_at, require_apart
     from e2d.snapshots.stores.as_of import store_as_of_time
     from e2d.snapshots.writing.copy.run import CopyRun
     from e2d.snapshots.writing.copy.transfers import Transfers
-    from e2d.tap.backups.stores import make_store_at, require_apart
 
     with access.store_threads(reactor) as pool:
         pool.threads.adjustPoolsize(maxthreads=3 * _PARALLEL_TRANSFERS)
@@ -140,7 +140,7 @@ async def _run(
         progress = partial(progress_bar, "copying")
         run = CopyRun(transfers=transfers, is_way_back=back, progress=progress)
         if target.url == configuration.snapshot.copy.file and not back:
-            from e2d.tap.backups.retention import make_copy_retention
+            from e2d.snapshots.writing.retention import make_copy_retention
 
             run.prune = make_copy_retention(configuration, target, pool.run)
         await run.run()

@@ -15,6 +15,7 @@ from e2d.cli.terminal import Failed
 from e2d.config.configuration import Configuration
 from e2d.interfaces import JobFailed, ReportProgress
 from e2d.model import JobProgress
+from e2d.snapshots.building import drill_directory
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.snapshots.restoring.drill.room import DrillSkipped
@@ -26,7 +27,7 @@ from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.mounts import is_mount_point
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.temporary import deleted_after_kill, temporary_directory
-from e2d.tap.backups.building import drill_directory, make_drill
+from e2d.tap.backups.building import make_drill
 
 
 async def drill_by_hand(

@@ -17,12 +17,12 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import SnapshotSource
+from e2d.snapshots.opening import make_store
 from e2d.snapshots.reading.choosing import Backup, find_manifest
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.status.text import format_time
 from e2d.support.deadlines import TimedOut, within
 from e2d.support.machine.threads import SnapshotThreads
-from e2d.tap.backups.stores import make_store
 
 _STORE_TIMEOUT_SECONDS = 5.0
 """

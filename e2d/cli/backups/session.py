@@ -26,8 +26,8 @@ from e2d.etcd.data.records import read_identity
 from e2d.etcd.page_limit import PageLimit
 from e2d.interfaces import EtcdRefused, EtcdUnavailable, ISnapshotStore, StoreError
 from e2d.model import Revision
+from e2d.snapshots.opening import make_store
 from e2d.support.machine.threads import SnapshotThreads
-from e2d.tap.backups.stores import make_store
 from e2d.tap.etcd import peers_of
 from e2d.undo.comparison import Comparison
 from e2d.undo.kubernetes.keys import ROOTS, Kubernetes

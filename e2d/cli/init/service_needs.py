@@ -56,7 +56,7 @@ class ServiceNeeds:
 
 def service_needs(configuration: Configuration) -> ServiceNeeds | None:
     """The needs for a store that was just tried; None for a directory, or no store."""
-    from e2d.tap.backups.stores import is_s3
+    from e2d.snapshots.opening import is_s3
 
     url = configuration.snapshot.file
     if url is None or url.startswith("file://"):

@@ -61,9 +61,9 @@ async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> st
 
     :raises Failed: the store cannot be listed, written or read, or is not empty.
     """
+    from e2d.snapshots.opening import make_store
     from e2d.snapshots.reading.lost import look_elsewhere
     from e2d.snapshots.stores.adapters import try_upload
-    from e2d.tap.backups.stores import make_store
 
     advice = "Nothing was written"
     if not configuration.is_agent:

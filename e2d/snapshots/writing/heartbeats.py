@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from attrs import define, field
 
@@ -30,6 +31,9 @@ from e2d.snapshots.writing.taking import NotReady, SnapshotTaker, as_failure
 from e2d.support.files import RunInPool
 from e2d.support.repeats import RepeatFilter
 from e2d.support.services import InterruptibleService
+
+if TYPE_CHECKING:
+    from e2d.snapshots.writing.changes.service import ChangeLogService
 
 POLL_SECONDS = 1.0
 """
@@ -72,7 +76,7 @@ class HeartbeatWriter:
     _cluster_name: str
     interval: float
     _instances: Callable[[], InstanceView | None] = InstanceView
-    _logged: Callable[[ClusterFolder], int | None] = lambda _folder: None
+    logged: Callable[[ClusterFolder], int | None] = lambda _folder: None
     _size: Callable[[], SizeInForce | None] = lambda: None
     _last_beat: str | None = field(default=None, init=False)
     _has_marked: bool = field(default=False, init=False)
@@ -111,7 +115,7 @@ class HeartbeatWriter:
             size=None if size is None else size.size,
             interval=self.interval,
             snapshot=None if last is None else last.name,
-            logged=self._logged(state.folder),
+            logged=self.logged(state.folder),
             raft_term=state.status.raft_term,
             raft_index=state.status.raft_applied_index or 0,
             recorded_at=state.recorded_at,
@@ -182,6 +186,16 @@ class HeartbeatService(InterruptibleService):
     def problem(self) -> str | None:
         """Why the last write of the heartbeat failed or hangs; None if it succeeded."""
         return self._stalls.problem or self._problem
+
+    def follow_log(self, changes: ChangeLogService) -> None:
+        """
+        Record the change log's revision, and write a heartbeat when its uploads fail.
+
+        If that heartbeat fails too, another node takes over.
+        """
+        content = self._content
+        self._content = lambda: (content(), changes.upload_fails)
+        self._writer.logged = changes.stored_revision
 
     def stopService(self) -> Deferred[None]:
         """Stop. A write in progress is cancelled, not awaited: the store may hang."""

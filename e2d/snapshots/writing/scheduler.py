@@ -140,6 +140,10 @@ class SnapshotService(PeriodicService):
         super().follow(loop)
         self._watcher.follow(loop)
 
+    def weigh_log_with(self, log_bytes: Callable[[LastSnapshot], int | None]) -> None:
+        """Set the function that returns the change log's size since a snapshot."""
+        self._log_bytes = log_bytes
+
     def stopService(self) -> Deferred[None]:
         """Abort a running snapshot; fires when it is cleaned up."""
         idle = super().stopService()

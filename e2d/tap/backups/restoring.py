@@ -72,10 +72,10 @@ class LazyRestorer:
 
     @contextmanager
     def _restorer(self) -> Iterator[IRestorer]:
+        from e2d.snapshots.opening import make_store
         from e2d.snapshots.reading.encryption_keys import load_keys
         from e2d.snapshots.restoring.restorer import Restorer
         from e2d.support.thread_calls import ThreadCalls
-        from e2d.tap.backups.stores import make_store
 
         reactor = self._reactor
         configuration = self._configuration

@@ -100,7 +100,7 @@ def load_only(path: str | None, flags: Mapping[str, str]) -> None:
     if loaded.configuration.tls or store is not None:
         import_module("e2d.etcd.client.http2")
     if store is not None:
-        from e2d.tap.backups.stores import is_s3
+        from e2d.snapshots.opening import is_s3
 
         import_module("e2d.tap.backups.building")
         if is_s3(store):

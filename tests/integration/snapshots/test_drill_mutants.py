@@ -6,11 +6,11 @@ from attrs import evolve
 
 import e2d.etcd.scratch.tools
 from e2d.interfaces import ORIGINAL, EtcdRefused, JobFailed
+from e2d.snapshots.opening import make_store
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.restoring.drill import trial
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.tap.backups.building import make_drill
-from e2d.tap.backups.stores import make_store
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import newest, on_each_line
 from tests.harness.etcd.scratch import ScratchTestCase, eventually

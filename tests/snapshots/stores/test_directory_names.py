@@ -12,7 +12,7 @@ from e2d.snapshots.stores import directory_names
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.support.loop_state import LoopState
 from e2d.support.machine.clock import wall_clock
-from e2d.tap.backups.building import backup_parts
+from e2d.tap.backups.building import make_snapshots
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.config.loading import loaded
 from tests.options import slow
@@ -118,7 +118,7 @@ class DaemonTests(SynchronousTestCase):
         configuration = loaded("snapshot: {file: 'file:///x/'}")
         reactor = MemoryDaemonReactor()
         loop = LoopState(reactor, wall_clock)
-        parts = backup_parts(reactor, lambda: configuration, None, None, loop)
+        parts = make_snapshots(reactor, lambda: configuration, None, None, loop)
         users = (parts.snapshots._taker, parts.store_check)
         stores = [each._store._open_store() for each in users]
         self.assertEqual([each._for_ticks for each in stores], [True, False])

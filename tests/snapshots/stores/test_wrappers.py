@@ -13,9 +13,9 @@ from zope.interface.verify import verifyObject
 
 from e2d.config import HostFacts, load
 from e2d.interfaces import ISnapshotStore, IUpload, StoreError
+from e2d.snapshots.opening import make_store
 from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.stores.wrappers import LazyStore, RateLimitedUpload
-from e2d.tap.backups.stores import make_store
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.snapshots.saved import at_once
 from tests.snapshots.stores.contract import StoreContract

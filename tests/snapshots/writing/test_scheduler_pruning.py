@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-
 from attrs import evolve
 
 from twisted.logger import LogLevel
 
 from e2d.interfaces import ObjectMissing, RemovalDenied, StoreError
 from e2d.model.warning_codes import WarningCode
-from e2d.tap.backups.parts import BackupParts
 from tests.convergence.one_node import OneNode
 from tests.options import slow
+from tests.snapshots.samples import parts
 from tests.snapshots.saved import INTERVAL
 from tests.snapshots.writing.cases import DAY, FULL, PruningCase
 from tests.snapshots.writing.troubled import objects_of
@@ -68,12 +66,7 @@ class PruningTests(PruningCase):
     def test_in_the_status(self) -> None:
         """The node's warnings say why, also while snapshots fail."""
         node = OneNode()
-        idle = SimpleNamespace(problem=None, report=lambda: None)
-        node.features.append(
-            BackupParts(
-                (), *[None] * 5, node.loop, self.service, None, None, idle, idle
-            )
-        )
+        node.features.append(evolve(parts(), loop=node.loop, snapshots=self.service))
         node.run()
         self.addCleanup(node.service.stopService)
         self.store.room, self.store.refused = 4, {"remove": StoreError("500")}

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from attrs import evolve
 
-from e2d.tap.backups import parts
+from e2d.snapshots.feature import Rechecks
 from tests.cluster import restores
 from tests.cluster.backups.builders import OLD, doubting, seeing
 from tests.snapshots.writing.cases import PruningCase
@@ -31,7 +31,7 @@ class RetryTests(PruningCase):
         looks = []
         heartbeats = SimpleNamespace(problem="full")
         check = SimpleNamespace(current_answer=lambda max_age: looks.append(max_age))  # noqa: PLW0108 - names the keyword
-        rechecks = parts.Rechecks(heartbeats, self.service, check)
+        rechecks = Rechecks(heartbeats, self.service, check)
         self.store.room = 9
         for problem in ("full", None, None):
             heartbeats.problem = problem
@@ -44,7 +44,7 @@ class RetryTests(PruningCase):
         """After a snapshot, a store that had another ``cluster.name`` is read again."""
         looks = []
         check = SimpleNamespace(current_answer=lambda **given: looks.append(given))
-        rechecks = parts.Rechecks(SimpleNamespace(problem=None), self.service, check)
+        rechecks = Rechecks(SimpleNamespace(problem=None), self.service, check)
         answer = evolve(restores.store(cluster_name="old"), asked_at=0)
         rechecks.follow(seeing(evolve(OLD, store=answer), None), None)
         self.assertEqual(looks, [{"max_age": 0}])

@@ -16,11 +16,11 @@ from e2d.archive.retention import RetentionPolicy, kept_hours
 from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.etcd_keys import INVENTORY, LINEAGE, encode_lineage
 from e2d.interfaces import RemovalDenied, StoreError
+from e2d.snapshots.feature import store_warnings
 from e2d.snapshots.writing.changes.upkeep import log_bases
 from e2d.snapshots.writing.pruning import Pruner, pruned_by_command
 from e2d.snapshots.writing.scheduler import REVIEW_SECONDS
 from e2d.snapshots.writing.vanished import check
-from e2d.tap.backups.parts import store_warnings
 from tests.options import slow, thorough
 from tests.snapshots.saved import OURS
 from tests.snapshots.writing.changes.logged import Logging, result

@@ -318,7 +318,7 @@ class DamageTests(LogCase):
     def test_end_missing(self) -> None:
         """The heartbeat knows how far the log was."""
         writer = self.saving.heartbeats._writer
-        writer._logged = lambda _folder: self.revision
+        writer.logged = lambda _folder: self.revision
         result(writer.write(self.saving.taker.stalls))
         for each in self.objects[2:]:
             del self.store.content[each]

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.retention import NO_ROOM_ADVICE
 from e2d.interfaces import StoreError
-from e2d.tap.backups.stores import at_url, make_store_at, require_apart
+from e2d.snapshots.opening import at_url, make_store_at, require_apart
 from tests.config.loading import beta, loaded
 
 PLAIN = loaded(beta("snapshot: {file: 's3://a/b/', s3: {profile: own}}"))

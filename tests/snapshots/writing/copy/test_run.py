@@ -10,9 +10,9 @@ from e2d.advice import commands_of
 from e2d.archive.change_log import LogObject, spans_of
 from e2d.interfaces import RemovalDenied, StoreError
 from e2d.snapshots.reading import backup_store
+from e2d.snapshots.writing import retention
 from e2d.snapshots.writing.copy import folder, transfers
-from e2d.tap.backups import retention
-from e2d.tap.backups.retention import make_copy_retention
+from e2d.snapshots.writing.retention import make_copy_retention
 from tests.config.loading import beta, loaded
 from tests.options import long, slow
 from tests.snapshots.saved import NOON, OURS, at_once
@@ -129,7 +129,7 @@ class SourceTests(Case):
 
     def test_late_log(self) -> None:
         """Changes that reach the source after a later snapshot are still copied."""
-        self.world.saving.heartbeats._writer._logged = lambda _folder: None
+        self.world.saving.heartbeats._writer.logged = lambda _folder: None
         self.world.save()
         late = {k: self.source.content.pop(k) for k in ending(self.source, ".log")[-7:]}
         self.assertTrue(self.world.copy().advanced)

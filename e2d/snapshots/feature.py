@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from attrs import asdict, define, evolve, frozen
+from attrs import asdict, define, evolve
 
 from e2d import advice
 from e2d.advice import Advice
@@ -37,16 +37,19 @@ from e2d.snapshots.writing.changes.upkeep import LogUpkeep
 from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.duties import SnapshotDuties
 from e2d.snapshots.writing.heartbeats import HeartbeatService
+from e2d.snapshots.writing.lag import WriterLag
 from e2d.snapshots.writing.scheduler import SnapshotService
 from e2d.snapshots.writing.taking import SnapshotTaker
 from e2d.snapshots.writing.waiting import BackupChecks
 from e2d.status.report import ChangeLogReport, PlanReport, Report, SnapshotReport
 from e2d.status.warnings import StatusWarning, choices, coded
-from e2d.tap.feature import Feature
+from e2d.support.tree import Feature, OrderedServices
 
 if TYPE_CHECKING:
     from e2d.snapshots.writing.changes.service import ChangeLogService
     from e2d.snapshots.writing.copy.service import CopyService
+
+MakeCommands = Callable[[SnapshotService, BackupChecks], Mapping[str, Command]]
 
 _LATE_SECONDS = 30.0
 """
@@ -113,17 +116,32 @@ def store_warnings(
         yield from choices(WarningCode.APPEND_ONLY, text)
 
 
-@frozen(eq=False, repr=False)
-class BackupParts(Feature):
+def own_lag(
+    snapshots: SnapshotService, changes: ChangeLogService | None
+) -> float | None:
+    """
+    The seconds of changes to keys or users that may not be backed up yet.
+
+    :return: None unless this node writes the change log.
+    """
+    lag = None if changes is None else changes.report().lag_seconds
+    users = snapshots.report().users_unsaved_seconds
+    return None if lag is None else max(lag, users or 0.0)
+
+
+@define(eq=False, repr=False, kw_only=True)
+class Backups(Feature):
     """
     The daemon's backups: snapshots, change log, heartbeats, retention and drills.
 
+    :param last_writes: the threads, and the services that store etcd's last writes when
+        they stop. It is not a child: it must start earlier, and stop after etcd.
+    :param make_commands: returns the API commands for ``snapshots`` and ``checks``.
     :param reconnect: makes the store read its credentials again.
     :param tick: seconds between two writes to the change log.
-    :param heard_lag: returns how far the change log is behind etcd while another node
-        writes it; see `e2d.tap.backups.lag.WriterLag.seconds`.
     """
 
+    last_writes: OrderedServices
     store_check: StoreCheck
     claims: StoreClaims
     timeline: TimelineReader
@@ -137,10 +155,16 @@ class BackupParts(Feature):
     _drills: DrillService
     _changes: ChangeLogService | None = None
     _tick: float = 1.0
-    _heard_lag: Callable[[], float | None] = lambda: None
+    _lag: WriterLag | None = None
+    _make_commands: MakeCommands = lambda _snapshots, _checks: {}
     _store_warnings: Callable[[], Iterable[StatusWarning]] = tuple
     _can_merge: Callable[[], bool] = lambda: True
     _copy: CopyService | None = None
+
+    @property
+    def refresh(self) -> Callable[[], Awaitable[None]] | None:
+        """Asks the change log's writer for its lag; None without a gossip ring."""
+        return None if self._lag is None else self._lag.refresh
 
     def reconnect(self) -> None:
         """Make the snapshot store and its copy read their credentials again."""
@@ -181,16 +205,6 @@ class BackupParts(Feature):
         )
         return None if state == off else state
 
-    def own_lag(self) -> float | None:
-        """
-        The seconds of changes to keys or users that may not be backed up yet.
-
-        :return: None unless this node writes the change log.
-        """
-        lag = None if self._changes is None else self._changes.report().lag_seconds
-        users = self.snapshots.report().users_unsaved_seconds
-        return None if lag is None else max(lag, users or 0.0)
-
     def report(self, report: Report) -> Report:
         """Add the state of backups and drills to the status report."""
         changes = None if self._changes is None else self._changes.report()
@@ -218,7 +232,7 @@ class BackupParts(Feature):
         changes = own.changes
         observation = situation.observation
         lag = None if changes is None else changes.lag_seconds
-        heard = self._heard_lag()
+        heard = None if self._lag is None else self._lag.seconds()
         if changes is not None and self._changes and self._changes.is_writing:
             behind = _initial_lag(observation, heard, now_at) if lag is None else lag
             changes = evolve(changes, writer=observation.local_name, lag_seconds=behind)
@@ -315,10 +329,7 @@ class BackupParts(Feature):
 
     def commands(self) -> Mapping[str, Command]:
         """The API commands that take a snapshot, and that check for a backup."""
-        from e2d.api.control_commands import backup_wait_commands, snapshot_commands
-
-        waits = backup_wait_commands(self.checks.backed_up)
-        return snapshot_commands(self.snapshots) | waits
+        return self._make_commands(self.snapshots, self.checks)
 
 
 @define(eq=False, repr=False)

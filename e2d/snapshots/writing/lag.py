@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from math import inf
 from struct import Struct
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from attrs import define, field
 
@@ -26,9 +26,6 @@ from e2d.interfaces import ILoop
 from e2d.model import ClusterID, NodeName
 from e2d.support.deadlines import finishes_within
 from e2d.support.services import InterruptibleService
-
-if TYPE_CHECKING:
-    from e2d.gossip.service import GossipService
 
 ASK_SECONDS = 1.5
 """
@@ -56,6 +53,16 @@ Any further bytes in an answer are ignored.
 """
 
 
+class Pings(Protocol):
+    """The pings of the gossip ring."""
+
+    async def ping(self, to: NodeName) -> bytes:
+        """Ping a node, and return its answer; empty if none comes."""
+
+    def answer_pings_with(self, payload: Callable[[], bytes]) -> None:
+        """Set the function that supplies this node's answers."""
+
+
 @define(eq=False, repr=False, kw_only=True)
 class WriterLag(InterruptibleService):
     """
@@ -70,7 +77,7 @@ class WriterLag(InterruptibleService):
     """
 
     _loop: ILoop
-    _ring: GossipService
+    _ring: Pings
     _own_lag: Callable[[], float | None]
     _skipped_seconds: Callable[[], float]
     _heard_of: int | None = field(default=None, init=False)

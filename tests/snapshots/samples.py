@@ -5,8 +5,8 @@ from types import SimpleNamespace
 from attrs import evolve
 
 from e2d.model import ChangeLogState
+from e2d.snapshots.feature import Backups
 from e2d.status.report import SnapshotReport
-from e2d.tap.backups.parts import BackupParts
 
 
 def parts(log=None, situation=None, copy=None, **own):
@@ -15,8 +15,8 @@ def parts(log=None, situation=None, copy=None, **own):
     changes = SimpleNamespace(
         report=lambda: log, state=lambda: ChangeLogState(2), is_writing=False
     )
-    return BackupParts(
-        (),
+    return Backups(
+        last_writes=None,
         store_check=None,
         claims=None,
         timeline=None,

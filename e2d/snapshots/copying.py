@@ -8,21 +8,21 @@ from e2d.archive.names import ClusterFolder
 from e2d.cluster.backups.snapshots import own_snapshot
 from e2d.config.configuration import Configuration
 from e2d.interfaces import ILoop, ISnapshotStore
+from e2d.snapshots.opening import (
+    load_library,
+    make_copy_store,
+    make_store,
+    require_apart,
+)
 from e2d.snapshots.stores.remembering import RememberingStore
 from e2d.snapshots.stores.wrappers import RateLimitedUpload
 from e2d.snapshots.writing.copy.run import CopyRun
 from e2d.snapshots.writing.copy.service import CopyService
 from e2d.snapshots.writing.copy.transfers import Transfers
 from e2d.snapshots.writing.duties import SnapshotDuties
+from e2d.snapshots.writing.retention import make_copy_retention
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import StoreThreads
-from e2d.tap.backups.retention import make_copy_retention
-from e2d.tap.backups.stores import (
-    load_library,
-    make_copy_store,
-    make_store,
-    require_apart,
-)
 
 _CONCURRENT_TRANSFERS = 4
 """

@@ -1,4 +1,4 @@
-"""The pings of `e2d.tap.backups.lag`. Its bound is tested in the simulation."""
+"""The pings of `e2d.snapshots.writing.lag`. Its bound is tested in the simulation."""
 
 from types import SimpleNamespace
 
@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.tap.backups.lag import READER_SECONDS, WriterLag
+from e2d.snapshots.writing.lag import READER_SECONDS, WriterLag
 from tests.cluster.backups.builders import OLD, READY, WRITES, seeing
 
 CLUSTER = OLD.status.cluster_id.to_bytes(8)

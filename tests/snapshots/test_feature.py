@@ -1,4 +1,4 @@
-"""Tests of `e2d.tap.backups.parts`, with services that only report."""
+"""Tests of `e2d.snapshots.feature`, with services that only report."""
 
 from datetime import timedelta
 from types import SimpleNamespace
@@ -14,11 +14,11 @@ from e2d.status.report import ChangeLogReport, CopyReport
 from tests.cluster.backups.builders import OLD, READY, saved_before, seeing
 from tests.cluster.builders import lasting
 from tests.cluster.restores import HEALTHY, POLICY, lost, store
+from tests.snapshots.samples import parts
 from tests.status.samples import full_report
-from tests.tap.backups.samples import parts
 
 
-class BackupPartsTests(SynchronousTestCase):
+class BackupsTests(SynchronousTestCase):
     """Warnings, and what the other nodes hear."""
 
     def test_gaps(self) -> None:
@@ -34,7 +34,9 @@ class BackupPartsTests(SynchronousTestCase):
 
         def lag(heard):
             node = parts(situation=situation)
-            node = evolve(node, changes=changes, heard_lag=lambda: heard)
+            node = evolve(
+                node, changes=changes, lag=SimpleNamespace(seconds=lambda: heard)
+            )
             return node.report(full_report()).snapshots.changes.lag_seconds
 
         self.assertGreater(lag(None), 25.0)
