@@ -18,7 +18,6 @@ from contextlib import nullcontext, redirect_stderr
 from functools import cache
 from importlib import import_module
 from io import StringIO
-from pathlib import Path
 
 import click
 
@@ -29,7 +28,6 @@ from twisted.web.http import HTTPChannel
 from e2d.api.http_server import BoundedChannel
 from e2d.cli.backups.output import progress_bar
 from e2d.support import connections
-from e2d.tap.footprint import import_without
 from tests.api.channels import MALFORMED, ChannelTestCase
 from tests.api.exchange import Connection
 from tests.options import slow
@@ -216,34 +214,3 @@ class ProgressBarTests(SynchronousTestCase):
         self.patch(click, "progressbar", Bar)
         self.shown()
         self.assertEqual(updates, [(2, ""), (3, ""), (5, "")])
-
-
-class OptionalImportTests(SynchronousTestCase):
-    """`import_without`. `tests.integration.daemon.test_loading` shows its effect."""
-
-    def load(self, source: str) -> None:
-        """Import ``a_library`` with this source, and without ``its_extra``."""
-        directory = Path(self.mktemp()).absolute()
-        directory.mkdir()
-        for name, code in {"a_library": source, "its_extra": ""}.items():
-            (directory / f"{name}.py").write_text(code)
-            self.addCleanup(sys.modules.pop, name, None)
-        self.patch(sys, "path", [str(directory), *sys.path])
-        import_without("a_library", optional="its_extra")
-
-    def test_other_thread(self) -> None:
-        """The package is hidden from the library, but not from a plugin's thread."""
-        self.load(
-            "from concurrent.futures import ThreadPoolExecutor\n"
-            "try: import its_extra\n"
-            "except ImportError: its_extra = None\n"
-            "with ThreadPoolExecutor() as pool:\n"
-            "    error = pool.submit(__import__, 'its_extra').exception()\n"
-        )
-        library = sys.modules["a_library"]
-        self.assertEqual((library.its_extra, library.error), (None, None))
-
-    def test_no_longer_optional(self) -> None:
-        """A library that has come to need the package gets it."""
-        self.load("import its_extra")
-        self.assertEqual(sys.modules["a_library"].its_extra.__name__, "its_extra")

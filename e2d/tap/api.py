@@ -21,8 +21,6 @@ from e2d.support.machine.heap import HeapTrimmer
 from e2d.tap.feature import Feature
 from e2d.tap.footprint import (
     clean_up_after_start,
-    import_without,
-    may_use_tls,
 )
 
 if TYPE_CHECKING:
@@ -75,9 +73,6 @@ def api_parts(
     :param refresh: see `e2d.api.service.ApiService`.
     """
     clean_up_after_start()
-    import_without("twisted.web.server", optional="h2")  # the API speaks HTTP/1.1
-    if not may_use_tls(configuration):
-        import_without("twisted.web.client", optional="OpenSSL")  # 13 MB less
     from e2d.api.service import ApiService
     from e2d.tap.kept_code import KeptCode
 

@@ -279,9 +279,6 @@ def with_store(
                 await note_ways_back(configuration, pool, store)
                 raise
 
-    from e2d.tap.footprint import install_small_reactor
-
-    install_small_reactor()
     return run_with_reactor(run)
 
 

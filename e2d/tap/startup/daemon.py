@@ -50,10 +50,6 @@ from e2d.support.machine.heap import share_one_arena
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.services import start_logged
 from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
-from e2d.tap.footprint import (
-    install_small_reactor,
-    may_use_tls,
-)
 from e2d.tap.log_format import json_line, line_observer, text_line
 from e2d.tap.process import BaseComposition, CompositionError, Parts
 from e2d.tap.reexec import Reexec, own_program, own_trial
@@ -93,8 +89,6 @@ class Daemon(Service):
         self._read_version = self._file_version()
         self._loaded = load(path, flags)
         if reactor is None:
-            if not may_use_tls(self._loaded.configuration):
-                install_small_reactor()
             reactor = _installed_reactor()
         self._reactor = reactor
         self._clock = RunningTimeClock(boottime)
@@ -531,7 +525,6 @@ def run_foreground(
     :param flags: flags of Go e2d, by name.
     :return: the exit code.
     """
-    install_small_reactor()  # saves a tenth of the time until etcd starts
     reactor = _installed_reactor()
     daemon = Daemon(reactor, config, flags, own_program())
     line = json_line if log_format == "json" else text_line

@@ -43,9 +43,6 @@ AFTER_ETCD = {
 }
 """They are loaded unasked: an upgrade may replace their files before an emergency."""
 
-WITH_HTTP_CLIENT = {"OpenSSL", "cryptography", "cryptography.x509"}
-"""Twisted's reactor and its HTTP client would load them even without TLS."""
-
 NOT_CONFIGURED = {
     "botocore",
     "e2d.api.systemd",
@@ -100,13 +97,11 @@ class LoadingTests(DaemonTestCase):
         """The API and maintenance follow etcd; features that are off never load."""
         early, loaded = modules_of(self.daemon(etcd), "e2d_etcd_recent_leader_changes")
         self.assertEqual(AFTER_ETCD & (loaded - early), AFTER_ETCD)
-        self.assertEqual(loaded & WITH_HTTP_CLIENT, set())
-        self.assertEqual(loaded & {*NOT_CONFIGURED, *RING_AND_BACKUPS, "h2"}, set())
+        self.assertEqual(loaded & {*NOT_CONFIGURED, *RING_AND_BACKUPS}, set())
 
     def test_command_hook(self, etcd: EtcdLine) -> None:
         """Only a URL needs treq and TLS."""
         early, loaded = modules_of(self.daemon(etcd, hooks=[{"command": ["true"]}]))
-        self.assertEqual(early & WITH_HTTP_CLIENT, set())
         self.assertEqual(loaded & NOT_CONFIGURED, {"e2d.hooks.command"})
 
     def test_ring_and_snapshots(self, etcd: EtcdLine) -> None:
@@ -123,7 +118,6 @@ class LoadingTests(DaemonTestCase):
             maintenance={"onNoSpace": "report"},
         )
         early, loaded = modules_of(node)
-        self.assertEqual(early & WITH_HTTP_CLIENT, {"cryptography"})
         self.assertEqual(loaded & RING_AND_BACKUPS, RING_AND_BACKUPS)
         self.assertEqual(loaded & {*NOT_CONFIGURED, "e2d.etcd.repair"}, set())
 
