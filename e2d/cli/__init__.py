@@ -16,7 +16,7 @@ __all__ = ["main"]
 def main() -> None:
     """Run ``e2d``, and exit with the code of its command."""
     # Collecting garbage would take a tenth of the start, and find nothing, since loaded
-    # modules stay. The daemon, `run_with_reactor` and ``status --watch`` enable it.
+    # modules stay. ``run``, `run_with_reactor` and ``status --watch`` enable it.
     gc.disable()
     # At its exit Python would search all modules for garbage, for a tenth of a second.
     atexit.register(gc.freeze)

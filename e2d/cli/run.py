@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable
 from typing import Any
 
@@ -58,6 +59,7 @@ def run(
     Go e2d are used for settings that the configuration leaves out.
     """
     require_linux()
+    gc.enable()  # only short commands go without the collector
     from e2d.tap.startup import daemon, loading
 
     flags = {

@@ -17,11 +17,11 @@ from e2d.interfaces import Command, IDaemonReactor, IDaemonView, IFeature
 from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, coded
-from e2d.support.machine.heap import HeapTrimmer
-from e2d.tap.feature import Feature
-from e2d.tap.footprint import (
-    clean_up_after_start,
+from e2d.support.machine.heap import (
+    HeapTrimmer,
+    clean_up_after_imports,
 )
+from e2d.tap.feature import Feature
 
 if TYPE_CHECKING:
     from e2d.api.service import ApiService
@@ -72,7 +72,7 @@ def api_parts(
     :param commands: in place of those of the features.
     :param refresh: see `e2d.api.service.ApiService`.
     """
-    clean_up_after_start()
+    clean_up_after_imports()
     from e2d.api.service import ApiService
     from e2d.tap.kept_code import KeptCode
 

@@ -13,6 +13,8 @@ they lose nothing by sharing one arena.
 from __future__ import annotations
 
 import ctypes
+import gc
+import linecache
 import os
 
 from attrs import define
@@ -55,3 +57,10 @@ class HeapTrimmer(PeriodicService):
         if hasattr(_C_LIBRARY, "malloc_trim"):
             _C_LIBRARY.malloc_trim(ctypes.c_size_t(0))
         return TRIM_SECONDS
+
+
+def clean_up_after_imports() -> None:
+    """Free the memory that imports have left over."""
+    # attrs puts the source of each method that it generates there, 1.5 MB in all.
+    linecache.clearcache()
+    gc.collect()

@@ -11,7 +11,7 @@ from attrs import frozen
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.tap.footprint import clean_up_after_start
+from e2d.support.machine.heap import clean_up_after_imports
 from tests.options import slow
 from tests.packaging.tree import ROOT
 
@@ -51,10 +51,10 @@ class HeapTrimmerTests(SynchronousTestCase):
 
 
 class CleanUpTests(SynchronousTestCase):
-    """`clean_up_after_start`."""
+    """`clean_up_after_imports`."""
 
     def test_frees_what_attrs_leaves(self) -> None:
-        """Generated source and discarded classes are freed, and the collector runs."""
+        """Generated source and discarded classes are freed."""
         gc.freeze()  # so that only this test's objects are examined
         self.addCleanup(gc.unfreeze)
         self.addCleanup(gc.enable)
@@ -67,7 +67,6 @@ class CleanUpTests(SynchronousTestCase):
         source = frozen(Point).__init__.__code__.co_filename
         del Point
         self.assertIn(source, linecache.cache)
-        clean_up_after_start()
+        clean_up_after_imports()
         self.assertNotIn(source, linecache.cache)
         self.assertIsNone(discarded())
-        self.assertTrue(gc.isenabled())
