@@ -37,12 +37,12 @@ from start import PORTS, configuration, first_put, scratch, started
 from e2d.cli.terminal import run_with_reactor
 from e2d.config import HostFacts, read_configuration
 from e2d.config.configuration import Configuration
+from e2d.etcd.client.building import make_client
 from e2d.interfaces import IDaemonReactor
 from e2d.snapshots.opening import make_store
 from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.tap.backups.building import make_taker
-from e2d.tap.etcd import make_client
 
 MEGABYTES = 100
 ROUNDS = 5

@@ -42,7 +42,6 @@ GUARDED = {
         "_consume_next_event",
         "_state",
     },
-    "e2d.tap.kept_code": {"_cffi_backend"},
 }
 
 OWN = {
@@ -63,7 +62,6 @@ OWN = {
     "e2d.snapshots.stores.s3.client": {"_at"},
     "e2d.snapshots.stores.wrappers": {"_upload"},
     "e2d.status.histograms": {"_bucket", "_sum"},
-    "e2d.tap.kept_code": {"_loaders"},
 }
 """e2d's own names and suffixes, which the search cannot tell from a library's."""
 

@@ -26,6 +26,8 @@ from zope.interface import provider
 from e2d.config.building import HostFacts
 from e2d.config.configuration import Configuration
 from e2d.config.loading import load
+from e2d.discovery.host import available_addresses
+from e2d.gossip.building import make_gossip, ring_settings
 from e2d.gossip.local_node import LocalNode
 from e2d.gossip.payloads import Payloads
 from e2d.interfaces import IDaemonReactor
@@ -41,8 +43,6 @@ from e2d.model import (
     NodeStatus,
 )
 from e2d.support.machine.clock import RunningTimeClock, boottime
-from e2d.support.services import OrderedServices
-from e2d.tap.ring import ring_parts, ring_settings
 
 Options = dict[str, Any]
 
@@ -80,10 +80,14 @@ class Member:
         self._name = options["name"]
         self._known: set[str] = set()
         settings = configuration(options)
-        parts = ring_parts(
-            daemon, settings, options["directory"], lambda: clock.skipped_seconds
+        parts = make_gossip(
+            daemon,
+            evolve(settings, data_dir=options["directory"]),
+            None,
+            interfaces=available_addresses,
+            skipped_seconds=lambda: clock.skipped_seconds,
         )
-        self._ring = parts.gossip
+        self._ring = parts.ring
         self._said = Announcement(
             name=NodeName(self._name),
             node_id=NodeID(f"{options['port']:016x}"),
@@ -96,7 +100,7 @@ class Member:
             lineage="7f1c2d3e4b5a69788796a5b4c3d2e1f0",
         )
         self._ring.subscribe(self._look)
-        self._services = OrderedServices(parts.services)
+        self._services = parts
         self._services.startService()
         self._ring.announce(self._said)
         presence, payloads = (

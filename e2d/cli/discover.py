@@ -56,11 +56,11 @@ def discover(path: str | None, watched: Sequence[str], *, as_json: bool) -> None
 async def _ask(
     reactor: IDaemonReactor, configuration: Configuration, watched: Sequence[str]
 ) -> dict[str, Any]:
+    from e2d.discovery.building import provider_context
     from e2d.discovery.documents import instance_document
     from e2d.discovery.providers import make_provider
     from e2d.discovery.service import look_up
     from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
-    from e2d.tap.discovery import provider_context
 
     answer: dict[str, Any] = {
         "source": configuration.discovery.type,

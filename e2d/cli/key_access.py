@@ -39,9 +39,9 @@ def with_etcd(
     """Run a coroutine with a client of the etcd that a configuration describes."""
 
     async def run(reactor: IDaemonReactor) -> _T:
+        from e2d.etcd.client.building import make_client
         from e2d.interfaces import EtcdDenied, EtcdError, EtcdUnavailable
         from e2d.support.machine.threads import SnapshotThreads
-        from e2d.tap.etcd import make_client
 
         pool = SnapshotThreads(reactor)
         pool.threads.start()

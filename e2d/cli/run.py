@@ -60,7 +60,7 @@ def run(
     """
     require_linux()
     gc.enable()  # only short commands go without the collector
-    from e2d.tap.startup import daemon, loading
+    from e2d.tap import daemon
 
     flags = {
         name.replace("_", "-"): text
@@ -68,6 +68,6 @@ def run(
         if text is not None
     }
     if load_only:
-        loading.load_only(config, flags)
+        daemon.load_only(config, flags)
     else:
         ctx.exit(daemon.run_foreground(config, log_format, verbose, flags))

@@ -256,6 +256,10 @@ class Configuration:
         migration = self.certs.migration
         return TLSStage.TLS if migration is None else TLSStage[migration.name]
 
+    def etcd_url(self, address: Address) -> str:
+        """The URL of one of etcd's addresses."""
+        return f"{self.tls_stage.scheme}://{address}"
+
     @property
     def gossip_migrates(self) -> bool:
         """

@@ -7,7 +7,7 @@ from pkgutil import resolve_name
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, IDiscovery, IDiscoveryPlugin
 
-_BUILT_IN = {
+BUILT_IN = {
     "aws/autoscaling-group": "e2d.discovery.aws.providers:AutoScalingGroup",
     "aws/tags": "e2d.discovery.aws.providers:TaggedInstances",
     "digitalocean/tags": "e2d.discovery.digitalocean:TaggedDroplets",
@@ -38,8 +38,8 @@ def make_provider(context: ProviderContext) -> IDiscovery:
     :raises DiscoveryFailed: that is not possible now.
     """
     name = context.settings.type or ""
-    if name in _BUILT_IN:
-        return IDiscovery(resolve_name(_BUILT_IN[name])(context))
+    if name in BUILT_IN:
+        return IDiscovery(resolve_name(BUILT_IN[name])(context))
     plugin = plugins().get(name)
     if plugin is None:
         raise DiscoveryFailed(

@@ -114,8 +114,6 @@ class DiscoveryService(InterruptibleService):
 
     :param make_source: makes the provider; blocks, and may raise `DiscoveryFailed`.
     :param interval: seconds from an answer to the next lookup.
-    :param on_change: called when `instances`, `addresses`, `has_answered` or the ids
-        in `absences` have changed.
     :ivar instances: None while they are not known; see Note [The last answer stands].
     """
 
@@ -124,8 +122,8 @@ class DiscoveryService(InterruptibleService):
     _last_answer: LastAnswerFile
     _interval: float
     _random: Random
-    _on_change: Callable[[], None]
     _log: Logger = field(factory=Logger)
+    _listeners: list[Callable[[], None]] = field(factory=list, init=False)
     instances: tuple[Instance, ...] | None = field(default=None, init=False)
     _seeds: tuple[Instance, ...] = field(default=(), init=False)
     _source: IDiscovery | None = field(default=None, init=False)
@@ -142,6 +140,23 @@ class DiscoveryService(InterruptibleService):
     @retry_seconds.default
     def _after_an_interval(self) -> float:
         return self._interval
+
+    def subscribe(self, listener: Callable[[], None]) -> None:
+        """
+        Call ``listener`` whenever `instances`, `addresses`, `has_answered` or the ids
+        in `absences` have changed.
+        """
+        self._listeners.append(listener)
+
+    def _notify_listeners(self) -> None:
+        for listener in self._listeners:
+            listener()
+
+    def missing(self) -> tuple[str, ...]:
+        """The reasons why discovery has not yet found every peer's address, if any."""
+        if not self.has_answered:
+            return (self.problem or "discovery has not answered yet",)
+        return tuple(f"{name} has no address yet" for name in self.without_address)
 
     @property
     def has_answered(self) -> bool:
@@ -309,7 +324,7 @@ class DiscoveryService(InterruptibleService):
                 lambda: self._last_answer.read(self._label)
             )
             if self.instances is not None:
-                self._on_change()
+                self._notify_listeners()
         watched = self._unsettled()
         answer = await look_up(self._source, watched, self._clock)
         # Clouds forget an instance some time after its end.
@@ -337,7 +352,7 @@ class DiscoveryService(InterruptibleService):
         self._failure = None
         self._seeds = ()
         if has_changed or since.keys() != self._absent_since.keys():
-            self._on_change()
+            self._notify_listeners()
         if has_changed:
             await self._run_in_pool(lambda: self._last_answer.write(self._label, found))
 
@@ -353,7 +368,7 @@ class DiscoveryService(InterruptibleService):
         seeds = failure.seeds[:MAX_INSTANCES]
         if seeds and seeds != self._seeds:
             self._seeds = seeds
-            self._on_change()
+            self._notify_listeners()
         retry = Backoff(
             initial=min(FIRST_RETRY_SECONDS, self._interval),
             maximum=self._interval,

@@ -79,8 +79,6 @@ class GossipService(Service):
     :param read_keyring: the keyring to start with, None for gossip without encryption.
         It is called before the port is opened, and again until it succeeds.
     :param nonce: returns that many bytes, never the same twice.
-    :param on_exchange: called with the result of each push/pull.
-    :param unreached_peers: where other nodes may be that were not reached.
     :param paused_seconds: how many seconds the reactor's clock has left out so far.
     :param interfaces: returns the addresses of this machine.
     """
@@ -91,11 +89,13 @@ class GossipService(Service):
     _read_keyring: Callable[[], Awaitable[Keyring | None]]
     _random: Random
     _nonce: Callable[[int], bytes]
-    _on_exchange: ExchangeCallback
     _log: Logger
-    _unreached_peers: Callable[[], UnreachedPeers] = UnreachedPeers
     _paused_seconds: Callable[[], float] = lambda: 0.0
     _interfaces: Callable[[], Iterable[str]] = tuple
+    _on_exchange: ExchangeCallback = field(default=lambda _to, _why: None, init=False)
+    _unreached_peers: Callable[[], UnreachedPeers] = field(
+        default=UnreachedPeers, init=False
+    )
     _traffic: Traffic = field(factory=Traffic, init=False)
     _framing: Framing = field(init=False)
     _context: SessionContext = field(init=False)
@@ -141,7 +141,7 @@ class GossipService(Service):
             warnings=RateLimitedWarnings(self._reactor, self._log),
             log=self._log,
             random=self._random,
-            on_exchange=self._on_exchange,
+            on_exchange=self._exchange_ended,
             on_change=self._notify_listeners,
             on_message=self._notify_message_listeners,
             next_report_sequence=count(
@@ -325,6 +325,23 @@ class GossipService(Service):
         """
         if self._session is not None:
             self._session.driver.push_pull(addresses)
+
+    def subscribe_to_exchanges(
+        self,
+        on_exchange: ExchangeCallback,
+        unreached_peers: Callable[[], UnreachedPeers] = UnreachedPeers,
+    ) -> None:
+        """
+        Register the one service that joins other nodes.
+
+        :param on_exchange: called with the result of each push/pull.
+        :param unreached_peers: returns the addresses that have not answered.
+        """
+        self._on_exchange = on_exchange
+        self._unreached_peers = unreached_peers
+
+    def _exchange_ended(self, to: PeerAddress, problem: str | None) -> None:
+        self._on_exchange(to, problem)
 
     def unreached_peers_changed(self) -> None:
         """Notify the subscribers that the set of unreached peers has changed."""

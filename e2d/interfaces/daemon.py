@@ -110,7 +110,7 @@ class IFeature(Interface):
     def commands() -> Mapping[str, Command]:
         """
         The commands that this component of the daemon adds to the control socket, by
-        path. Called once, after etcd was started.
+        path. Called once.
         """
 
 

@@ -16,7 +16,6 @@ from e2d.config.configuration import Configuration
 from e2d.interfaces import IChangeSource, IDaemonReactor, IEtcdClient, ILoop
 from e2d.snapshots.feature import (
     Backups,
-    MakeCommands,
     Rechecks,
     own_lag,
     store_warnings,
@@ -109,7 +108,6 @@ class BackupBuilder:
     _stores: BackupStores
     _taker: SnapshotTaker
     _make_drill: Callable[[], Drill]
-    _make_commands: MakeCommands
     _skipped_seconds: Callable[[], float]
     _has_crashed: Callable[[], bool]
 
@@ -161,7 +159,6 @@ class BackupBuilder:
             copy=copy,
             lag=lag,
             tick=tick,
-            make_commands=self._make_commands,
             store_warnings=partial(
                 store_warnings, settings, duties, taker, scheduler, upkeep
             ),

@@ -9,7 +9,6 @@ from e2d.cluster.backups.snapshots import own_snapshot
 from e2d.config.configuration import Configuration
 from e2d.interfaces import ILoop, ISnapshotStore
 from e2d.snapshots.opening import (
-    load_library,
     make_copy_store,
     make_store,
     require_apart,
@@ -55,7 +54,6 @@ def make_copy_service(
         cached = log_store.shared_with(source, pool.run)
     target = make_copy_store(configuration, pool.run)
     assert target is not None
-    load_library(target.url)
     prune = make_copy_retention(configuration, target, pool.run)
 
     async def make_run() -> CopyRun:

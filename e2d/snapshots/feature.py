@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from datetime import datetime
 from typing import TYPE_CHECKING
 
@@ -25,7 +25,7 @@ from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
 from e2d.config.sections.snapshot import Snapshots
-from e2d.interfaces import Command, ILoop
+from e2d.interfaces import ILoop
 from e2d.model import ChangeLogState, StoreState
 from e2d.model.warning_codes import WarningCode
 from e2d.snapshots.reading.change_log import LogWait
@@ -49,7 +49,6 @@ if TYPE_CHECKING:
     from e2d.snapshots.writing.changes.service import ChangeLogService
     from e2d.snapshots.writing.copy.service import CopyService
 
-MakeCommands = Callable[[SnapshotService, BackupChecks], Mapping[str, Command]]
 
 _LATE_SECONDS = 30.0
 """
@@ -136,7 +135,6 @@ class Backups(Feature):
 
     :param last_writes: the threads, and the services that store etcd's last writes when
         they stop. It is not a child: it must start earlier, and stop after etcd.
-    :param make_commands: returns the API commands for ``snapshots`` and ``checks``.
     :param reconnect: makes the store read its credentials again.
     :param tick: seconds between two writes to the change log.
     """
@@ -156,7 +154,6 @@ class Backups(Feature):
     _changes: ChangeLogService | None = None
     _tick: float = 1.0
     _lag: WriterLag | None = None
-    _make_commands: MakeCommands = lambda _snapshots, _checks: {}
     _store_warnings: Callable[[], Iterable[StatusWarning]] = tuple
     _can_merge: Callable[[], bool] = lambda: True
     _copy: CopyService | None = None
@@ -326,10 +323,6 @@ class Backups(Feature):
             yield lasting_doubt(situation.observation)
         if (problem := self._heartbeats.problem) is not None:
             yield f"no heartbeat was written to the snapshot store: {problem}"
-
-    def commands(self) -> Mapping[str, Command]:
-        """The API commands that take a snapshot, and that check for a backup."""
-        return self._make_commands(self.snapshots, self.checks)
 
 
 @define(eq=False, repr=False)

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from copy import copy
 from functools import cache
-from importlib import import_module
 from typing import TypeVar
 
 from attrs import evolve
@@ -173,18 +172,6 @@ def unmounted(url: str) -> str | None:
 def is_s3(url: str) -> bool:
     """Whether a store's URL is accessed through the S3 API, and needs botocore."""
     return not url.startswith("file://") and other_scheme(url) is None
-
-
-def load_library(url: str) -> None:
-    """
-    Import botocore now if the backup store at this URL needs it.
-
-    Before starting etcd, e2d waits up to 3 seconds for the store to answer. A later
-    import would use up that time.
-    """
-    if is_s3(url):
-        with suppress(ImportError):  # the store's first use reports it
-            import_module("e2d.snapshots.stores.s3.store")
 
 
 def _paths_of(url: str) -> tuple[str, str | None]:

@@ -89,7 +89,7 @@ def open_plugin(url: str, run_in_pool: RunInPool) -> ISnapshotStore:
 
     :param url: a URL with a scheme that `has_plugin` knows.
     """
-    # Every daemon loads this module, but only backups need cryptography.
+    # Every daemon loads this module, but only backups need the wrappers.
     from e2d.snapshots.stores.wrappers import LazyStore  # noqa: PLC0415
 
     try:

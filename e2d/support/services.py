@@ -1,4 +1,4 @@
-"""Building blocks of services: order, a loop that survives failures, backoff."""
+"""Building blocks of services: a loop that survives failures, backoff, resources."""
 
 from __future__ import annotations
 
@@ -9,87 +9,24 @@ from typing import Any, TypeVar
 
 from attrs import define, field, frozen
 
-from twisted.application.service import IService, Service
+from twisted.application.service import Service
 from twisted.internet.defer import (
     CancelledError,
     Deferred,
     FirstError,
     gatherResults,
-    maybeDeferred,
-    succeed,
 )
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from e2d.interfaces import IEtcdServer, ILoop
-from e2d.model import Absent
+from e2d.interfaces import ILoop
 from e2d.support.deadlines import cancel_timer
 
 _T = TypeVar("_T")
 
 MAX_REST_SECONDS = 10.0
 """The longest wait of a periodic task for the control loop, which may be stuck."""
-
-ETCD_START_SECONDS = 1.0
-"""
-Seconds that `DelayedStart` waits for etcd's process to start. This is longer than the
-nodes of a new cluster take to agree, even on a busy machine.
-"""
-
-RETRY_SECONDS = 5.0
-
-
-class OrderedServices(Service):
-    """
-    Services that start in order and stop in reverse order, each awaited.
-
-    ``MultiService`` stops all its children at once and in no promised order. The daemon
-    stops the API before the loop, and the loop before etcd.
-
-    :param services: in the order in which they start.
-    """
-
-    _log = Logger()
-
-    def __init__(self, services: Iterable[IService]) -> None:
-        self._services = tuple(services)
-
-    def startService(self) -> None:
-        """Start the services in order. If one raises, stop those already started."""
-        started: list[IService] = []
-        try:
-            for service in self._services:
-                service.startService()
-                started.append(service)
-        except BaseException:
-            for service in reversed(started):
-                service.stopService()
-            raise
-        super().startService()
-
-    def stopService(self) -> Deferred[None]:
-        """
-        Stop the services in reverse order, and fire when all have stopped.
-
-        If one fails to stop, that is logged, and the next is stopped.
-        """
-        super().stopService()
-        return Deferred.fromCoroutine(self._stop_each())
-
-    async def _stop_each(self) -> None:
-        for service in reversed(self._services):
-            stopped = service.stopService()
-            if stopped is None:
-                continue
-            try:
-                await stopped
-            except (KeyboardInterrupt, SystemExit):
-                raise
-            except BaseException:  # noqa: BLE001 - the next must be stopped all the same
-                self._log.failure(
-                    "{service} did not stop cleanly", service=type(service).__name__
-                )
 
 
 @frozen(kw_only=True)
@@ -350,65 +287,9 @@ class ResourceService(Service):
             await released
 
 
-@define(eq=False, repr=False, kw_only=True)
-class DelayedStart(Service):
-    """
-    Starts a service after etcd, or after a second if etcd isn't started.
-
-    The modules of such a service take long to load, which would delay etcd. If it can't
-    be made or started, that is logged and tried again.
-
-    :param make_service: imports the modules and makes the service. Called until it has
-        succeeded once.
-    """
-
-    _clock: IReactorTime
-    _server: IEtcdServer
-    _make_service: Callable[[], IService]
-    _log: Logger = field(factory=Logger)
-    _service: IService | None = field(default=None, init=False)
-    _timer: IDelayedCall | None = field(default=None, init=False)
-    _logged_error: str | None = field(default=None, init=False)
-
-    def startService(self) -> None:
-        """Start the wrapped service once etcd's process runs, or after a second."""
-        super().startService()
-        self._server.subscribe(self._etcd_changed)
-        self._timer = self._clock.callLater(ETCD_START_SECONDS, self._start_service)
-
-    def stopService(self) -> Deferred[None]:
-        """Stop the wrapped service, and fire when it has stopped."""
-        super().stopService()
-        cancel_timer(self._timer)
-        service = self._service
-        self._service = None
-        return succeed(None) if service is None else maybeDeferred(service.stopService)
-
-    def start_now(self) -> None:
-        """Start the wrapped service at once, if its delayed start is still pending."""
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
-            self._start_service()
-
-    def _etcd_changed(self) -> None:
-        waiting = self._timer is not None and self._timer.active()
-        if waiting and not isinstance(self._server.state(), Absent):
-            assert self._timer is not None
-            self._timer.reset(0)
-
-    def _start_service(self) -> None:
-        try:
-            if self._service is None:
-                self._service = self._make_service()
-            self._service.startService()
-        except Exception as error:  # noqa: BLE001 - awaits nothing; must be tried again
-            if repr(error) != self._logged_error:
-                self._log.failure(
-                    "A service did not start; trying again every {seconds} s",
-                    seconds=RETRY_SECONDS,
-                )
-            self._logged_error = repr(error)
-            self._timer = self._clock.callLater(RETRY_SECONDS, self._start_service)
+def released(release: Callable[[], Awaitable[object] | None]) -> ResourceService:
+    """Make a service that does nothing at its start, and calls ``release`` to stop."""
+    return ResourceService(lambda: None, release)
 
 
 def start_logged(

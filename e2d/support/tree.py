@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from attrs import define, field
 
 from twisted.application.service import IService, MultiService, Service
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d.config.configuration import Configuration
 from e2d.interfaces import Command, IFeature
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning
@@ -41,6 +42,16 @@ class OrderedServices(MultiService):
                 child.setName(name)
                 child.setServiceParent(self)
 
+    async def remove(self, children: Children) -> None:
+        """Stop and remove children, the last one first."""
+        for child in reversed(list(filter(None, children.values()))):
+            await maybeDeferred(child.disownServiceParent)
+
+    def leaves(self) -> Iterator[IService]:
+        """Yield the services that have no children, in their starting order."""
+        for child in self:
+            yield from child.leaves() if isinstance(child, OrderedServices) else [child]
+
     def startService(self) -> None:
         """Start the children. If one raises, stop those that have started."""
         started: list[IService] = []
@@ -56,6 +67,8 @@ class OrderedServices(MultiService):
 
     def stopService(self) -> Deferred[None]:
         """Stop the children. If one fails, that is logged, and the next is stopped."""
+        if not self.running:
+            return succeed(None)
         Service.stopService(self)
         return Deferred.fromCoroutine(self._stop_each())
 
@@ -69,16 +82,41 @@ class OrderedServices(MultiService):
 
 @implementer(IFeature)
 class Feature(OrderedServices):
-    """A branch of the tree that may add status fields, warnings and API commands."""
+    """
+    A branch of the tree that takes part in the status and in reloads.
+
+    By default, each method passes the call on to the children that are features.
+    """
 
     def report(self, report: Report) -> Report:
-        """Add this feature's fields to the status report; by default, none."""
+        """Add this feature's fields to the status report."""
+        for feature in self._features():
+            report = feature.report(report)
         return report
 
     def warnings(self) -> Iterable[StatusWarning]:
-        """This feature's warnings for the status report; by default, none."""
-        return ()
+        """This feature's warnings for the status report."""
+        for feature in self._features():
+            yield from feature.warnings()
 
     def commands(self) -> Mapping[str, Command]:
-        """This feature's API commands, by path; by default, none."""
+        """Return no commands: `e2d.tap.control` has those of e2d's own features."""
         return {}
+
+    def reload(self, configuration: Configuration, /) -> None:
+        """Use a configuration that was read again, whether or not it has changed."""
+        for feature in self._features():
+            feature.reload(configuration)
+
+    def reconfigure_etcd(self, configuration: Configuration) -> None:
+        """Use changed settings from etcd's next start on, and a new login at once."""
+        for feature in self._features():
+            feature.reconfigure_etcd(configuration)
+
+    def reconnect(self) -> None:
+        """Read the credentials for outside services again."""
+        for feature in self._features():
+            feature.reconnect()
+
+    def _features(self) -> list[Feature]:
+        return [child for child in self if isinstance(child, Feature)]

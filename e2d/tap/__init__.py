@@ -1,8 +1,12 @@
 """
 The daemon, which ``twistd e2d`` and ``e2d run`` both start.
 
-Only this package imports all others, and the reactor. Nothing is opened, bound, started
-or locked before the service starts, since twistd forks before that.
+`makeService` returns a ``MultiService``. Start reading at `e2d.tap.tree`, which lists
+its children in their order. `e2d.tap.agent` has the shorter list of a backup agent, and
+`e2d.tap.daemon` the root that starts and stops them.
+
+Only this package imports all others, and the reactor. Nothing is bound, started or
+locked before the service starts, since twistd forks before that.
 
 This module imports the daemon late, because the backup commands use the package too.
 """
@@ -11,8 +15,10 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from typing import cast
 
-from twisted.application.service import IService
+from twisted.application.service import MultiService
+from twisted.logger import ILogObserver, globalLogPublisher
 from twisted.python import usage
 
 from e2d.interfaces import IDaemonReactor
@@ -49,7 +55,7 @@ class Options(usage.Options):
         twistd itself would exit with 0 or 1, depending on its version, and print all of
         its help.
         """
-        from e2d.tap.startup.loading import EXIT_CONFIGURATION, exit_with
+        from e2d.tap.loading import EXIT_CONFIGURATION, exit_with
 
         try:
             super().parseOptions(options)
@@ -59,12 +65,17 @@ class Options(usage.Options):
             ) from None
 
 
-def makeService(options: Options, reactor: IDaemonReactor | None = None) -> IService:
+def makeService(
+    options: Options, reactor: IDaemonReactor | None = None
+) -> MultiService:
     """
-    Make the service that ``twistd e2d`` runs.
+    Make the tree of services that ``twistd e2d`` runs.
 
     :param reactor: None: the global one.
     """
-    from e2d.tap.startup.daemon import twistd_service
+    from e2d.tap.daemon import Daemon
 
-    return twistd_service(options, reactor)
+    daemon = Daemon(reactor, options["config"])
+    # twistd adds its own observer later.
+    globalLogPublisher.addObserver(cast("ILogObserver", daemon.complete_advice))
+    return daemon

@@ -16,7 +16,7 @@ from e2d.config.sections.gossip import parse_ring_key
 from e2d.config.sections.maintenance import OnNoSpace
 from e2d.config.sections.membership import Eviction
 from e2d.config.sections.recovery import RecoveryMode, ServeWhen
-from e2d.model import Address, NodeKeys, NodeName, name_key
+from e2d.model import NodeKeys, NodeName, name_key
 
 MAX_LABEL_LENGTH = 63
 """The length limit of a DNS label, since a member's name may be used as one."""
@@ -103,7 +103,7 @@ def policy_of(configuration: Configuration) -> Policy:
     own = configuration.address
     return Policy(
         required_size=configuration.required_cluster_size,
-        peer_url=etcd_url(configuration, configuration.peer.advertise),
+        peer_url=configuration.etcd_url(configuration.peer.advertise),
         switches_to_tls=configuration.tls_stage.is_mixed,
         cluster_name=configuration.cluster_name,
         discovery_keys=tuple(listens_for),
@@ -138,8 +138,3 @@ def policy_of(configuration: Configuration) -> Policy:
 def _store_fingerprint(store: str | None) -> str | None:
     """A short hash of a store's URL, which nodes compare without revealing the URL."""
     return None if store is None else sha256(store.encode()).hexdigest()[:16]
-
-
-def etcd_url(configuration: Configuration, address: Address) -> str:
-    """The URL of one of etcd's addresses."""
-    return f"{configuration.tls_stage.scheme}://{address}"

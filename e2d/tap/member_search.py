@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from e2d.config.configuration import Configuration
+from e2d.discovery.building import provider_context
 from e2d.discovery.providers import make_provider
 from e2d.discovery.service import look_up
 from e2d.etcd.client.access import client_tls, etcd_login
@@ -16,7 +17,6 @@ from e2d.etcd.client.peers import usable_address
 from e2d.interfaces import DiscoveryFailed, IDaemonReactor
 from e2d.model import Address, Instance, InstanceState
 from e2d.support.machine.threads import SnapshotThreads
-from e2d.tap.discovery import provider_context
 
 
 async def search_members(

@@ -8,11 +8,10 @@ place. The daemon finishes the restore at its next start.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import AsyncExitStack, asynccontextmanager
 
 from attrs import evolve, frozen
 
-from twisted.internet.defer import maybeDeferred
 from twisted.internet.task import deferLater
 
 from e2d.advice import Advice
@@ -28,9 +27,13 @@ from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.host import remember_address
 from e2d.interfaces import ClusterChangeRefused, IDaemonReactor
 from e2d.model import JobKind, RestorePhase, StoreState
-from e2d.support.services import OrderedServices, finish_first
-from e2d.tap.composition import Composition, DaemonParts, default_name
+from e2d.support.services import ResourceService, finish_first
+from e2d.support.tree import OrderedServices
 from e2d.tap.configuration import policy_of
+from e2d.tap.loop import Loop, default_name
+from e2d.tap.process import Process
+from e2d.tap.settings import Settings
+from e2d.tap.tree import node_tree
 
 _POLL_SECONDS = 0.1
 _STORE_SECONDS = 30.0
@@ -58,13 +61,8 @@ async def offline_node(
         override_name=configuration.override_name or default_name(configuration),
         gossip_ring=evolve(configuration.gossip_ring, enabled=False, compat=None),
     )
-    parts = Composition(
-        reactor=reactor,
-        loaded=evolve(loaded, configuration=alone),
-        skipped_seconds=float,
-        stop_with_failure=lambda _reason: None,
-        reload_configuration=lambda: nullcontext(()),
-    ).build()
+    settings = Settings(reactor, evolve(loaded, configuration=alone))
+    tree = OrderedServices(node_tree(Process(reactor=reactor, settings=settings)))
     # Without gossip, a peer's silence proves nothing. The operator need not resume.
     policy = evolve(
         policy_of(alone),
@@ -74,14 +72,15 @@ async def offline_node(
         restores_snapshots=False,
         restores_from_survivors=False,
     )
-    resources = OrderedServices(parts.resources)
-    resources.startService()
-    try:
+    async with AsyncExitStack() as started:
+        # Only the passive services: the lock, threads and connections.
+        for service in tree.leaves():
+            if isinstance(service, ResourceService):
+                service.startService()
+                started.push_async_callback(service.stopService)
         if not isinstance(address, MissingAddress):
             remember_address(configuration.data_dir, address)
-        yield OfflineNode(reactor, parts, policy)
-    finally:
-        await maybeDeferred(resources.stopService)
+        yield OfflineNode(reactor, tree.getServiceNamed("loop"), policy)
 
 
 @frozen(eq=False, repr=False)
@@ -89,16 +88,16 @@ class OfflineNode:
     """Runs the steps of a restore from the command line, while no daemon is running."""
 
     _reactor: IDaemonReactor
-    _parts: DaemonParts
+    _loop: Loop
     _policy: Policy
 
     @property
     def orders(self) -> RecoveryOrders:
         """The object that previews and records the operator's restore command."""
-        return RecoveryOrders(situation=self._with_store, runner=self._parts.recovery)
+        return RecoveryOrders(situation=self._with_store, runner=self._loop.recovery)
 
     async def _observe(self) -> Situation:
-        return Situation(await self._parts.observer.observe(None), self._policy)
+        return Situation(await self._loop.observer.observe(None), self._policy)
 
     async def _with_store(self) -> Situation:
         deadline = self._reactor.seconds() + _STORE_SECONDS
@@ -117,7 +116,7 @@ class OfflineNode:
         :return: the cluster's new generation.
         :raises ClusterChangeRefused: nothing was restored.
         """
-        runner = self._parts.recovery
+        runner = self._loop.recovery
         try:
             while not runner.restores:
                 await finish_first(self._turn(await self._observe(), notify))
@@ -135,7 +134,7 @@ class OfflineNode:
         :return: None, unless the restore was committed already. Then it is the
             cluster's new generation.
         """
-        runner = self._parts.recovery
+        runner = self._loop.recovery
         view = (await self._observe()).recovery
         await runner.record(view.record, evolve(view.record, order=None))
         await self._clean_up(notify)
@@ -148,12 +147,12 @@ class OfflineNode:
         :param notify: called with a warning if the claim may still be in effect.
         """
         await self._settle()
-        await self._parts.recovery.perform(StartJob(DiscardRestore()))
+        await self._loop.recovery.perform(StartJob(DiscardRestore()))
         claim = (await self._settle()).observation.jobs.get(JobKind.CLAIM)
         if (
             claim is not None
             and claim.result is None
-            and not self._parts.recovery.restores
+            and not self._loop.recovery.restores
         ):
             notify(
                 "warning: the snapshot store may still hold this restore's claim, which"
@@ -171,7 +170,7 @@ class OfflineNode:
             step = advance_recovery(situation)
             jobs = situation.observation.jobs.values()
             if isinstance(step, RecoveryStep):
-                await self._parts.recovery.perform(step)
+                await self._loop.recovery.perform(step)
             elif (
                 any(job.running for job in jobs) and self._reactor.seconds() < deadline
             ):
@@ -186,7 +185,7 @@ class OfflineNode:
         step = advance_recovery(situation)
         awaits = what_recovery_awaits(situation)
         if isinstance(step, RecoveryStep):
-            await self._parts.recovery.perform(step)
+            await self._loop.recovery.perform(step)
             return
         if awaits is not None:
             notify(awaits.reason)

@@ -1,182 +1,139 @@
-"""The base classes for assembling both the daemon and the backup agent."""
+"""The state and the services that the trees of a node and of an agent share."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import nullcontext
 from functools import cached_property, partial
-from math import inf
-from sys import byteorder
 from typing import TYPE_CHECKING
 
-from attrs import define, evolve, field, frozen
+from attrs import define, evolve, field
 
-from twisted.application.service import IService
-from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.logger import Logger
 
 from e2d import __version__
 from e2d.advice.target import Target
+from e2d.api.building import Api, make_api, make_notifier, socket_of
+from e2d.api.control_commands import reexec_commands
 from e2d.config.configuration import Configuration
-from e2d.config.loading import Loaded
-from e2d.config.sections.hooks import Hook
-from e2d.etcd.client.access import password_file_warnings
-from e2d.interfaces import Command, IDaemonReactor, IDaemonView, IFeature
-from e2d.model import NodeKeys
-from e2d.model.warning_codes import WarningCode, is_acknowledged
-from e2d.status.report import NodeReport, OtherNode
-from e2d.status.warnings import StatusWarning, choices, coded
-from e2d.support.exposure import exposure_warnings
+from e2d.config.host_addresses import MissingAddress
+from e2d.etcd.data.lock import DataDirectoryLock
+from e2d.hooks.building import Hooks, make_hooks
+from e2d.interfaces import (
+    Command,
+    DataDirectoryError,
+    IDaemonReactor,
+    IDaemonView,
+)
+from e2d.status.report import NodeReport, OtherNode, Report
+from e2d.status.warnings import StatusWarning
 from e2d.support.jobs import JobRunner
 from e2d.support.loop_state import LoopState
 from e2d.support.machine.clock import wall_clock
-from e2d.support.machine.threads import SnapshotThreads
-from e2d.support.services import OrderedServices
-from e2d.tap.api import make_notifier, socket_of
-from e2d.tap.events import EventParts
-from e2d.tap.feature import Feature
+from e2d.support.machine.heap import HeapTrimmer
+from e2d.support.machine.threads import ShrinkingThreadPool
+from e2d.support.services import ResourceService
+from e2d.support.tree import Children, Feature
 from e2d.tap.reexec import Reexec
+from e2d.tap.settings import Settings
 
 if TYPE_CHECKING:
     from e2d.convergence.restarts import TrialReload
-    from e2d.snapshots.feature import Backups
 
-_CHECK_SECONDS = 10.0
-"""
-The seconds after which an unfinished check of the secret files causes a warning.
-
-A few small files take this long only if their disk hangs.
-"""
+_log = Logger(namespace="e2d.tap.Daemon")
 
 
-class CompositionError(Exception):
+class CannotBuild(Exception):
     """The daemon cannot be built from its configuration. The message is one line."""
 
 
-@frozen(eq=False, repr=False)
-class Parts:
-    """
-    The services of a daemon or agent, and the ways in which a reload updates them.
-
-    :param services: all its services, in order.
-    """
-
-    _services: Sequence[IService]
-    _events: EventParts | None
-    _backups: Backups | None
-
-    @cached_property
-    def service(self) -> OrderedServices:
-        """
-        The parent service that starts and stops all services of the process in order.
-        """
-        return OrderedServices(self._services)
-
-    def open_api(self) -> None:
-        """Start serving the control API now, if this process has delayed that."""
-
-    def gossip_keys(self) -> NodeKeys | None:
-        """The encryption keys that gossip uses now; None if it uses none."""
-        return None
-
-    def reconfigure(self, configuration: Configuration) -> None:
-        """Apply the ``etcd`` section of a reloaded configuration."""
-
-    def look_for_peers(self, configuration: Configuration) -> None:
-        """
-        Contact the initial peers of a reloaded configuration, if this node gossips.
-        """
-
-    def use_hooks(self, hooks: tuple[Hook, ...]) -> None:
-        """Send events to these hooks from now on."""
-        if self._events is not None:
-            self._events.use_hooks(hooks)
-
-    def reconnect_store(self) -> None:
-        """Read the credentials of the snapshot store again."""
-        if self._backups is not None:
-            self._backups.reconnect()
-
-
-@frozen(eq=False, repr=False)
-class _ProcessParts(Feature):
-    """The feature that provides configuration warnings and ``e2d reexec``."""
-
-    _configuration_warnings: Callable[[], Sequence[StatusWarning]]
-    _reexec: Reexec | None
-    _jobs: JobRunner
-
-    def warnings(self) -> Sequence[StatusWarning]:
-        return self._configuration_warnings()
-
-    def commands(self) -> Mapping[str, Command]:
-        from e2d.api.control_commands import reexec_commands
-
-        if self._reexec is None:
-            return {}
-        return reexec_commands(partial(self._reexec.request, self._jobs.jobs))
-
-
 @define(eq=False, repr=False, kw_only=True)
-class BaseComposition:
+class Process:
     """
-    The base class of the builders that assemble a daemon or a backup agent.
+    The state that the services of one tree share, and their ways to reach the daemon.
 
-    :param loaded: the configuration, and the warnings of its reader.
+    :param root: the parent of the services. The status is made of its features.
+    :param own_services: further children of the service ``process``.
     :param skipped_seconds: how many seconds the reactor's clock has left out so far.
-    :param stop_with_failure: ends the daemon with an exit code that says that something
-        failed.
+    :param stop_with_failure: ends the daemon with exit code 1.
     :param reload_if_changed: as for `e2d.api.systemd.SystemdNotifier`.
     :param reexec: re-executes the daemon; None if it can't be.
     :param before_member_starts: called while there is data, and etcd is not running.
-    :ivar not_applied: the keys whose change the last reload could not apply.
     :ivar is_replaced: whether the daemon goes on with other services after these.
     """
 
-    _reactor: IDaemonReactor
-    _loaded: Loaded
-    _skipped_seconds: Callable[[], float]
-    _stop_with_failure: Callable[[str], None]
-    _reload_configuration: TrialReload
-    _reload_if_changed: Callable[[], None] = lambda: None
-    _reexec: Reexec | None = None
-    _before_member_starts: Callable[[], None] = lambda: None
-    not_applied: Sequence[str] = field(default=(), init=False)
+    reactor: IDaemonReactor
+    settings: Settings
+    root: Feature = field(factory=Feature)
+    own_services: Children = field(factory=dict)
+    skipped_seconds: Callable[[], float] = float
+    stop_with_failure: Callable[[str], None] = lambda _reason: None
+    reload_on_trial: TrialReload = lambda: nullcontext(())
+    reload_if_changed: Callable[[], None] = lambda: None
+    reexec: Reexec | None = None
+    before_member_starts: Callable[[], None] = lambda: None
     is_replaced: bool = field(default=False, init=False)
-    _warnings: tuple[StatusWarning, ...] | None = field(default=None, init=False)
-    _check: Deferred[None] = field(factory=lambda: succeed(None), init=False)
-    _checking_since: float = field(default=inf, init=False)
-    _loop: LoopState | None = field(default=None, init=False)
-    _node: NodeReport | None = field(default=None, init=False)
-    _jobs: JobRunner = field(init=False)
 
-    @_jobs.default
-    def _make_jobs(self) -> JobRunner:
-        return JobRunner(self._reactor)
+    @property
+    def configuration(self) -> Configuration:
+        """The current configuration."""
+        return self.settings.current()
 
-    def build(self) -> Parts:
-        """
-        Create all services, without starting them.
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the node has no address yet."""
+        return isinstance(self.configuration.address, MissingAddress)
 
-        :raises CompositionError: the configuration can't be carried out.
-        """
-        raise NotImplementedError
+    @cached_property
+    def loop(self) -> LoopState:
+        """The loop's last observation and plan, which all services can follow."""
+        if self.configuration.is_agent:
+            return LoopState(self.reactor, wall_clock, Logger(namespace="e2d.agent"))
+        return LoopState(self.reactor, wall_clock)
 
-    def may_change_address(self) -> bool:
-        """Whether the services may be replaced now, by others at another address."""
-        return False
+    @cached_property
+    def jobs(self) -> JobRunner:
+        """The background jobs, such as a restore or a drill."""
+        return JobRunner(self.reactor)
 
-    def _make_loop(self, namespace: str) -> LoopState:
-        self._loop = LoopState(self._reactor, wall_clock, Logger(namespace=namespace))
-        return self._loop
+    @cached_property
+    def lock(self) -> DataDirectoryLock:
+        """The lock on the data directory."""
+        return DataDirectoryLock(os.path.abspath(self.configuration.data_dir))
+
+    @cached_property
+    def disk(self) -> ShrinkingThreadPool:
+        """The threads that read and write the data directory."""
+        return ShrinkingThreadPool(minthreads=0, maxthreads=4, name="disk")
+
+    @cached_property
+    def network(self) -> ShrinkingThreadPool:
+        """The threads of a node's calls to etcd."""
+        return ShrinkingThreadPool(minthreads=0, maxthreads=8, name="etcd")
+
+    @cached_property
+    def node(self) -> NodeReport:
+        """The status of this process, without the node's name and ID."""
+        configuration = self.configuration
+        return NodeReport(
+            name=None,
+            node_id=None,
+            cluster_name=configuration.cluster_name,
+            e2d_version=__version__,
+            pid=os.getpid(),
+            started_at=wall_clock(),
+            data_dir=os.path.abspath(configuration.data_dir),
+            config=_absolute_source(self.settings.loaded.source),
+            socket=socket_of(configuration).path,
+        )
 
     def target(self) -> Target:
         """
         The details that a suggested command needs to reach this daemon or its peers.
         """
-        node = self._node = self._node or self._node_report()
-        situation = None if self._loop is None else self._loop.last_situation()
+        node = self.node
+        situation = self.loop.last_situation()
         if situation is None:
             return node.target(())
         peers = (
@@ -186,101 +143,85 @@ class BaseComposition:
         )
         return evolve(node, name=situation.observation.local_name).target(peers)
 
-    def _process(self) -> IFeature:
-        return _ProcessParts((), self.warnings, self._reexec, self._jobs)
+    def commands(self) -> Mapping[str, Command]:
+        """The API command behind ``e2d reexec``."""
+        if self.reexec is None:
+            return {}
+        return reexec_commands(partial(self.reexec.request, self.jobs.jobs))
 
-    def _services_of(
-        self, features: Sequence[IFeature], view: IDaemonView
-    ) -> list[IService]:
-        services = [service for feature in features for service in feature.services]
-        if os.environ.get("NOTIFY_SOCKET"):
-            services.append(
-                make_notifier(
-                    self._reactor,
-                    view,
-                    self._reload_if_changed,
-                    lambda: self.is_replaced,
-                )
-            )
-        return services
 
-    def _node_report(self) -> NodeReport:
-        configuration = self._loaded.configuration
-        return NodeReport(
-            name=None,
-            node_id=None,
-            cluster_name=configuration.cluster_name,
-            e2d_version=__version__,
-            pid=os.getpid(),
-            started_at=wall_clock(),
-            data_dir=os.path.abspath(configuration.data_dir),
-            config=_absolute_source(self._loaded.source),
-            socket=socket_of(configuration).path,
+@define(eq=False, repr=False, kw_only=True)
+class _ProcessService(Feature):
+    _settings: Settings
+
+    def startService(self) -> None:
+        _check_data_directory(self._settings.current())
+        super().startService()
+
+    def warnings(self) -> Sequence[StatusWarning]:
+        return self._settings.warnings()
+
+
+def _check_data_directory(node: Configuration) -> None:
+    """Refuse a data directory that does not suit the configuration."""
+    data_dir = os.path.abspath(node.data_dir)
+    if node.is_agent and os.path.isdir(os.path.join(data_dir, "member")):
+        raise CannotBuild(
+            f"dataDir: {data_dir} holds etcd's data; give the agent its own directory"
         )
+    if node.gossip_ring.enabled:
+        from e2d.etcd.data.stage_check import skipped_stage
 
-    def use_configuration(self, loaded: Loaded) -> None:
-        """Use another configuration for the warnings and the status from now on."""
-        self._loaded = loaded
-        self._checking_since = self._reactor.seconds()
-        self._check.cancel()
-        self._check = Deferred.fromCoroutine(self._check_again())
+        try:
+            if refusal := skipped_stage(node.data_dir, node.tls_stage):
+                raise CannotBuild(refusal)
+        except DataDirectoryError as error:
+            _log.warn("{reason}", reason=str(error))
 
-    async def _check_again(self) -> None:
-        """
-        Recompute the configuration's warnings in a thread.
 
-        That reads secret files, which may be on a disk that hangs.
-        """
-        pool = SnapshotThreads(self._reactor)
-        pool.threads.start()
-        with suppress(CancelledError):  # by a newer reload
-            try:
-                self._warnings = await pool.run(lambda: tuple(self._find_warnings()))
-                self._checking_since = inf
-            finally:
-                pool.stop()
+def process_service(process: Process) -> Feature:
+    """Create the service ``process``, which also warns about the configuration."""
+    children = {
+        "lock": ResourceService(process.lock.acquire, process.lock.release),
+        "disk-threads": ResourceService(process.disk.start, process.disk.stop),
+        "etcd-threads": ResourceService(process.network.start, process.network.stop),
+        "heap": HeapTrimmer(clock=process.reactor),
+        **process.own_services,
+    }
+    return _ProcessService(children, settings=process.settings)
 
-    def shows(self, warning: StatusWarning) -> bool:
-        """Whether to show a warning: the configuration has not acknowledged it."""
-        acknowledged = self._loaded.configuration.acknowledged
-        return not (
-            warning.is_choice
-            and is_acknowledged(
-                warning.code.value, warning.published().message, acknowledged
-            )
-        )
 
-    def warnings(self) -> tuple[StatusWarning, ...]:
-        """
-        Warnings about the configuration.
+def hooks_service(
+    process: Process,
+    report: Callable[[], Report],
+    slowness: Callable[[], Sequence[StatusWarning] | None],
+) -> Hooks:
+    """Create the service ``hooks``; see `make_hooks`."""
+    reactor, configuration = process.reactor, process.configuration
+    return make_hooks(
+        reactor, configuration, process.loop, process.target, report, slowness
+    )
 
-        They are computed once for each configuration, since that reads files.
-        """
-        if self._warnings is None:
-            self._warnings = tuple(self._find_warnings())
-        warnings = list(self._warnings)
-        if keys := ", ".join(self.not_applied):
-            text = f"the change of {keys} applies once you restart e2d"
-            warnings.append(StatusWarning(WarningCode.CONFIGURATION, text))
-        if self._reactor.seconds() > self._checking_since + _CHECK_SECONDS:
-            text = "cannot check the secret files: look for a disk that hangs"
-            warnings.append(StatusWarning(WarningCode.NODE_FAILURE, text))
-        return tuple(warnings)
 
-    def _find_warnings(self) -> Iterator[StatusWarning]:
-        loaded = self._loaded
-        # bbolt writes in the machine's byte order; `e2d.archive` reads little endian.
-        unsupported = "big-endian machines are not supported: do not rely on backups"
-        yield from coded(
-            WarningCode.NODE_FAILURE,
-            unsupported if byteorder == "big" else None,
-            *password_file_warnings(loaded.configuration),
-        )
-        for problem in exposure_warnings(loaded):
-            code = problem.code or WarningCode.CONFIGURATION
-            yield StatusWarning(code, problem.text, is_choice=problem.code is not None)
-        for problem in loaded.warnings:
-            yield from choices(problem.code or WarningCode.CONFIGURATION, str(problem))
+def api_service(
+    process: Process,
+    view: IDaemonView,
+    commands: Mapping[str, Command],
+    refresh: Callable[[], Awaitable[None]] | None = None,
+) -> Api:
+    """Create the service ``api``; see `e2d.api.service.ApiService`."""
+    notifier = make_notifier(
+        process.reactor, view, process.reload_if_changed, lambda: process.is_replaced
+    )
+    return make_api(
+        process.reactor,
+        process.configuration,
+        view,
+        commands,
+        target=process.target,
+        refresh=refresh,
+        notifier=notifier,
+    )
 
 
 def _absolute_source(source: str) -> str:

@@ -83,16 +83,17 @@ class Cloud:
         """The real service, for a daemon."""
         if host not in self.ids:
             self.launch(host)
-        return DiscoveryService(
+        lookups = DiscoveryService(
             clock=clock,
             run_in_pool=_at_once,
             make_source=lambda: _Provider(self, host, clock),
             last_answer=_NoFile(""),
             interval=30.0,
             random=random,
-            on_change=on_change,
             log=log,
         )
+        lookups.subscribe(on_change)
+        return lookups
 
 
 @implementer(IDiscovery)

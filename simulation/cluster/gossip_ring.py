@@ -42,7 +42,6 @@ from e2d.gossip.rejoin.service import RejoinService
 from e2d.gossip.service import GossipService, UnreachedPeers
 from e2d.interfaces import IGossipRing
 from e2d.model import Address, GossipState
-from e2d.swim.messages import PeerAddress
 from e2d.swim.settings import LAN
 from simulation.cluster.ring import Cuts, NodeContext, SimulatedRing
 from simulation.etcd.data_directory import FakeDisk
@@ -138,8 +137,6 @@ class _Node:
             read_keyring=_no_keys,
             random=self.random,
             nonce=self.random.randbytes,
-            on_exchange=self._outcome,
-            unreached_peers=self._searched,
             paused_seconds=context.unseen,
             log=context.log,
         )
@@ -160,6 +157,7 @@ class _Node:
             label=settings.label,
             log=context.log,
         )
+        self.service.subscribe_to_exchanges(self.joiner.exchange_ended, self._searched)
         self.service.subscribe(self.heard)
         self.service.subscribe_to_messages(lambda _sender, _message: self.heard())
         self.service.startService()
@@ -169,9 +167,6 @@ class _Node:
         """Leave the ring as a daemon that is stopped."""
         await self.joiner.stopService()
         await self.service.stopService()
-
-    def _outcome(self, to: PeerAddress, problem: str | None) -> None:
-        self.joiner.exchange_ended(to, problem)
 
     def _searched(self) -> UnreachedPeers:
         return UnreachedPeers(

@@ -17,7 +17,7 @@ from e2d.cli.daemon.access import DaemonLocation, socket_candidates
 from e2d.cli.daemon.finding import SocketCandidate
 from e2d.cli.program import COMMANDS, program
 from e2d.cli.terminal import WrongUsage
-from e2d.tap.startup import daemon
+from e2d.tap import daemon
 
 
 class ProgramTests(SynchronousTestCase):

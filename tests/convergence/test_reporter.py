@@ -1,6 +1,6 @@
 """Tests of `e2d.convergence.reporter`: what features add to the status."""
 
-from attrs import evolve, frozen
+from attrs import define, evolve
 
 from twisted.internet.defer import Deferred
 from zope.interface.verify import verifyObject
@@ -10,7 +10,7 @@ from e2d.interfaces import IFeature
 from e2d.model.warning_codes import WarningCode
 from e2d.status.report import DiscoveryReport
 from e2d.status.warnings import StatusWarning, coded
-from e2d.tap.feature import Feature
+from e2d.support.tree import Feature
 from tests.convergence.one_node import NodeCase
 
 FOUND = DiscoveryReport(
@@ -30,7 +30,7 @@ class Finding(Feature):
         return coded(WarningCode.DISCOVERY, "it is slow", None)
 
 
-@frozen
+@define(kw_only=True)
 class Warns(Feature):
     """Has the warning that it is given."""
 
@@ -47,7 +47,7 @@ class FeatureTests(NodeCase):
     def test_adds_parts_and_warnings(self) -> None:
         """Also before the first turn. A later feature does not undo them."""
         node = self.node()
-        node.features += [Finding(()), Feature(())]
+        node.features += [Finding(), Feature()]
         report = node.view.report()
         self.assertEqual(report.discovery, FOUND)
         self.assertEqual(list(map(str, report.warnings)), ["E2D-W41: it is slow"])
@@ -63,22 +63,24 @@ class FeatureTests(NodeCase):
     def test_newest_first(self) -> None:
         """A failure does not become new when its text changes."""
         node = self.node()
-        node.features.append(Finding(()))
+        node.features.append(Finding())
         node.view.report()
         node.clock.advance(5)
         node.features[:] = [
-            Warns((), StatusWarning(WarningCode.DISCOVERY, "old")),
-            Warns((), StatusWarning(WarningCode.HOOK, "new")),
+            Warns(warning=StatusWarning(WarningCode.DISCOVERY, "old")),
+            Warns(warning=StatusWarning(WarningCode.HOOK, "new")),
         ]
         self.assertEqual([e.text for e in node.view.summary().details], ["new", "old"])
 
     def test_second_failure(self) -> None:
         """It has its own time, though it has the code of an older one."""
         node = self.node()
-        node.features.append(Finding(()))
+        node.features.append(Finding())
         node.view.report()
         node.clock.advance(5)
-        node.features.insert(0, Warns((), StatusWarning(WarningCode.DISCOVERY, "new")))
+        node.features.insert(
+            0, Warns(warning=StatusWarning(WarningCode.DISCOVERY, "new"))
+        )
         new, old = node.view.report().warnings
         self.assertEqual((new.since - old.since).total_seconds(), 5)
 
@@ -86,14 +88,14 @@ class FeatureTests(NodeCase):
         """Its command can be copied, also from the page of another node."""
         node, save = self.node(), Advice("run ", Command("e2d snapshot save"))
         lost = StatusWarning(WarningCode.BACKUP, "lost", remedy=save)
-        node.features.append(Warns((), lost))
+        node.features.append(Warns(warning=lost))
         own = evolve(node.view.report().node, config="/my e2d.yaml")
         (warning,) = evolve(node.view, node=own).summary().details
         self.assertEqual(warning.remedy, "run `e2d snapshot save -c '/my e2d.yaml'`")
 
     def test_base(self) -> None:
         """A feature need only override what it has."""
-        self.assertTrue(verifyObject(IFeature, Feature(())))
+        self.assertTrue(verifyObject(IFeature, Feature()))
 
 
 class Broken(Feature):
@@ -122,12 +124,12 @@ class SummaryTests(NodeCase):
 
     def test_announced(self) -> None:
         """With the warnings of its features."""
-        summary = self.heard(self.gossiping(Finding(())))
+        summary = self.heard(self.gossiping(Finding()))
         self.assertEqual(summary.warnings, ("E2D-W41: it is slow",))
 
     def test_defect(self) -> None:
         """Etcd is looked after all the same, and the defect is logged once."""
-        node = self.gossiping(Broken(()))
+        node = self.gossiping(Broken())
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
         self.assertEqual((node.step_runner.starts, self.heard(node)), (1, None))
 
@@ -135,7 +137,7 @@ class SummaryTests(NodeCase):
         """The report for a turn's events serves one summary."""
         node = self.gossiping()
         node.view.turn_report()
-        node.features.append(Finding(()))
+        node.features.append(Finding())
         self.assertEqual(node.view.summary().warnings, ())
         self.assertEqual(node.view.summary().warnings, ("E2D-W41: it is slow",))
 

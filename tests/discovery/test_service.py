@@ -52,9 +52,9 @@ class DiscoveryServiceTests(SynchronousTestCase):
             last_answer=LastAnswerFile(str(self.directory)),
             interval=30.0,
             random=random or Latest(),
-            on_change=lambda: self.changes.append(True),
             log=Logger(observer=self.events.append),
         )
+        lookups.subscribe(lambda: self.changes.append(True))
         lookups.startService()
         self.addCleanup(lambda: self.successResultOf(lookups.stopService()))
         self.clock.advance(0)

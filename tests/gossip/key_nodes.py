@@ -139,9 +139,9 @@ class KeyRing:
             run_in_pool=at_once,
             wall_clock=self.wall_clock,
             grace=GRACE,
-            on_keyring=take,
             log=Logger(),
         )
+        holder.subscribe(take)
         keyring = now(holder.load(configured))
         assert keyring is not None
         node = KeyNode(

@@ -118,9 +118,9 @@ class Node:
             read_keyring=self._read_keyring,
             random=Random(self.host),
             nonce=os.urandom,
-            on_exchange=self._outcome,
             log=Logger(observer=self._note),
         )
+        self.service.subscribe_to_exchanges(self._outcome)
 
     @property
     def address(self) -> PeerAddress:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from random import Random
 from types import SimpleNamespace
 
-from twisted.application.service import Service
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -13,77 +12,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.support.services import (
     MAX_REST_SECONDS,
     Backoff,
-    DelayedStart,
-    OrderedServices,
     Repeater,
     finish_first,
     for_each,
 )
-from simulation.etcd.server import FakeEtcdServer
-
-
-class Slow(Service):
-    """A service that takes its time to stop, and writes down what happens."""
-
-    def __init__(self, name: str, diary: list[str]) -> None:
-        self.label = name
-        self.diary = diary
-        self.stopped: Deferred[None] = Deferred()
-
-    def startService(self) -> None:
-        """Note it."""
-        self.diary.append(f"start {self.label}")
-
-    def stopService(self) -> Deferred[None]:
-        """Note it, and wait to be released."""
-        self.diary.append(f"stop {self.label}")
-        return self.stopped
-
-
-class Unstartable(Service):
-    """A service whose start fails."""
-
-    def startService(self) -> None:
-        """Fail."""
-        raise OSError("no port")
-
-
-class OrderedServicesTests(SynchronousTestCase):
-    """Start in order, stop in reverse, one after the other."""
-
-    def setUp(self) -> None:
-        """Two slow services."""
-        self.diary: list[str] = []
-        self.first = Slow("first", self.diary)
-        self.second = Slow("second", self.diary)
-        self.both = OrderedServices([self.first, self.second])
-
-    def test_the_first_outlives_the_second(self) -> None:
-        """The first is not asked to stop before the second has stopped."""
-        self.both.startService()
-        stopped = self.both.stopService()
-        self.assertEqual(self.diary, ["start first", "start second", "stop second"])
-        self.second.stopped.callback(None)
-        self.assertEqual(self.diary[3:], ["stop first"])
-        self.assertNoResult(stopped)
-        self.first.stopped.callback(None)
-        self.successResultOf(stopped)
-
-    def test_a_failure_does_not_keep_the_others_running(self) -> None:
-        """One that fails to stop is logged, and the next is stopped all the same."""
-        self.both.startService()
-        stopped = self.both.stopService()
-        self.second.stopped.errback(ZeroDivisionError())
-        self.first.stopped.callback(None)
-        self.successResultOf(stopped)
-        self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
-        self.assertIn("stop first", self.diary)
-
-    def test_a_start_that_fails_leaves_nothing_running(self) -> None:
-        """What was started before the failure is stopped again."""
-        broken = OrderedServices([self.first, Unstartable()])
-        self.assertRaises(OSError, broken.startService)
-        self.assertEqual(self.diary, ["start first", "stop first"])
 
 
 class BackoffTests(SynchronousTestCase):
@@ -261,98 +193,6 @@ class RepeaterTests(SynchronousTestCase):
         self.blocked.callback(None)
         self.successResultOf(stopped)
         self.assertEqual(self.clock.getDelayedCalls(), [])
-
-
-class Picky(Service):
-    """A service that cannot start until it may."""
-
-    may = False
-
-    def startService(self) -> None:
-        """Start, or not."""
-        if not self.may:
-            raise OSError("no")
-        super().startService()
-
-    def stopService(self) -> Deferred[None]:
-        """Stop, later."""
-        super().stopService()
-        stopped: Deferred[None] = Deferred()
-        stopped.callback(None)
-        return stopped
-
-
-class AfterTheFirstMoveTests(SynchronousTestCase):
-    """etcd first, then what tells of it."""
-
-    def setUp(self) -> None:
-        """Nothing runs yet."""
-        self.clock = Clock()
-        self.server = FakeEtcdServer(self.clock)
-        self.api = Picky()
-        self.api.may = True
-        self.made = 0
-        self.unmakable = False
-        self.late = DelayedStart(
-            clock=self.clock, server=self.server, make_service=self.make
-        )
-        self.late.startService()
-
-    def make(self) -> Service:
-        """Count it."""
-        self.made += 1
-        if self.unmakable:
-            raise ImportError("no such module")
-        return self.api
-
-    def test_waits_for_etcds_process(self) -> None:
-        """It starts right after etcd was executed, not before."""
-        self.clock.advance(0.9)
-        self.assertEqual(self.made, 0)
-        self.server.left_behind = None
-        self.server.fail()
-        self.clock.advance(0)
-        self.assertTrue(self.api.running)
-
-    def test_does_not_wait_for_an_etcd_that_does_not_come(self) -> None:
-        """A node that halts tells why, too."""
-        self.clock.advance(1)
-        self.assertTrue(self.api.running)
-
-    def test_one_that_does_not_start_is_tried_again(self) -> None:
-        """A start that fails is logged, once, and repeated until it does not."""
-        self.api.may = False
-        self.clock.advance(1)
-        self.clock.advance(5.0)
-        self.assertFalse(self.api.running)
-        self.assertEqual(len(self.flushLoggedErrors(OSError)), 1)
-        self.api.may = True
-        self.clock.advance(5.0)
-        self.assertTrue(self.api.running)
-        self.assertEqual(self.made, 1)
-
-    def test_one_that_cannot_be_made_is_tried_again(self) -> None:
-        """It is never missing without a word, nor for ever."""
-        self.unmakable = True
-        self.clock.advance(1)
-        self.assertEqual(len(self.flushLoggedErrors(ImportError)), 1)
-        self.unmakable = False
-        self.clock.advance(5.0)
-        self.assertTrue(self.api.running)
-
-    def test_stopping_ends_the_trying(self) -> None:
-        """Stopped between two attempts, there is no other."""
-        self.api.may = False
-        self.clock.advance(1)
-        self.flushLoggedErrors(OSError)
-        self.successResultOf(self.late.stopService())
-        self.assertEqual(self.clock.getDelayedCalls(), [])
-
-    def test_stopping_leaves_nothing(self) -> None:
-        """Stopped before it began, it never begins."""
-        self.successResultOf(self.late.stopService())
-        self.assertEqual(self.clock.getDelayedCalls(), [])
-        self.assertEqual(self.made, 0)
 
 
 class FinishFirstTests(SynchronousTestCase):

@@ -57,8 +57,8 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
 
     async def clear(pool: SnapshotThreads, store: ISnapshotStore) -> Pruning:
         from e2d.cli.backups.agent import recognize_if_up
+        from e2d.etcd.client.building import make_client
         from e2d.snapshots.writing.retention import make_pruner
-        from e2d.tap.etcd import make_client
 
         if configuration.is_agent:
             client = make_client(configuration, pool)

@@ -45,9 +45,9 @@ def save(config: str | None, *, accept_loss: bool, as_json: bool) -> None:
 
     async def take(pool: SnapshotThreads, store: ISnapshotStore) -> TakenSnapshot:
         from e2d.cli.backups.agent import recognize
+        from e2d.etcd.client.building import make_client
         from e2d.snapshots.writing.taking import as_failure
         from e2d.tap.backups.building import make_taker
-        from e2d.tap.etcd import make_client
 
         client = make_client(configuration, pool)
         try:

@@ -21,6 +21,7 @@ from e2d.cli.config import file_or_packaged, load_or_refuse
 from e2d.cli.key_access import with_etcd, word
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note
 from e2d.config import needs
+from e2d.etcd.client.building import peers_of
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.records import read_identity
 from e2d.etcd.page_limit import PageLimit
@@ -28,7 +29,6 @@ from e2d.interfaces import EtcdRefused, EtcdUnavailable, ISnapshotStore, StoreEr
 from e2d.model import Revision
 from e2d.snapshots.opening import make_store
 from e2d.support.machine.threads import SnapshotThreads
-from e2d.tap.etcd import peers_of
 from e2d.undo.comparison import Comparison
 from e2d.undo.kubernetes.keys import ROOTS, Kubernetes
 from e2d.undo.kubernetes_roots import served_roots, stored_roots

@@ -23,6 +23,7 @@ from e2d.cli.backups.applications import (
 from e2d.cli.backups.output import progress_bar
 from e2d.cluster.wording import list_names
 from e2d.config.configuration import Configuration
+from e2d.etcd.client.building import make_client
 from e2d.interfaces import (
     EtcdError,
     EtcdUnavailable,
@@ -32,7 +33,6 @@ from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.support.files import database_in
 from e2d.support.machine.threads import SnapshotThreads
-from e2d.tap.etcd import make_client
 from e2d.undo.sources import look_at_cluster
 from e2d.undo.temporary_files import UndoError, require_space, scratch_file
 

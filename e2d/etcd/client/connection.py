@@ -32,7 +32,7 @@ may still succeed.
 Note [Deadlines]
 ----------------
 The deadline of a call is measured on the reactor's clock, which leaves out the time in
-which e2d was stopped (``RunningTimeClock``). gRPC's own clock goes on in that time. With a
+which e2d was stopped. gRPC's own clock goes on in that time. With a
 deadline of gRPC's, a pending call would fail as soon as e2d continues, and a healthy
 member would look dead.
 
@@ -193,6 +193,10 @@ class Connection:
         if login is not None:
             log_in = partial(self._log_in, login)
             self._session = Session(self._reactor, log_in, self._sessions)
+
+    def follow(self, redirect: Redirect) -> None:
+        """Ask ``redirect`` before each call whether the member has another address."""
+        self._redirect = redirect
 
     @property
     def current_endpoint(self) -> str:

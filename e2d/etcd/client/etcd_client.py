@@ -147,6 +147,10 @@ class EtcdClient:
         """The reason why TLS failed at the last call; empty if it did not fail."""
         return self._connection.tls_error
 
+    def follow(self, redirect: Redirect) -> None:
+        """Follow this node's etcd into quarantine and back."""
+        self._connection.follow(redirect)
+
     def log_in_as(self, login: Login | None) -> None:
         """Use another etcd login from the next call on; with None, do not log in."""
         self._connection.log_in_as(login)

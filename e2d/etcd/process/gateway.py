@@ -27,7 +27,7 @@ def gateway_can_work(settings: EtcdSettings, version: EtcdVersion) -> bool:
     tls = settings.client_tls
     if tls is None or (settings.migration is not None and version.line == (3, 4)):
         return True
-    # Imported late: without TLS there is no need to load cryptography.
+    # Imported late: only a node with TLS needs it.
     from e2d.etcd.certs.pem_files import may_be_client  # noqa: PLC0415
 
     return may_be_client(tls.cert, tls.ca)

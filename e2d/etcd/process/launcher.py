@@ -88,7 +88,7 @@ def log_path(data_dir: str) -> str:
 
 
 def _read_cas(path: str) -> TrustedCAs | None:
-    # Imported late: without TLS there is no need to load cryptography.
+    # Imported late: only a node with TLS needs it.
     from e2d.etcd.certs import pem_files  # noqa: PLC0415
 
     return pem_files.read_trusted(path)

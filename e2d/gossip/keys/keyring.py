@@ -290,7 +290,6 @@ class KeyringStore:
         exists.
     :param clock: for the timeout of locks.
     :param grace: for how long a replaced key is still accepted.
-    :param on_keyring: called with each new keyring.
     :param read_only: refuse changes. While plain gossip is accepted, anybody could ask
         for one, or read the new key.
     """
@@ -300,7 +299,6 @@ class KeyringStore:
     _run_in_pool: RunInPool
     _wall_clock: Callable[[], datetime]
     _grace: timedelta
-    _on_keyring: Callable[[Keyring], None]
     _log: Logger
     _read_only: bool = False
     _state: KeyringState | None = field(default=None, init=False)
@@ -308,6 +306,13 @@ class KeyringStore:
     _operation_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _lock_owner: bytes | None = field(default=None, init=False)
     _lock_expires: float = field(default=0.0, init=False)
+    _on_keyring: Callable[[Keyring], None] = field(
+        default=lambda _new: None, init=False
+    )
+
+    def subscribe(self, on_keyring: Callable[[Keyring], None]) -> None:
+        """Register the one function that is called with each new keyring."""
+        self._on_keyring = on_keyring
 
     @property
     def node_keys(self) -> NodeKeys | None:

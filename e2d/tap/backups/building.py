@@ -8,7 +8,6 @@ import secrets
 from collections.abc import Callable
 from functools import partial
 from hashlib import sha256
-from importlib import import_module
 from typing import TYPE_CHECKING
 
 from attrs import evolve
@@ -21,7 +20,6 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.line import cluster_line
 from e2d.etcd.data.records import is_own_folder, read_identity
 from e2d.interfaces import (
-    Command,
     IDaemonReactor,
     ILoop,
     ISnapshotStore,
@@ -33,17 +31,12 @@ from e2d.snapshots.building import (
     drill_directory,
 )
 from e2d.snapshots.feature import Backups
-from e2d.snapshots.opening import (
-    load_library,
-)
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
 from e2d.snapshots.restoring.drill.room import free_room
 from e2d.snapshots.writing.duties import SnapshotDuties
 from e2d.snapshots.writing.retention import make_pruner
-from e2d.snapshots.writing.scheduler import SnapshotService
 from e2d.snapshots.writing.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.writing.vanished.check import InventoryCheck
-from e2d.snapshots.writing.waiting import BackupChecks
 from e2d.support.jobs import JobRunner
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import SnapshotThreads
@@ -77,10 +70,6 @@ def make_snapshots(
     configuration = current()
     pool = SnapshotThreads(reactor)
     stores = BackupStores(reactor, configuration)
-    load_library(stores.main.url)
-    if configuration.snapshot.key_files:
-        # A key file may be a certificate that is first read after a library upgrade.
-        import_module("cryptography.x509")
     taker = make_taker(configuration, client, stores.main, pool, is_command=False)
     if agent is not None:
         taker = evolve(taker, is_own=agent.is_own, when_full=agent.folder_when_full)
@@ -98,16 +87,9 @@ def make_snapshots(
         stores=stores,
         taker=taker,
         make_drill=lambda: make_drill(current(), stores.main, pool, keys, directory),
-        make_commands=_commands,
         skipped_seconds=skipped_seconds,
         has_crashed=has_crashed,
     ).build()
-
-
-def _commands(snapshots: SnapshotService, checks: BackupChecks) -> dict[str, Command]:
-    from e2d.api.control_commands import backup_wait_commands, snapshot_commands
-
-    return snapshot_commands(snapshots) | backup_wait_commands(checks.backed_up)
 
 
 def make_taker(
@@ -177,7 +159,7 @@ def make_drill(
 
     :param as_root: see ``make_tools``.
     """
-    # Imported late, to keep it off the daemon's start.
+    # Imported late, since ``e2d snapshot save`` does not need them.
     from e2d.snapshots.restoring.drill.trial import Drill
     from e2d.tap.backups.tools import make_tools
 

@@ -37,6 +37,9 @@ class Client(FakeChangeSource, SnapshottingClient):
     snapshot_open = False
     tls_error = ""
 
+    def follow(self, _redirect) -> None:
+        """A simulated etcd keeps its address."""
+
     async def metrics(self, names):
         """They never change."""
         return dict.fromkeys(names, 1.0)

@@ -1,7 +1,7 @@
 """
 Counts what three daemons do in a simulated idle minute, and in a busy one.
 
-The real `Composition` builds them, so a new service is counted without a change here.
+The real `node_tree` builds them, so a new service is counted without a change here.
 That takes patches which are never undone: run `main` in a process of its own.
 """
 
@@ -11,7 +11,6 @@ import random
 import secrets
 import sys
 from collections import Counter
-from contextlib import nullcontext
 from cProfile import Profile
 from datetime import timedelta
 from importlib import import_module
@@ -23,12 +22,14 @@ from twisted.logger import LogLevel, eventAsText, globalLogPublisher
 from twisted.python.failure import Failure
 
 import e2d
+from e2d.api.service import ApiService
 from e2d.cli.init import files, settings
 from e2d.config import HostFacts, load
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import ShrinkingThreadPool
-from e2d.tap.composition import Composition
-from e2d.tap.feature import Feature
+from e2d.tap.process import Process
+from e2d.tap.settings import Settings
+from e2d.tap.tree import node_tree
 from simulation.etcd.world import EtcdWorld
 from simulation.network.hosts import MemoryNetwork
 from tests.harness.counts import fakes
@@ -111,7 +112,7 @@ class Cluster:
         replace("random.SystemRandom", lambda: random.Random(chance.random()))
         replace("e2d.discovery.host.available_addresses", tuple)
         replace("e2d.api.systemd.NotifySocket", lambda: len)
-        replace("e2d.tap.api.api_parts", lambda *_, **__: Feature(()))
+        ApiService.startService = lambda _self: None
         replace(
             "e2d.snapshots.stores.s3.store.open_s3_store",
             lambda url, *_, **__: self.buckets[url],
@@ -131,18 +132,19 @@ class Cluster:
         loaded = load(text, source="", host=facts, directory=str(directory / "node"))
         data_dir = loaded.configuration.data_dir
         peers = fakes.Peers(self.world, machine, self.requests)
-        builder = import_module("e2d.tap.etcd")
+        builder = import_module("e2d.etcd.building")
         builder.EtcdPeers = lambda *_, **__: peers
         builder.EtcdClient = lambda *_, **__: peers.client([machine.client_url])
         builder.EtcdSupervisor = lambda *_, **__: fakes.Server(self.world, machine)
         builder.DataDirectory = lambda **_: fakes.Directory(machine.mount, data_dir)
-        Composition(
-            reactor=self.network.reactor(host),
-            loaded=loaded,
-            skipped_seconds=float,
+        reactor = self.network.reactor(host)
+        process = Process(
+            reactor=reactor,
+            settings=Settings(reactor, loaded),
             stop_with_failure=self.problems.append,
-            reload_configuration=lambda: nullcontext(()),
-        ).build().service.startService()
+        )
+        process.root.add(node_tree(process))
+        process.root.startService()
 
     def run(self, seconds: int, rate: int) -> None:
         """Let time pass, while a client writes so often in each second."""

@@ -50,7 +50,7 @@ def count_modules() -> dict[str, Counter]:
     with closing(Daemon(newest())) as plain, closing(Daemon(newest())) as full:
         _configure_as_init(full)
         for node in plain, full:
-            node.start(program=(sys.executable, "-c", PROGRAM, "run", "--verbose"))
+            node.start(program=(sys.executable, "-c", PROGRAM, "run"))
         full.wait_status("the change log has begun", _has_log, SECONDS)
         return {
             "modules of a plain node": _modules_of(plain),
@@ -72,11 +72,10 @@ def _has_log(status) -> bool:
 
 
 def _modules_of(node: Daemon) -> Counter:
-    def has_loaded_all() -> bool:
-        has_scraped_etcd = "e2d_etcd_recent_leader_changes" in node.get("/metrics")[1]
-        return has_scraped_etcd and "Kept the code" in node.log()
+    def has_scraped_etcd() -> bool:
+        return "e2d_etcd_recent_leader_changes" in node.get("/metrics")[1]
 
-    until("the daemon has loaded all that it needs", has_loaded_all, SECONDS, 1)
+    until("the daemon has scraped etcd", has_scraped_etcd, SECONDS, 1)
     node.stop()
     names = (node.root / "modules").read_text().split()
     return Counter(_library(name) for name in names if "._" not in name)

@@ -8,16 +8,16 @@ from tests.options import long
 MUTANT = """
 from twisted.internet.task import LoopingCall
 from e2d.snapshots.stores import remembering
-from e2d.tap import composition
+from e2d.tap import control
 
-def reporter(*, make=composition.Reporter, **parts):
+def reporter(*, make=control.Reporter, **parts):
     view = make(**parts)
     timer = LoopingCall(view.report)
     timer.clock = parts["clock"]
     timer.start(1, now=False)
     return view
 
-composition.Reporter = reporter
+control.Reporter = reporter
 remembering.MAX_OBJECTS = 0
 """
 """Builds a report each second for nobody, and downloads the segments that it merges."""

@@ -13,13 +13,12 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest
 
 from tests.etcd.original import CLUSTER_ID, MEMBER_ID, NAME, unpack
-from tests.harness.cases import TestCase
 from tests.harness.clients.load import Gateway
 from tests.harness.etcd.etcds import EtcdLine, find_lines
 from tests.harness.etcd.lines import number, on_each_line, on_newest_line
 from tests.harness.nodes.daemon import E2D, TWISTD, Daemon, DaemonTestCase
 from tests.harness.ports import free_ports, give_back, take
-from tests.harness.watching import get, is_running, loads, until
+from tests.harness.watching import get, is_running, until
 from tests.tarballs import extract
 
 FIXTURES = Path(__file__).parents[2] / "fixtures" / "original"
@@ -270,23 +269,6 @@ class SystemdTests(DaemonTestCase):
             self.assertEqual(node.stop(), 0)
             self.assertEqual(systemd.receive().count("READY=1"), 1)
             self.assertIn("STOPPING=1", systemd.lines)
-
-
-class LateTests(TestCase):
-    """What can wait, waits."""
-
-    def test_until_etcd_runs(self) -> None:
-        """What is needed beside an etcd that runs is not loaded before its start."""
-        for late in ("grpc", "twisted.web", "cryptography"):
-            self.assertFalse(loads("e2d.tap.startup.daemon", late), late)
-
-    def test_in_a_ring(self) -> None:
-        """Gossip has ciphers of its own, and no use for OpenSSL."""
-        self.assertFalse(loads("e2d.tap.ring", "OpenSSL"))
-
-    def test_without_a_ca(self) -> None:
-        """A ring reads private keys only if its key derives from one."""
-        self.assertFalse(loads("e2d.tap.ring", "e2d.pki.derived_keys"))
 
 
 @on_newest_line

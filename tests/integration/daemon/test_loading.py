@@ -1,4 +1,4 @@
-"""Which modules a daemon loads, and which of them before it starts etcd."""
+"""Which modules a daemon loads, and that it loads them before it starts etcd."""
 
 from __future__ import annotations
 
@@ -30,36 +30,31 @@ atexit.register(list_modules, "all")
 import e2d.__main__
 """
 
-AFTER_ETCD = {
-    "e2d.api.service",
-    "e2d.cluster.recovery.commands",
-    "e2d.convergence.node_control",
-    "e2d.convergence.operator_requests",
-    "e2d.convergence.recovery_orders",
-    "e2d.etcd.largest_prefixes",
-    "e2d.etcd.repair",
-    "grpc",
-    "twisted.web",
-}
-"""They are loaded unasked: an upgrade may replace their files before an emergency."""
+AS_A_PLUGIN = """
+import atexit, gc, sys
+
+@atexit.register
+def look():
+    from twisted.internet import protocol, reactor, ssl
+    factory, options = protocol.ClientFactory(), ssl.CertificateOptions()
+    reactor.connectSSL("127.0.0.1", 0, factory, options).stopConnecting()
+    finders = [finder for finder in sys.meta_path if finder.__module__[:4] == "e2d."]
+    print(f"finders: {finders}, collector: {gc.isenabled()}", file=sys.stderr)
+
+import e2d.__main__
+"""
 
 NOT_CONFIGURED = {
     "botocore",
     "e2d.api.systemd",
     "e2d.discovery.service",
     "e2d.etcd.certs",
-    "e2d.hooks.command",
-    "e2d.hooks.url",
-    "e2d.snapshots.writing.changes.service",
-    "treq",
 }
-"""TLS, S3, systemd, discovery, hooks and the change log."""
+"""TLS, S3, systemd and discovery."""
 
 RING_AND_BACKUPS = {
     "e2d.snapshots.writing.scheduler",
-    "e2d.status.timeline",
     "e2d.swim",
-    "zstandard",
 }
 
 NOT_IN_AN_AGENT = {
@@ -73,10 +68,9 @@ NOT_IN_AN_AGENT = {
     "e2d.gossip",
     "e2d.snapshots.restoring.restorer",
     "e2d.swim",
-    "e2d.tap.composition",
-    "treq",
+    "e2d.tap.tree",
 }
-"""With a directory as its store, and without hooks."""
+"""With a directory as its store."""
 
 
 def modules_of(node: Daemon, metric: str = "") -> tuple[set[str], set[str]]:
@@ -94,15 +88,18 @@ class LoadingTests(DaemonTestCase):
     """Each module costs time at the start, and memory for good."""
 
     def test_defaults(self, etcd: EtcdLine) -> None:
-        """The API and maintenance follow etcd; features that are off never load."""
+        """All is loaded before etcd starts; features that are off never load."""
         early, loaded = modules_of(self.daemon(etcd), "e2d_etcd_recent_leader_changes")
-        self.assertEqual(AFTER_ETCD & (loaded - early), AFTER_ETCD)
+        self.assertEqual(loaded - early, set())
         self.assertEqual(loaded & {*NOT_CONFIGURED, *RING_AND_BACKUPS}, set())
 
-    def test_command_hook(self, etcd: EtcdLine) -> None:
-        """Only a URL needs treq and TLS."""
-        early, loaded = modules_of(self.daemon(etcd, hooks=[{"command": ["true"]}]))
-        self.assertEqual(loaded & NOT_CONFIGURED, {"e2d.hooks.command"})
+    def test_ordinary_python(self, etcd: EtcdLine) -> None:
+        """A plugin finds a reactor with TLS, and Python's own imports and collector."""
+        node = self.daemon(etcd)
+        node.start(program=(sys.executable, "-c", AS_A_PLUGIN, "run"))
+        node.wait_ready()
+        node.stop()
+        self.assertIn("finders: [], collector: True", node.log())
 
     def test_ring_and_snapshots(self, etcd: EtcdLine) -> None:
         """They bring no other feature with them."""
@@ -113,13 +110,12 @@ class LoadingTests(DaemonTestCase):
             gossip={"insecure": True},
             snapshot={
                 "file": f"file://{node.root}/store/",
-                "continuous": {"enabled": False},
             },
-            maintenance={"onNoSpace": "report"},
         )
         early, loaded = modules_of(node)
         self.assertEqual(loaded & RING_AND_BACKUPS, RING_AND_BACKUPS)
-        self.assertEqual(loaded & {*NOT_CONFIGURED, "e2d.etcd.repair"}, set())
+        self.assertEqual(loaded & NOT_CONFIGURED, set())
+        self.assertEqual(loaded - early, set())
 
 
 class AgentLoadingTests(AgentTestCase):

@@ -76,7 +76,7 @@ class InputTests(DaemonTestCase):
     def test_big_endian(self, etcd: EtcdLine) -> None:
         """The daemon warns as it starts, and runs etcd as before."""
         node = self.daemon(etcd)
-        pretend = "import e2d.tap.process as c; c.byteorder = 'big';"
+        pretend = "import e2d.tap.settings as c; c.byteorder = 'big';"
         node.start(program=(sys.executable, "-c", pretend + _MAIN, "run"))
         node.wait_ready()
         self.assertIn("big-endian machines are not supported", node.log())

@@ -70,7 +70,6 @@ class ReplacedFilesTests(AgentTestCase):
         self.authority = TestAuthority.make(directory, datetime.now(UTC))  # noqa: TID251
         env = {**install(node, LIBRARIES), "SSL_CERT_FILE": str(self.authority.ca)}
         node.start(program=(*E2D, "run", "-v"), env=env)
-        until("all is kept", lambda: "Kept the code" in node.log(), SECONDS)
         node.wait_ready()
         replace_files(node.root / "site")
 
@@ -111,11 +110,11 @@ class ReplacedFilesTests(AgentTestCase):
         etcd, own = node.etcd_pid(), node.root / "site"
         shutil.rmtree(own)
         install(node)
-        own.joinpath("e2d/tap/composition.py").write_text(BROKEN)
+        own.joinpath("e2d/tap/tree.py").write_text(BROKEN)
         refused = node.e2d("reexec")
         self.assertNotEqual(refused.code, 0)
         self.assertRegex(refused.err, r"\A.*cannot start.*the next version.*\n\Z")
-        shutil.copy(ROOT / "e2d/tap/composition.py", own / "e2d/tap")
+        shutil.copy(ROOT / "e2d/tap/tree.py", own / "e2d/tap")
         with own.joinpath("e2d/__init__.py").open("a") as file:
             file.write('__version__ = "99.0.0"\n')
         self.assertIn("99.0.0 has taken over", node.e2d("reexec").out)

@@ -90,7 +90,6 @@ class GossipServiceContractTests(MembershipContract, TestCase):
             read_keyring=keyring,
             random=Random(port),
             nonce=os.urandom,
-            on_exchange=lambda _to, _why: None,
             log=Logger(),
         )
         service.startService()

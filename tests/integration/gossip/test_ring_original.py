@@ -121,7 +121,6 @@ class OriginalTests(PeerTestCase):
             read_keyring=keyring,
             random=Random(1),
             nonce=os.urandom,
-            on_exchange=lambda _to, _why: None,
             log=Logger(),
         )
         service.startService()

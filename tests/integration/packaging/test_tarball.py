@@ -270,7 +270,7 @@ class ContentTests(TarballTestCase):
         program = """if True:
             import sys, attrs
             sys.addaudithook(lambda e, a: e == "compile" and print(a[1]))
-            import e2d.tap.composition
+            import e2d.tap.tree
             __name__ = "e2d.cli.rolling_restart"
             @attrs.frozen
             class Round:

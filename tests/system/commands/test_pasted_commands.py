@@ -2,22 +2,16 @@
 
 import re
 import shlex
-import sys
 
 from e2d.cluster.etcd_keys import RESTART
 from tests.harness.etcd.lines import newest
 from tests.harness.manual.pages import shell_at
+from tests.harness.nodes.daemon import TWISTD
 from tests.harness.snapshots.change_log import LOGGED
 from tests.harness.snapshots.restores import await_code, command, lose
 from tests.harness.snapshots.undoing import UndoCase
 from tests.harness.watching import until
 from tests.options import long
-
-_TWISTD_WITH_LATE_API = (
-    "from e2d.support import services; services.ETCD_START_SECONDS = 3600;"
-    " from twisted.scripts.twistd import run; run()"
-)
-"""The API waits for etcd's start, usually for a second at most."""
 
 
 def shell_without_defaults(node):
@@ -39,8 +33,7 @@ class PastedTests(UndoCase):
         old.serve()
         self.stored(self.put(cluster, old), old)
         lose(old)
-        twistd = (sys.executable, "-c", _TWISTD_WITH_LATE_API, "-n", "--pidfile=")
-        new.start(program=(*twistd, "e2d"))
+        new.start(program=TWISTD)
         shell, pattern = shell_without_defaults(new), r"(?<=`)e2d recover -[^`\n]*(?=`)"
         logged = until("the advice", lambda: re.search(pattern, new.log()))[0]
         self.assertIn("--socket", shlex.split(logged))

@@ -12,7 +12,7 @@ from pathlib import Path
 from random import SystemRandom
 from typing import TypeVar
 
-from attrs import evolve, field, frozen
+from attrs import define, evolve, field, frozen
 
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.threads import deferToThreadPool
@@ -21,8 +21,10 @@ from e2d.advice.target import Target
 from e2d.cluster.situation import Situation
 from e2d.config.configuration import Configuration
 from e2d.config.sections.hooks import MAX_HOOKS, Hook
+from e2d.hooks.command import CommandHook
 from e2d.hooks.delivery import Send
 from e2d.hooks.service import HookService
+from e2d.hooks.url import UrlHook
 from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.model.events import EventKind
 from e2d.status.document import status_of
@@ -34,20 +36,20 @@ from e2d.status.warnings import StatusWarning
 from e2d.support.files import RunInPool
 from e2d.support.machine.threads import DaemonThreadPool
 from e2d.support.services import ResourceService, shielded
-from e2d.tap.feature import Feature
+from e2d.support.tree import Feature
 
 _T = TypeVar("_T")
 
 
-@frozen(eq=False, repr=False)
-class EventParts(Feature):
+@define(eq=False, repr=False, kw_only=True)
+class Hooks(Feature):
     """
-    The feature that records events, and sends them to the configured hooks.
+    The daemon's service ``hooks``: it records events, and sends them to the hooks.
 
     A marker file lets the next e2d process know that backups were failing.
     """
 
-    _log: EventLog
+    _events: EventLog
     _hooks: HookService
     _target: Callable[[], Target]
     _backups: Callable[[], BackupVerdict]
@@ -63,41 +65,42 @@ class EventParts(Feature):
         """
         summary = summarize(situation, plan, self._backups())
         summary = evolve(summary, slowness=self._slowness(), failed_at=self._failed_at)
-        for event in self._log.record(summary):
+        for event in self._events.record(summary):
             self._hooks.send(event.completed(self._target()))
             if event.event == EventKind.BACKUP_FAILED:
                 self._in_thread(self._marker.touch)
             elif event.event == EventKind.BACKUP_RECOVERED:
                 self._in_thread(self._marker.unlink)
 
-    def use_hooks(self, hooks: Sequence[Hook]) -> None:
+    def reload(self, configuration: Configuration, /) -> None:
         """Replace the hooks that events are sent to; see `HookService.use`."""
-        self._hooks.use(hooks)
+        self._hooks.use(configuration.hooks)
 
     def report(self, report: Report) -> Report:
         """
         Add recent cluster events and the count of hook failures to the status report.
         """
         failures = self._hooks.failures
-        return evolve(report, events=self._log.events, hook_failures=failures)
+        return evolve(report, events=self._events.events, hook_failures=failures)
 
     def warnings(self) -> Iterator[StatusWarning]:
         """The warnings about hooks that are failing."""
         return self._hooks.warnings()
 
 
-def event_parts(
+def make_hooks(
     reactor: IDaemonReactor,
     configuration: Configuration,
     loop: ILoop,
     target: Callable[[], Target],
     report: Callable[[], Report],
-    slowness: Callable[[], Sequence[StatusWarning] | None] = lambda: None,
-) -> EventParts:
+    slowness: Callable[[], Sequence[StatusWarning] | None],
+) -> Hooks:
     """
     Create the feature that records events, and sends them to the hooks.
 
     :param report: builds the daemon's status; called at most once in a turn.
+    :param slowness: returns the warnings about a slow etcd; None if not yet known.
     """
 
     def backups() -> BackupVerdict:
@@ -116,20 +119,21 @@ def event_parts(
     failed_at = None
     with suppress(OSError):
         failed_at = datetime.fromtimestamp(marker.stat().st_mtime, UTC)
-    parts = EventParts(
-        [ResourceService(pool.start, pool.stop_without_waiting), hooks],
-        EventLog(configuration.cluster_name, secrets.token_hex(6)),
-        hooks,
-        target,
-        BackupVerdict if configuration.snapshot.file is None else backups,
-        slowness,
-        marker.absolute(),
-        failed_at,
+    threads = ResourceService(pool.start, pool.stop_without_waiting)
+    feature = Hooks(
+        {"threads": threads, "delivery": hooks},
+        events=EventLog(configuration.cluster_name, secrets.token_hex(6)),
+        hooks=hooks,
+        target=target,
+        backups=BackupVerdict if configuration.snapshot.file is None else backups,
+        slowness=slowness,
+        marker=marker.absolute(),
+        failed_at=failed_at,
         # Errors are ignored: they cost or repeat one event after a restart.
-        partial(pool.callInThreadWithCallback, lambda _worked, _result: None),
+        in_thread=partial(pool.callInThreadWithCallback, lambda _worked, _result: None),
     )
-    loop.follow(parts.record)
-    return parts
+    loop.follow(feature.record)
+    return feature
 
 
 @frozen(eq=False, repr=False)
@@ -162,11 +166,6 @@ class _OneThread:
 def sender_for(reactor: IDaemonReactor, run_in_pool: RunInPool, hook: Hook) -> Send:
     """Return the function that delivers a cluster event to a configured hook."""
     run_in_pool = _OneThread(run_in_pool)
-    # Imported here: only a URL needs treq, which takes long to load.
     if hook.command:
-        from e2d.hooks.command import CommandHook
-
         return CommandHook(reactor, run_in_pool, os.environ, hook.command).send
-    from e2d.hooks.url import UrlHook
-
     return UrlHook(reactor, run_in_pool, os.environ, hook).send

@@ -1,4 +1,4 @@
-"""Tests of `e2d.tap`: what the composition makes of a configuration."""
+"""Tests of `e2d.tap`: what the daemon makes of a configuration."""
 
 from __future__ import annotations
 
@@ -18,15 +18,14 @@ from e2d.config import load
 from e2d.interfaces import ConfigurationRefused
 from e2d.model import NodeKeys, name_key
 from e2d.model.maintenance import DefragMode
-from e2d.tap import Options
+from e2d.tap import Options, loading
 from e2d.tap.configuration import (
     policy_of,
     with_reloadable_changes,
     with_ring_keys,
     with_seeds,
 )
-from e2d.tap.startup import loading
-from e2d.tap.startup.daemon import Daemon
+from e2d.tap.daemon import Daemon
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.tap.samples import HOST, configured
 
@@ -219,12 +218,14 @@ class RereadTests(SynchronousTestCase):
     def test_what_it_cannot_apply(self) -> None:
         """That is returned, for who asked."""
         self.write("overrideName: b\netcd: {quotaBackendBytes: 4Gi}")
-        self.assertEqual(self.daemon._reload_or_refuse(), ("overrideName",))
+        self.assertEqual(self.daemon._reloader._reload_or_refuse(), ("overrideName",))
 
     def test_errors(self) -> None:
         """Nobody is interrupted for the sake of a file that cannot be taken."""
         self.write("evictAftr: 8m\nrequiredClusterSize: 2")
-        refused = self.assertRaises(ConfigurationRefused, self.daemon._reload_or_refuse)
+        refused = self.assertRaises(
+            ConfigurationRefused, self.daemon._reloader._reload_or_refuse
+        )
         self.assertIn("etcd was not restarted", str(refused))
         self.assertIn("`evictAftr`", str(refused))
         self.assertIn("and 1 more: `e2d config check`", str(refused))
@@ -232,7 +233,9 @@ class RereadTests(SynchronousTestCase):
     def test_gone(self) -> None:
         """A file that is gone is no wish for the defaults."""
         os.unlink(self.path)
-        refused = self.assertRaises(ConfigurationRefused, self.daemon._reload_or_refuse)
+        refused = self.assertRaises(
+            ConfigurationRefused, self.daemon._reloader._reload_or_refuse
+        )
         self.assertIn("no such file", str(refused))
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Iterator
 from functools import partial
 from random import SystemRandom
+
+from attrs import define, evolve
 
 from twisted.application.service import IService
 from twisted.internet.threads import deferToThreadPool
@@ -16,9 +18,13 @@ from e2d.discovery.last_answer import LastAnswerFile
 from e2d.discovery.providers import make_provider
 from e2d.discovery.service import DiscoveryService
 from e2d.interfaces import IDaemonReactor
+from e2d.model.warning_codes import WarningCode
+from e2d.status.report import Report
+from e2d.status.warnings import StatusWarning
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import DaemonThreadPool
 from e2d.support.services import ResourceService
+from e2d.support.tree import Feature
 
 
 def provider_context(
@@ -45,19 +51,30 @@ def provider_context(
     return threads, context
 
 
-def discovery_parts(
-    reactor: IDaemonReactor,
-    configuration: Configuration,
-    directory: str,
-    on_change: Callable[[], None],
-) -> tuple[tuple[IService, ...], DiscoveryService]:
-    """
-    Create the services that discover peers.
+@define(eq=False, repr=False, kw_only=True)
+class Discovery(Feature):
+    """The daemon's service ``discovery``."""
 
-    :param directory: where the provider's last answer is kept.
-    :return: all services in starting order, and the one that queries the provider.
-    """
+    lookups: DiscoveryService
+
+    def report(self, report: Report) -> Report:
+        """Add the results of peer discovery to the status report."""
+        return evolve(report, discovery=self.lookups.report())
+
+    def warnings(self) -> Iterator[StatusWarning]:
+        """Yield a warning if the last attempt to discover peers failed."""
+        if problem := self.lookups.problem:
+            yield StatusWarning(WarningCode.DISCOVERY, f"discovery fails: {problem}")
+
+    def reload(self, _configuration: Configuration, /) -> None:
+        """Ask the provider at once."""
+        self.lookups.look_up_now()
+
+
+def make_discovery(reactor: IDaemonReactor, configuration: Configuration) -> Discovery:
+    """Create the services that discover peers."""
     threads, context = provider_context(reactor, configuration)
+    directory = os.path.join(os.path.abspath(configuration.data_dir), "e2d")
     lookups = DiscoveryService(
         clock=reactor,
         run_in_pool=context.run_in_pool,
@@ -65,6 +82,5 @@ def discovery_parts(
         last_answer=LastAnswerFile(directory),
         interval=configuration.discovery.interval,
         random=SystemRandom(),
-        on_change=on_change,
     )
-    return (threads, lookups), lookups
+    return Discovery({"threads": threads, "lookups": lookups}, lookups=lookups)

@@ -1,4 +1,4 @@
-"""Tests of `e2d.tap.events`."""
+"""Tests of `e2d.hooks.building`."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.sections.hooks import Hook
+from e2d.hooks.building import sender_for
 from e2d.hooks.delivery import HookFailed
-from e2d.tap.events import sender_for
 from tests.hooks.samples import news
 
 

@@ -4,24 +4,23 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
-from attrs import evolve, frozen
+from attrs import define, evolve
 
-from twisted.application.service import IService
 from twisted.internet.threads import deferToThreadPool
+from twisted.python.threadpool import ThreadPool
 
 from e2d.config.configuration import Configuration
-from e2d.discovery.host import available_addresses
 from e2d.etcd.client.access import (
-    client_tls,
     etcd_login,
     own_etcd_address,
     own_etcd_tls,
 )
+from e2d.etcd.client.building import peers_of
 from e2d.etcd.client.certificate_monitor import CertificateMonitor
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.peers import EtcdPeers, OwnEtcd
@@ -40,16 +39,14 @@ from e2d.interfaces import (
     IGossipRing,
     ILoop,
 )
-from e2d.model import Address, NodeMeta, NodeStatus, mark_cluster
+from e2d.model import NodeMeta, NodeStatus, mark_cluster
 from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, coded
 from e2d.support.files import RunInPool
 from e2d.support.machine.clock import wall_clock
-from e2d.support.machine.threads import ShrinkingThreadPool, SnapshotThreads
-from e2d.support.services import ResourceService
-from e2d.tap.configuration import etcd_url
-from e2d.tap.feature import Feature
+from e2d.support.services import ResourceService, released
+from e2d.support.tree import Feature
 
 if TYPE_CHECKING:
     from e2d.etcd.certs.gateway_user import GatewayUser
@@ -57,20 +54,12 @@ if TYPE_CHECKING:
     from e2d.etcd.certs.renewer import CertificateRenewer
 
 
-def released(release: Callable[[], Awaitable[None]]) -> IService:
+@define(eq=False, repr=False, kw_only=True)
+class Etcd(Feature):
     """
-    Return a service that does nothing at its start, and calls ``release`` to stop.
-    """
-    return ResourceService(lambda: None, release)
+    This node's etcd process, data directory, clients and certificates.
 
-
-@frozen(eq=False, repr=False)
-class EtcdParts(Feature):
-    """
-    The feature that holds this node's etcd process, data directory and clients.
-
-    Its Twisted services manage the data directory's lock, the threads and the
-    connections.
+    Stopping this service closes the clients. It does not stop etcd: ``server`` does.
 
     :param renewer: renews the node's certificates; None without ``caKey``.
     :param peer_port: warns if access to etcd's peer port is unrestricted; None without
@@ -108,7 +97,7 @@ class EtcdParts(Feature):
             yield from self._gateway_user.warnings()
         yield from self._refusals.warnings()
 
-    def reconfigure(self, configuration: Configuration) -> None:
+    def reconfigure_etcd(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""
         self.server.reconfigure(
             EtcdSettings.from_configuration(configuration, self.directory.path)
@@ -117,26 +106,25 @@ class EtcdParts(Feature):
         self.peers.log_in_as(etcd_login(configuration))
 
 
-def etcd_parts(
+def make_etcd(
     reactor: IDaemonReactor,
     configuration: Configuration,
     ring: IGossipRing | None,
     loop: ILoop,
-) -> EtcdParts:
+    *,
+    lock: DataDirectoryLock,
+    disk: ThreadPool,
+    network: ThreadPool,
+    interfaces: Callable[[], Sequence[str]],
+) -> Etcd:
     """
     Create the supervisor, the data directory and the clients of this node's etcd.
 
     :param ring: None if this node does not gossip.
+    :param interfaces: returns the addresses of this machine.
     """
     data_dir = os.path.abspath(configuration.data_dir)
-    disk = ShrinkingThreadPool(minthreads=0, maxthreads=4, name="disk")
-    network = ShrinkingThreadPool(minthreads=0, maxthreads=8, name="etcd")
-    lock = DataDirectoryLock(data_dir)
     on_disk: RunInPool = partial(deferToThreadPool, reactor, disk)
-
-    def quarantine_address() -> Address | None:
-        return server.quarantine_address()
-
     sessions = ClusterSessions()
     client = EtcdClient(
         reactor,
@@ -145,13 +133,12 @@ def etcd_parts(
         tls=own_etcd_tls(configuration),
         login=etcd_login(configuration),
         sessions=sessions,
-        redirect=quarantine_address,
     )
     directory = DataDirectory(
         run_in_pool=on_disk,
         path=data_dir,
         state_directory=os.environ.get("STATE_DIRECTORY"),
-        peer_url=etcd_url(configuration, configuration.peer.advertise),
+        peer_url=configuration.etcd_url(configuration.peer.advertise),
         nonce=secrets.token_bytes,
         utc_now=wall_clock,
         lock=lock,
@@ -181,42 +168,40 @@ def etcd_parts(
             health_check_seconds=configuration.health_check_interval
         ),
     )
+    client.follow(server.quarantine_address)
     own = OwnEtcd(
         configuration.client.advertise,
         own_etcd_address(configuration),
         own_etcd_tls(configuration),
-        quarantine_address,
+        server.quarantine_address,
     )
     peers = peers_of(configuration)(reactor, network, sessions=sessions, own=own)
     certificates = CertificateMonitor(
         configuration, on_disk, wall_clock, lambda: client.tls_error
     )
-    services: list[IService] = [
-        ResourceService(lock.acquire, lock.release),
-        ResourceService(disk.start, disk.stop),
-        ResourceService(network.start, network.stop),
-        released(client.close),
-        released(peers.close),
-    ]
-    renewer = _make_renewer(reactor, configuration, on_disk)
-    if renewer is not None:
-        # The first time before anything else goes on: etcd needs the files to start.
-        services += [ResourceService(renewer.renew, lambda: None), renewer]
+    renewer = _make_renewer(reactor, configuration, on_disk, interfaces)
     gateway_user = _make_gateway_user(reactor, launcher, client, on_disk, loop)
-    services += filter(None, (peer_port, gateway_user))
-    return EtcdParts(
-        services,
-        directory,
-        server,
-        client,
-        peers,
-        certificates,
-        renewer,
-        on_disk,
-        peer_port,
-        launcher,
-        refusals,
-        gateway_user,
+    return Etcd(
+        {
+            "client": released(client.close),
+            "peers": released(peers.close),
+            # The first time before anything else goes on: etcd needs the files.
+            "certificates": renewer and ResourceService(renewer.renew, lambda: None),
+            "renewal": renewer,
+            "peer-port": peer_port,
+            "gateway-user": gateway_user,
+        },
+        directory=directory,
+        server=server,
+        client=client,
+        peers=peers,
+        certificates=certificates,
+        renewer=renewer,
+        on_disk=on_disk,
+        peer_port=peer_port,
+        launcher=launcher,
+        refusals=refusals,
+        gateway_user=gateway_user,
     )
 
 
@@ -267,11 +252,13 @@ def _make_peer_port(
 
 
 def _make_renewer(
-    reactor: IDaemonReactor, configuration: Configuration, on_disk: RunInPool
+    reactor: IDaemonReactor,
+    configuration: Configuration,
+    on_disk: RunInPool,
+    interfaces: Callable[[], Sequence[str]],
 ) -> CertificateRenewer | None:
     if configuration.ca_key is None:
         return None
-    # Imported here: without a CA there is no need to load cryptography.
     from e2d.etcd.certs.renewer import CertificateRenewer
 
     return CertificateRenewer(
@@ -279,7 +266,7 @@ def _make_renewer(
         configuration=configuration,
         run_in_pool=on_disk,
         utc_now=wall_clock,
-        addresses=available_addresses,
+        addresses=interfaces,
     )
 
 
@@ -310,29 +297,3 @@ def neighbouring_etcds(
                 is_member=meta.data is not None,
                 serves=meta.status in {NodeStatus.RUNNING, NodeStatus.LEARNING},
             )
-
-
-def peers_of(configuration: Configuration) -> partial[EtcdPeers]:
-    """Return a factory for `EtcdPeers` that uses this node's certificates and login."""
-    return partial(
-        EtcdPeers,
-        tls=client_tls(configuration) if configuration.tls_stage.uses_tls else None,
-        any_scheme=configuration.tls_stage.is_mixed,
-        login=etcd_login(configuration),
-    )
-
-
-def make_client(configuration: Configuration, pool: SnapshotThreads) -> EtcdClient:
-    """Create a client of this node's etcd, for use by a command-line tool."""
-    # A reply takes four times its size in memory. 12 MiB hold the largest value that
-    # etcd recommends (``recommendedMaxRequestBytes`` in its ``server.go``).
-    is_raised = "max-request-bytes" in dict(configuration.etcd.extra_args)
-    is_raised |= configuration.is_agent  # it does not know etcd's flags
-    return EtcdClient(
-        pool.reactor,
-        pool.threads,
-        own_etcd_address(configuration),
-        tls=own_etcd_tls(configuration),
-        login=etcd_login(configuration),
-        grpc=() if is_raised else (("grpc.max_receive_message_length", 12 << 20),),
-    )

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable
 from datetime import timedelta
 from functools import partial
 from random import SystemRandom
-from typing import TYPE_CHECKING
+from typing import Protocol
 
-from attrs import evolve, frozen
+from attrs import define
 
-from twisted.application.service import IService
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import (
     FilteringLogObserver,
@@ -25,7 +24,6 @@ from twisted.logger import (
 from e2d import __version__
 from e2d.config.configuration import Configuration
 from e2d.config.sections.gossip import GossipProfile
-from e2d.discovery.host import available_addresses
 from e2d.gossip.addresses import address_of, peer_address
 from e2d.gossip.keys.configured import RingKeyError, configured_keys
 from e2d.gossip.keys.derived import DerivedKeys
@@ -38,23 +36,16 @@ from e2d.gossip.rejoin.resolver import NameResolver
 from e2d.gossip.rejoin.scheduler import RejoinScheduler, RejoinSettings
 from e2d.gossip.rejoin.service import RejoinService
 from e2d.gossip.service import GossipService, UnreachedPeers
-from e2d.interfaces import Command, IDaemonReactor
-from e2d.model import Address, Announcement, NodeID, NodeKeys, NodeName, NodeStatus
+from e2d.interfaces import IDaemonReactor
+from e2d.model import Address, Announcement, NodeID, NodeName, NodeStatus
 from e2d.model.text_files import text_of
-from e2d.model.warning_codes import WarningCode
-from e2d.status.report import Report
-from e2d.status.warnings import StatusWarning
 from e2d.support.files import RunInPool
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import ShrinkingThreadPool
 from e2d.support.services import ResourceService
+from e2d.support.tree import Feature
 from e2d.swim.encryption import Keyring
-from e2d.swim.messages import PeerAddress
 from e2d.swim.settings import LAN, LOCAL, WAN
-from e2d.tap.feature import Feature
-
-if TYPE_CHECKING:
-    from e2d.discovery.service import DiscoveryService
 
 MAX_THREADS = 2
 """
@@ -97,95 +88,74 @@ The other levels of Go's zap logger are higher than all of these.
 _LOOPBACK = "127.0.0.1"
 
 
-@frozen(eq=False, repr=False)
-class RingParts(Feature):
-    """
-    The feature that runs gossip, manages its encryption keys, and discovers peers.
+class Lookups(Protocol):
+    """The part of discovery that gossip uses."""
 
-    :param current_keys: returns the keys that gossip uses now, if any.
+    @property
+    def addresses(self) -> tuple[Address, ...] | None:
+        """The gossip addresses of other machines; None if they are not known."""
+
+    def missing(self) -> tuple[str, ...]:
+        """The reasons why some addresses may be missing."""
+
+    def subscribe(self, listener: Callable[[], None]) -> None:
+        """Call ``listener`` after each change."""
+
+
+@define(eq=False, repr=False, kw_only=True)
+class Gossip(Feature):
+    """
+    The daemon's service ``gossip``.
+
     :param derived_keys: None unless the gossip key is derived from ``caKey``.
     """
 
-    discovery: DiscoveryService | None
-    gossip: GossipService
+    ring: GossipService
     keys: RingKeysService
-    current_keys: Callable[[], NodeKeys | None]
+    keyring: KeyringStore
     derived_keys: DerivedKeys | None
     _rejoining: RejoinService
 
-    def report(self, report: Report) -> Report:
-        """Add the results of peer discovery to the status report."""
-        return evolve(
-            report,
-            discovery=None if self.discovery is None else self.discovery.report(),
-        )
-
-    def warnings(self) -> Iterator[StatusWarning]:
-        """Yield a warning if the last attempt to discover peers failed."""
-        if self.discovery is not None and (problem := self.discovery.problem):
-            yield StatusWarning(WarningCode.DISCOVERY, f"discovery fails: {problem}")
-
-    def commands(self) -> Mapping[str, Command]:
-        """The API commands that manage gossip's encryption keys."""
-        from e2d.api.control_commands import key_commands
-
-        return key_commands(self.keys)
-
-    def look_for_peers(self, seeds: tuple[Address, ...]) -> None:
-        """Replace the seed addresses, contact them, and run discovery at once."""
-        self._rejoining.use_seeds(seeds)
-        if self.discovery is not None:
-            self.discovery.look_up_now()
-        self.gossip.unreached_peers_changed()  # which wakes the loop
+    def reload(self, configuration: Configuration, /) -> None:
+        """Replace the seed addresses, and contact them at once."""
+        self._rejoining.use_seeds(configuration.discovery.initial_peers)
+        self.ring.unreached_peers_changed()  # which wakes the loop
 
 
-def ring_parts(
+def make_gossip(
     reactor: IDaemonReactor,
     configuration: Configuration,
-    data_dir: str,
+    lookups: Lookups | None,
+    *,
+    interfaces: Callable[[], Iterable[str]],
     skipped_seconds: Callable[[], float],
-) -> RingParts:
+) -> Gossip:
     """
     Create the services by which this node takes part in the gossip ring.
 
-    :param data_dir: absolute; the cache of peers and the keys are kept there.
+    :param interfaces: returns the addresses of this machine.
     :param skipped_seconds: how many seconds the reactor's clock has left out so far.
+    :raises MetadataTooLong: see `check_metadata_length`.
     """
+    check_metadata_length(configuration)
     pool = ShrinkingThreadPool(minthreads=0, maxthreads=MAX_THREADS, name="gossip")
     in_pool: RunInPool = partial(deferToThreadPool, reactor, pool)
-
-    async def read_keyring() -> Keyring | None:
-        keys = await in_pool(lambda: _read_keys(configuration))
-        return await keyring_store.load(keys)
-
-    # The parts need each other: rejoining tells the ring which addresses to join, and
-    # the ring reports the result. So these functions use names that are defined below.
-    def exchange_ended(to: PeerAddress, problem: str | None) -> None:
-        rejoining.exchange_ended(to, problem)
-
-    def discovery_changed() -> None:
-        rejoining.discovery_changed()
-        ring.unreached_peers_changed()  # which wakes the loop
-
-    def unreached_peers() -> UnreachedPeers:
-        return UnreachedPeers(
-            unreached_addresses=rejoining.unreached_addresses(),
-            unreached_seeds=rejoining.unreached_seeds(),
-            failed_discovery=_failed_discovery(lookups),
-        )
-
     settings = ring_settings(configuration)
     log = _gossip_logger(configuration.memberlist_log_level)
-    discovery = configuration.discovery
-    own_directory = os.path.join(data_dir, "e2d")
-    discovery_services: tuple[IService, ...] = ()
-    lookups = None
-    if discovery.is_asked:
-        from e2d.tap.discovery import discovery_parts
+    directory = os.path.join(os.path.abspath(configuration.data_dir), "e2d")
+    keyring = KeyringStore(
+        clock=reactor,
+        directory=directory,
+        run_in_pool=in_pool,
+        wall_clock=wall_clock,
+        grace=timedelta(seconds=configuration.gossip_ring.key_grace),
+        read_only=configuration.gossip_migrates,
+        log=log,
+    )
 
-        discovery_services, lookups = discovery_parts(
-            reactor, configuration, own_directory, discovery_changed
-        )
+    async def read_keyring() -> Keyring | None:
+        return await keyring.load(await in_pool(lambda: _read_keys(configuration)))
+
     ring = GossipService(
         reactor=reactor,
         run_in_pool=in_pool,
@@ -193,26 +163,15 @@ def ring_parts(
         read_keyring=read_keyring,
         random=SystemRandom(),
         nonce=secrets.token_bytes,
-        on_exchange=exchange_ended,
-        unreached_peers=unreached_peers,
         paused_seconds=skipped_seconds,
-        interfaces=available_addresses,
+        interfaces=interfaces,
         log=log,
     )
-    keyring_store = KeyringStore(
-        clock=reactor,
-        directory=own_directory,
-        run_in_pool=in_pool,
-        wall_clock=wall_clock,
-        grace=timedelta(seconds=configuration.gossip_ring.key_grace),
-        on_keyring=ring.use_keyring,
-        read_only=configuration.gossip_migrates,
-        log=log,
-    )
+    keyring.subscribe(ring.use_keyring)
     keys = RingKeysService(
         clock=reactor,
         membership=ring,
-        keyring_store=keyring_store,
+        keyring_store=keyring,
         nonce=secrets.token_bytes,
         log=log,
     )
@@ -221,31 +180,41 @@ def ring_parts(
         wall_clock=wall_clock,
         gossip=ring,
         resolver=NameResolver(reactor, reactor.nameResolver),
-        peer_file=PeerCacheFile(reactor, own_directory, in_pool, log),
+        peer_file=PeerCacheFile(reactor, directory, in_pool, log),
         scheduler=RejoinScheduler(RejoinSettings(), settings.advertise, SystemRandom()),
-        seeds=discovery.initial_peers,
+        seeds=configuration.discovery.initial_peers,
         discovered=lambda: () if lookups is None else (lookups.addresses or ()),
-        interfaces=available_addresses,
+        interfaces=interfaces,
         own_address=settings.advertise,
         label=settings.label,
         log=log,
     )
-    services = (
-        ResourceService(pool.start, pool.stop),
-        ring,
-        keys,
-        rejoining,
-        *discovery_services,
+    _subscribe(rejoining, ring, lookups)
+    threads = ResourceService(pool.start, pool.stop)
+    return Gossip(
+        {"threads": threads, "ring": ring, "keys": keys, "rejoin": rejoining},
+        ring=ring,
+        keys=keys,
+        keyring=keyring,
+        derived_keys=_derived_keys(configuration, keyring, in_pool),
+        rejoining=rejoining,
     )
-    return RingParts(
-        services,
-        lookups,
-        ring,
-        keys,
-        lambda: keyring_store.node_keys,
-        _derived_keys(configuration, keyring_store, in_pool),
-        rejoining,
-    )
+
+
+def _subscribe(
+    rejoining: RejoinService, ring: GossipService, lookups: Lookups | None
+) -> None:
+    def unreached_peers() -> UnreachedPeers:
+        return UnreachedPeers(
+            unreached_addresses=rejoining.unreached_addresses(),
+            unreached_seeds=rejoining.unreached_seeds(),
+            failed_discovery=() if lookups is None else lookups.missing(),
+        )
+
+    ring.subscribe_to_exchanges(rejoining.exchange_ended, unreached_peers)
+    if lookups is not None:
+        lookups.subscribe(rejoining.discovery_changed)
+        lookups.subscribe(ring.unreached_peers_changed)  # which wakes the loop
 
 
 def _derived_keys(
@@ -262,31 +231,19 @@ def _derived_keys(
     )
 
 
-def _failed_discovery(lookups: DiscoveryService | None) -> tuple[str, ...]:
-    """The reasons why discovery has not yet found every peer's address, if any."""
-    if lookups is None:
-        return ()
-    if lookups.has_answered:
-        return tuple(
-            f"{instance} has no address yet" for instance in lookups.without_address
-        )
-    return (lookups.problem or "discovery has not answered yet",)
-
-
 def ring_settings(configuration: Configuration) -> RingSettings:
     """Extract the settings of the gossip ring from the configuration."""
     ring = configuration.gossip_ring
     stage = configuration.tls_stage
     migrates = configuration.gossip_migrates
-    scheme = stage.scheme
     return RingSettings(
         listen=_numeric_address(configuration.gossip.listen),
         advertise=_numeric_address(configuration.gossip.advertise),
         timings=_TIMINGS[ring.profile],
         label=ring.label,
         cluster_name=configuration.cluster_name,
-        client_url=f"{scheme}://{configuration.client.advertise}",
-        peer_url=f"{scheme}://{configuration.peer.advertise}",
+        client_url=configuration.etcd_url(configuration.client.advertise),
+        peer_url=configuration.etcd_url(configuration.peer.advertise),
         e2d_version=__version__,
         compat=ring.compat,
         verify_incoming=not migrates,

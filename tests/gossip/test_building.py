@@ -1,4 +1,4 @@
-"""Tests of `e2d.tap.ring`: the gossip ring that a configuration means."""
+"""Tests of `e2d.gossip.building`: the gossip ring that a configuration means."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from twisted.logger import formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.sections.gossip import GossipCompatibility
+from e2d.gossip.building import _gossip_logger, _read_keys, make_gossip, ring_settings
 from e2d.gossip.keys.configured import ORIGINAL_ZERO_KEY, RingKeyError
 from e2d.model import Address
 from e2d.swim.settings import LAN, WAN
-from e2d.tap.ring import _gossip_logger, _read_keys, ring_parts, ring_settings
 from simulation.network.reactor import MemoryDaemonReactor, MemoryNames
 from tests.tap.samples import configured
 
@@ -119,14 +119,15 @@ class PartsTests(SynchronousTestCase):
         """Services, and what they tell before they start."""
         reactor = MemoryDaemonReactor()
         reactor.installNameResolver(MemoryNames())
-        parts = ring_parts(
+        parts = make_gossip(
             reactor,
             configured(BETA + "discovery: {initialPeers: ['10.0.0.1:7980']}"),
-            self.mktemp(),
-            lambda: 0.0,
+            None,
+            interfaces=tuple,
+            skipped_seconds=float,
         )
         self.assertTrue(all(map(IService.providedBy, parts.services)))
-        view = parts.gossip.view()
+        view = parts.ring.view()
         self.assertIsNone(view.members)
         self.assertEqual(view.unreached_seeds, (Address("10.0.0.1", 7980),))
         self.assertEqual((view.unreached_addresses, view.failed_discovery), ((), ()))

@@ -2,33 +2,40 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
+from typing import Protocol
 
-from attrs import evolve, frozen
+from attrs import define, evolve
 
 from e2d.config.configuration import Configuration
+from e2d.etcd.building import Etcd
 from e2d.etcd.certs.ca_directory import CADirectory
 from e2d.etcd.certs.rotator import CARotator
 from e2d.etcd.process.command_line import PeerAccess
-from e2d.interfaces import Command, IDaemonReactor, ILoop
+from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.model.trust import CAFile
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning
 from e2d.support.machine.clock import wall_clock
-from e2d.tap.etcd import EtcdParts
-from e2d.tap.feature import Feature
-
-if TYPE_CHECKING:
-    from e2d.tap.ring import RingParts
+from e2d.support.tree import Feature
 
 
-@frozen(eq=False, repr=False)
-class RotationParts(Feature):
+class DerivedKeys(Protocol):
+    """The gossip keys that are derived from the CA's key."""
+
+    async def accept(self, ca_keys: Sequence[bytes]) -> None:
+        """Also accept the keys that are derived from these."""
+
+    async def use(self) -> None:
+        """Encrypt with the key that is derived from the current ``caKey``."""
+
+
+@define(eq=False, repr=False, kw_only=True)
+class Rotation(Feature):
     """The feature that rotates the cluster's certificate authority."""
 
     rotator: CARotator
-    _etcd: EtcdParts
+    _etcd: Etcd
 
     def ca_file(self) -> CAFile | None:
         """
@@ -55,26 +62,19 @@ class RotationParts(Feature):
         """The warnings about a rotation of the CA; see `CARotator.warnings`."""
         return self.rotator.warnings()
 
-    def commands(self) -> Mapping[str, Command]:
-        """The API commands behind ``e2d certs rotate``."""
-        from e2d.api.control_commands import rotation_commands
 
-        return rotation_commands(self.rotator)
-
-
-def rotation_parts(
+def make_rotation(
     reactor: IDaemonReactor,
     configuration: Configuration,
-    etcd: EtcdParts,
-    ring: RingParts | None,
+    etcd: Etcd,
+    keys: DerivedKeys | None,
     loop: ILoop,
-) -> RotationParts:
+) -> Rotation:
     """
     Create the feature that rotates the CA, for a node that uses TLS.
 
-    :param ring: None if this node does not gossip.
+    :param keys: None unless the gossip key is derived from ``caKey``.
     """
-    keys = None if ring is None else ring.derived_keys
     rotator = CARotator(
         clock=reactor,
         files=CADirectory(configuration),
@@ -86,7 +86,7 @@ def rotation_parts(
         accept_keys=_nothing if keys is None else keys.accept,
         use_key=_nothing if keys is None else keys.use,
     )
-    return RotationParts([rotator], rotator, etcd)
+    return Rotation({"rotator": rotator}, rotator=rotator, etcd=etcd)
 
 
 async def _nothing(*_ignored: object) -> None:

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config import HostFacts, load
 from e2d.model.warning_codes import WarningCode
-from e2d.tap import process
+from e2d.tap import settings
 from tests.options import scaled
 
 HOST = HostFacts(host_ip="127.0.0.1")
@@ -22,30 +22,24 @@ class ReloadTests(SynchronousTestCase):
         calls = SimpleQueue()
         clock = Clock()
         clock.callFromThread = lambda *call: calls.put(call)
-        composition = process.BaseComposition(
-            reactor=clock,
-            loaded=load("{}", source="", host=HOST),
-            skipped_seconds=float,
-            stop_with_failure=self.fail,
-            reload_configuration=None,
-        )
-        before = composition.warnings()
+        running = settings.Settings(clock, load("{}", source="", host=HOST))
+        before = running.warnings()
         answers = Event()
 
         def hang(_configuration):
             self.assertTrue(answers.wait(scaled(10)), "the reactor was blocked")
             return ()
 
-        self.patch(process, "password_file_warnings", hang)
+        self.patch(settings, "password_file_warnings", hang)
         plain = load("snapshot: {file: 'file:///b/'}", source="", host=HOST)
-        composition.use_configuration(plain)
-        self.assertEqual(composition.warnings(), before)
+        running.use(plain)
+        self.assertEqual(running.warnings(), before)
         clock.advance(60)
-        self.assertIn("hangs", composition.warnings()[-1].text)
+        self.assertIn("hangs", running.warnings()[-1].text)
         answers.set()
         function, result = calls.get(timeout=scaled(10))
         function(result)
-        codes = [warning.code for warning in composition.warnings()]
+        codes = [warning.code for warning in running.warnings()]
         self.assertIn(WarningCode.NOT_ENCRYPTED, codes)
-        self.assertIn("apiVersion", str(composition.warnings()))
-        self.assertNotIn("hangs", str(composition.warnings()))
+        self.assertIn("apiVersion", str(running.warnings()))
+        self.assertNotIn("hangs", str(running.warnings()))

@@ -1,0 +1,94 @@
+"""Builds the service ``maintenance`` of an agent, which only warns."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from attrs import define, evolve
+
+from e2d.agent.client import AgentClient
+from e2d.agent.key_check import KeyCheck
+from e2d.config.configuration import Configuration
+from e2d.etcd.client.certificate_monitor import CertificateMonitor
+from e2d.etcd.performance_watch import PerformanceWatch
+from e2d.etcd.role_check import RoleCheck
+from e2d.interfaces import ILoop
+from e2d.model.warning_codes import WarningCode
+from e2d.snapshots.feature import Backups
+from e2d.snapshots.reading.encryption_keys import load_keys
+from e2d.status.performance import AgentPerformance
+from e2d.status.report import Report
+from e2d.status.warnings import StatusWarning, coded
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import SnapshotThreads
+from e2d.support.tree import Feature
+
+
+@define(eq=False, repr=False, kw_only=True)
+class Checks(Feature):
+    """
+    Adds early warnings to a backup agent's status: about its certificates, its keys for
+    backups, and etcd's disk and roles.
+    """
+
+    _certificates: CertificateMonitor
+    _keys: KeyCheck
+    disk: AgentPerformance
+    _roles: RoleCheck
+
+    def report(self, report: Report) -> Report:
+        """Add etcd's metrics, the certificates' dates and a problem with the keys."""
+        backups = report.snapshots
+        assert backups is not None
+        backups = evolve(backups, failure=backups.failure or self._keys.problem)
+        report = evolve(report, samples=tuple(self.disk.samples))
+        return evolve(
+            report, snapshots=backups, certificates=self._certificates.expiries
+        )
+
+    def warnings(self) -> Iterator[StatusWarning]:
+        """The warnings of all checks."""
+        yield from self.disk.warnings or ()
+        yield from self._roles.warnings()
+        findings = self._certificates.findings()
+        yield from coded(WarningCode.CERTIFICATE, *map(str, findings))
+        if (problem := self._keys.problem) is not None:
+            remedy = "give all agents the same passphrase or key files"
+            yield StatusWarning(WarningCode.BACKUP, problem, remedy=remedy)
+
+
+def make_checks(
+    configuration: Configuration,
+    loop: ILoop,
+    pool: SnapshotThreads,
+    client: AgentClient,
+    backups: Backups,
+) -> Checks:
+    """Create the services that check an agent's certificates and keys, and its etcd."""
+    reactor = pool.reactor
+    files = CertificateMonitor(configuration, pool.run, wall_clock, str)
+    keys = KeyCheck(
+        clock=reactor,
+        loop=loop,
+        unlogged=evolve(backups.taker.unlogged),
+        check_certificates=files.findings,
+        load_keys=partial(pool.run, partial(load_keys, configuration)),
+    )
+    disk = AgentPerformance()
+    watch = PerformanceWatch(
+        clock=reactor,
+        wall_clock=wall_clock,
+        loop=loop,
+        scrape=client.metrics,
+        election_seconds=lambda: 1.0,  # etcd's default; its flags are not known
+        performance=disk,
+    )
+    roles = RoleCheck(clock=reactor, loop=loop, client=client)
+    return Checks(
+        {"keys": keys, "performance": watch, "roles": roles},
+        certificates=files,
+        keys=keys,
+        disk=disk,
+        roles=roles,
+    )

@@ -1,0 +1,185 @@
+"""The daemon while it waits for its address, and the service that looks for it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import NoReturn
+
+from attrs import define, evolve, field, frozen
+
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from e2d.api.control_commands import waiting_commands
+from e2d.cluster.codes import Code
+from e2d.config.host_addresses import (
+    AddressDecision,
+    ChosenAddress,
+    MemberAddress,
+    MissingAddress,
+)
+from e2d.config.loading import Loaded
+from e2d.etcd.data.address import recorded_address
+from e2d.host import choose_address, host_with, remember_address, this_host
+from e2d.interfaces import (
+    ClusterChangeRefused,
+    Command,
+    DataDirectoryError,
+    IDaemonView,
+)
+from e2d.model import Absent, HoldsMember
+from e2d.model.warning_codes import WarningCode
+from e2d.status.node_status import cluster_report, waiting_report
+from e2d.status.report import ChildReport, Report
+from e2d.support.machine.clock import wall_clock
+from e2d.support.machine.threads import SnapshotThreads
+from e2d.support.reporting import BaseReporter
+from e2d.support.services import InterruptibleService
+from e2d.support.tree import Children
+from e2d.tap.process import Process, api_service, process_service
+
+_log = Logger(namespace="e2d.tap.Daemon")
+
+POLL_SECONDS = 1.0
+_IDLE_SECONDS = 5.0
+
+_LOOKUP_SECONDS = 40.0
+"""Three name servers are tried twice, for 5 s each: see resolv.conf(5)."""
+
+
+def waiting_tree(process: Process) -> Children:
+    """The services of a daemon without an address, which only says why it waits."""
+    decisions = process.loop.decisions
+    view = _WaitingReporter(
+        clock=process.reactor,
+        wall_clock=wall_clock,
+        loop=process.loop,
+        node=process.node,
+        client_url="",
+        features=(process.root,),
+        shows=lambda warning: warning.code is WarningCode.API,
+    )
+
+    async def refuse(_body: bytes, _by: str) -> NoReturn:
+        raise ClusterChangeRefused(f"e2d is {decisions.plan.reason}")
+
+    commands = {
+        **waiting_commands(lambda: decisions.plan.reason),
+        **process.commands(),
+        "*": Command("control the cluster", refuse),
+    }
+    return {
+        "process": process_service(process),
+        "api": api_service(process, view, commands),
+    }
+
+
+@define(eq=False, repr=False, kw_only=True)
+class AddressWatch(InterruptibleService):
+    """
+    Records the node's address, and decides on it every second while it may change.
+
+    :param process: returns the state of the current services.
+    :param rebuild: replaces all services by those of another configuration.
+    :param since: when the daemon began to look, in seconds on the clock.
+    """
+
+    _pool: SnapshotThreads
+    _process: Callable[[], Process]
+    _rebuild: Callable[[Callable[[], Loaded]], None]
+    _since: float
+    _recorded: MemberAddress | None = field(default=None, init=False)
+
+    def startService(self) -> None:
+        """Record the address or say that it is missing, and start to watch it."""
+        node = self._process().configuration
+        if isinstance(node.address, MissingAddress):
+            self._use(node.address)
+        elif not node.is_agent:
+            self._remember(node.data_dir, node.address)
+        self._pool.threads.start()
+        super().startService()
+
+    def stopService(self) -> Deferred[None]:
+        """Stop, without waiting for a lookup that hangs."""
+        self._pool.stop()
+        return super().stopService()
+
+    def check_volume(self) -> None:
+        """Decide on the address again if a late mount has brought a member's data."""
+        loaded = self._process().settings.loaded
+        node = loaded.configuration
+        if node.address and recorded_address(node.data_dir) != self._recorded:
+            self._rebuild(partial(loaded.on_host, this_host(waited=0)))
+
+    def _remember(self, data_dir: str, address: ChosenAddress | None) -> None:
+        if address is not None and not address.ip.is_loopback:
+            _log.info(
+                "Using the address {ip}, {why}", ip=str(address.ip), why=address.reason
+            )
+        try:
+            remember_address(data_dir, address)
+        except DataDirectoryError as error:
+            _log.warn("{reason}", reason=str(error))
+        self._recorded = recorded_address(data_dir)
+
+    async def _turn(self) -> float:
+        process = self._process()
+        if not _may_change(process):
+            return _IDLE_SECONDS
+        loaded = process.settings.loaded
+        waited = self._clock.seconds() - self._since
+        decision = await self._pool.run(
+            partial(choose_address, loaded.address_settings, waited, _LOOKUP_SECONDS)
+        )
+        if _may_change(process) and loaded is process.settings.loaded:
+            self._use(decision)
+        return POLL_SECONDS
+
+    def _use(self, decision: AddressDecision) -> None:
+        process = self._process()
+        loaded = process.settings.loaded
+        match loaded.configuration.address, decision:
+            case _, MissingAddress(reason=reason, remedy=remedy):
+                if process.is_waiting:
+                    plan = waiting_report(Code.NO_ADDRESS, reason, remedy, POLL_SECONDS)
+                    process.loop.decisions.show_plan(plan)
+            case ChosenAddress(ip=before), ChosenAddress(ip=now) if before == now:
+                pass
+            case _:
+                self._rebuild(partial(loaded.on_host, host_with(decision)))
+
+
+def _may_change(process: Process) -> bool:
+    """Whether the address is missing, or provisional while the node looks for peers."""
+    address = process.configuration.address
+    situation = process.loop.last_situation()
+    plan = process.loop.decisions.plan
+    return process.is_waiting or (
+        isinstance(address, ChosenAddress)
+        and address.is_provisional
+        and not process.configuration.is_agent
+        and situation is not None
+        and not isinstance(situation.observation.data, HoldsMember)
+        and isinstance(situation.observation.child, Absent)
+        and not any(job.running for job in process.jobs.jobs().values())
+        and plan.code is not None
+        and (plan.code == Code.LISTENING.value or not situation.peers)
+    )
+
+
+@implementer(IDaemonView)
+@frozen(eq=False, repr=False, kw_only=True)
+class _WaitingReporter(BaseReporter):
+    """The status of a node that has no address yet, and so no control loop."""
+
+    def report(self) -> Report:
+        child = ChildReport(version=None, client_url=self._client_url)
+        report = self._begin(child, cluster_report(None, {}), "not read yet")
+        loop = evolve(report.loop, problem=None)
+        return self._complete(evolve(report, loop=loop), [])
+
+    def alive(self) -> bool:
+        return True

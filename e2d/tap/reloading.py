@@ -1,0 +1,238 @@
+"""Reads the configuration again, and hands the changes to the running services."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+
+from attrs import define, evolve, field
+
+from twisted.internet.defer import DeferredLock
+from twisted.logger import (
+    Logger,
+)
+
+from e2d.advice import Advice, Command
+from e2d.config.host_addresses import (
+    MissingAddress,
+)
+from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded
+from e2d.config.problems import ConfigurationError
+from e2d.config.writing import changed_keys
+from e2d.host import host_with, this_host
+from e2d.interfaces import (
+    ConfigurationRefused,
+)
+from e2d.tap.address import POLL_SECONDS
+from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
+from e2d.tap.imports import can_import
+from e2d.tap.loading import (
+    read_file,
+)
+from e2d.tap.process import Process
+
+_log = Logger(namespace="e2d.tap.Daemon")
+
+
+@define(eq=False, repr=False, kw_only=True)
+class Reloader:
+    """
+    Reloads the daemon's configuration. Create it before the file is first read.
+
+    :param path: the configuration, as for `load`.
+    :param flags: flags of Go e2d, by name.
+    :param process: returns the state of the current services.
+    :param rebuild: replaces all services by those of another configuration.
+    """
+
+    _path: str | None
+    _flags: Mapping[str, str]
+    _process: Callable[[], Process]
+    _rebuild: Callable[[Callable[[], Loaded]], None]
+    _read_version: tuple[int, ...] | None = field(init=False)
+    _trial: DeferredLock = field(factory=DeferredLock, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._read_version = self._file_version()
+
+    @property
+    def _loaded(self) -> Loaded:
+        return self._process().settings.loaded
+
+    @property
+    def _is_running(self) -> bool:
+        """Whether the services run, and are neither stopping nor being replaced."""
+        process = self._process()
+        return bool(process.root.running) and not process.is_replaced
+
+    def reload(self) -> None:
+        """
+        Reload the configuration, as on SIGHUP: apply what can change while running, and
+        log other changes and any errors.
+        """
+        process = self._process()
+        if not self._is_running:
+            process.reactor.callLater(POLL_SECONDS, self.reload)
+            return
+        process.root.reconnect()
+        try:
+            self._reload()
+        except ConfigurationError as error:
+            for problem in error.problems:
+                _log.error("{problem}", problem=str(problem))
+            _log.error("The running configuration is kept")
+
+    def _file_version(self) -> tuple[int, ...] | None:
+        """The configuration file's inode, size and ctime; None if there is no file."""
+        try:
+            stat = os.stat(self._path or DEFAULT_FILE)
+        except OSError:
+            return None
+        return stat.st_ino, stat.st_size, stat.st_ctime_ns
+
+    def reload_if_changed(self) -> None:
+        """Reload the configuration if its file has changed since it was read."""
+        if self._is_running and self._file_version() != self._read_version:
+            self.reload()
+
+    @asynccontextmanager
+    async def reload_on_trial(self) -> AsyncIterator[Sequence[str]]:
+        """
+        Reload the configuration, and roll etcd's settings back if the block raises.
+        Yields the changed keys that were not applied, because they need a restart of
+        e2d.
+
+        See `e2d.convergence.restarts.TrialReload`.
+        """
+        async with self._trial:
+            before = self._loaded.configuration
+            try:
+                yield self._reload_or_refuse()
+            except Exception:
+                kept = with_reloadable_changes(self._loaded.configuration, before)
+                if kept != self._loaded.configuration and self._is_running:
+                    process = self._process()
+                    process.settings.use(evolve(self._loaded, configuration=kept))
+                    process.root.reconfigure_etcd(kept)
+                    _log.info("No restart, so etcd keeps its previous settings")
+                raise
+
+    def _reload_or_refuse(self) -> Sequence[str]:
+        """
+        Reload the configuration before a restart of etcd, and refuse if it has errors.
+
+        :return: the changed keys that need a restart of e2d itself.
+        """
+        try:
+            return self._reload()
+        except ConfigurationError as error:
+            more = len(error.problems) - 1
+            others = (
+                Advice(f" (and {more} more: ", Command("e2d config check"), ")")
+                if more
+                else ""
+            )
+            raise ConfigurationRefused(
+                Advice(
+                    "etcd was not restarted, its configuration has errors:"
+                    f" {error.problems[0]}",
+                    others,
+                )
+            ) from None
+
+    def reexec_obstacle(self) -> str | None:
+        """The reason why e2d cannot re-execute itself seamlessly now, if any."""
+        if not self._is_running:
+            return "e2d is stopping"
+        if self._path is not None and not os.path.isfile(self._path):
+            return "its configuration is not in a file; restart e2d instead"
+        try:
+            changed = ", ".join(self._reload())
+        except ConfigurationError as error:
+            return f"its configuration has errors: {error.problems[0]}"
+        if changed:
+            return f"its configuration has changed ({changed}); restart e2d instead"
+        return None if self._is_running else "e2d is reloading; try again"
+
+    def _reload(self) -> Sequence[str]:
+        """
+        Read the configuration again, and apply what can change while running.
+
+        :return: the changed keys that need a restart of e2d itself.
+        :raises ConfigurationError: it has errors, and nothing was applied.
+        """
+        self._read_version = self._file_version()
+        if self._path == STANDARD_INPUT:
+            _log.warn("Not reloaded: the configuration came from standard input")
+            return ()
+        path = self._path or DEFAULT_FILE
+        if os.path.exists(path) and not os.path.isfile(path):
+            # Opening a pipe would block the reactor until there is a writer.
+            _log.warn("Not reloaded: {path} is not a regular file", path=path)
+            return ()
+        # If e2d started with the default file, it is an error if that is gone now.
+        was_there = self._loaded.source == path
+        address = self._loaded.configuration.address
+        host = this_host() if address is None else host_with(address)
+        fresh = read_file(path if was_there else self._path, self._flags, host)
+        if not isinstance(address, MissingAddress):
+            return self._apply(fresh)
+        # Nothing runs yet, so every key can change.
+        if (fresh.configuration, fresh.address_settings) == (
+            self._loaded.configuration,
+            self._loaded.address_settings,
+        ):
+            return ()
+        if can_import(fresh.configuration):
+            self._rebuild(lambda: fresh)
+        else:
+            _log.warn("Not reloaded: e2d was upgraded since it started. Restart e2d")
+        return ()
+
+    def _apply(self, fresh: Loaded) -> Sequence[str]:
+        root, settings = self._process().root, self._process().settings
+        running = settings.current()
+        wanted = fresh.configuration
+        gossip = root.namedServices.get("gossip")
+        ring_keys = None if gossip is None else gossip.keyring.node_keys
+        with_keys = with_ring_keys(running, wanted, ring_keys)
+        with_peers = with_seeds(
+            evolve(with_keys, hooks=wanted.hooks, acknowledged=wanted.acknowledged),
+            wanted,
+        )
+        applied = with_reloadable_changes(with_peers, wanted)
+        in_force = changed_keys(running, with_keys)
+        at_once = changed_keys(with_keys, with_peers)
+        at_next_start = changed_keys(with_peers, applied)
+        after_restart = changed_keys(applied, wanted)
+        if not self._is_running:
+            return after_restart
+        changed = evolve(fresh, configuration=applied)
+        # Even without a change: its warnings are also about other files.
+        settings.use(changed if in_force or at_once or at_next_start else self._loaded)
+        root.reload(applied)
+        if at_once:
+            _log.info("Reloaded {keys}: in effect now", keys=", ".join(at_once))
+        if in_force:
+            _log.info(
+                "Reloaded {keys}: these values are already in effect",
+                keys=", ".join(in_force),
+            )
+        if at_next_start:
+            root.reconfigure_etcd(applied)
+            later = Advice("at the next start of etcd (", Command("e2d restart"), ")")
+            _log.info(
+                "Reloaded {keys}: in effect {when}",
+                keys=", ".join(at_next_start),
+                when="now" if applied.is_agent else later,
+            )
+        settings.not_applied = after_restart
+        if after_restart:
+            _log.warn(
+                "Cannot change {keys} while e2d is running. Restart e2d to apply",
+                keys=", ".join(after_restart),
+            )
+        if not (in_force or at_once or at_next_start or after_restart):
+            _log.info("Reloaded: nothing has changed")
+        return after_restart

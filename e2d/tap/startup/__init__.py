@@ -1,1 +1,0 @@
-"""The top-level service, and what it needs first: configuration and address."""
