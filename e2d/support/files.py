@@ -9,7 +9,7 @@ import shutil
 import stat
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Protocol, TypeVar
+from typing import BinaryIO, Protocol, TypeVar
 
 _T = TypeVar("_T")
 
@@ -263,6 +263,12 @@ def write_file(path: str, content: bytes) -> None:
         os.fsync(descriptor)
     os.rename(temporary, path)
     sync_directory(directory)
+
+
+def create_private_file(path: str) -> BinaryIO:
+    """Create a file with mode 0600. Closing it stops any thread that writes to it."""
+    flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+    return open(os.open(path, flags, 0o600), "r+b")
 
 
 def remove_file(path: str) -> None:

@@ -18,7 +18,7 @@ from e2d.interfaces import (
 )
 from e2d.model import Revision
 from e2d.snapshots.reading.choosing import Backup, BackupChooser
-from e2d.support.files import explain_error
+from e2d.support.files import create_private_file, explain_error
 from e2d.support.temporary import new_file
 
 
@@ -121,12 +121,6 @@ class SnapshotFetcher(BackupChooser):
                 f"{backup.title}: the snapshot is damaged: {error}; use another one"
             ) from None
         return Revision(backup.up_to)
-
-
-def create_private_file(path: str) -> BinaryIO:
-    """Create a file with mode 0600. Closing it stops any thread that writes to it."""
-    flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-    return open(os.open(path, flags, 0o600), "r+b")
 
 
 def append_checksum(file: BinaryIO) -> None:

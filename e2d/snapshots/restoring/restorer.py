@@ -8,28 +8,23 @@ result is synced, and left where the node installs it from.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
-from datetime import datetime
 from functools import partial
+from typing import TYPE_CHECKING
 
-from attrs import evolve, field, frozen
+from attrs import evolve, frozen
 
 from twisted.internet.interfaces import IReactorTime
-from twisted.logger import Logger
 from zope.interface import implementer
 
 from e2d.advice import Advice
 from e2d.advice.recovery import restore_command
-from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.segments import Segment
+from e2d.archive.errors import ArchiveError
 from e2d.interfaces import (
     FirstMember,
     IEtcdTools,
     IRestorer,
-    ISnapshotStore,
     JobFailed,
     ReportProgress,
-    StoreError,
 )
 from e2d.model import (
     GIVEN_FILE,
@@ -40,15 +35,14 @@ from e2d.model import (
     SnapshotSource,
     SurvivorSource,
 )
-from e2d.snapshots.reading.backup_store import BackupStore, reaching
-from e2d.snapshots.reading.choosing import Backup
-from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.restoring.page_checking import check_pages
 from e2d.snapshots.restoring.steps import RestoreSteps
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.support.files import remove_file
 from e2d.support.thread_calls import ThreadCalls
+
+if TYPE_CHECKING:
+    from e2d.snapshots.restoring.from_store import StoredBackups
 
 
 @implementer(IRestorer)
@@ -59,8 +53,7 @@ class Restorer:
     etcd's own programs. It handles one call at a time.
 
     :param threads: runs blocking calls, also those of the tools and the store.
-    :param store: the snapshot store; None if none is configured.
-    :param keys: reads the keys that decrypt backups; blocks.
+    :param stored: None if no snapshot store is configured.
     :param member: see `RestoreSteps`.
     """
 
@@ -68,11 +61,9 @@ class Restorer:
     _threads: ThreadCalls
     _tools: IEtcdTools
     _work: WorkDirectory
-    _store: ISnapshotStore | None
-    _keys: Callable[[], SnapshotKeys]
+    _stored: StoredBackups | None
     _quota_bytes: int
     _member: FirstMember | None = None
-    _log: Logger = field(factory=Logger)
 
     async def prepare(
         self, request: RestoreRequest, progress: ReportProgress
@@ -152,7 +143,12 @@ class Restorer:
         written_by = ""
         as_of = None
         if fetched:
-            written_by, as_of = await self._fetch(source, path, progress)
+            if self._stored is None:
+                raise JobFailed(
+                    f"cannot fetch snapshot {source.version}: this node has no snapshot"
+                    " store: set snapshot.file"
+                )
+            written_by, as_of = await self._stored.fetch(source, path, progress)
         elif not os.path.isfile(path):
             raise JobFailed(
                 Advice(f"{path} is missing: run ", restore_command(), " again")
@@ -188,74 +184,6 @@ class Restorer:
             )
         except ArchiveError as error:
             raise JobFailed(Advice(error, "; choose another snapshot")) from None
-
-    async def _fetch(
-        self, source: SnapshotSource, path: str, progress: ReportProgress
-    ) -> tuple[str, datetime | None]:
-        """
-        Fetch the backup to restore.
-
-        :return: the version of the etcd that wrote the backup, and the time up to which
-            the backup has all writes, or None if that time is not known.
-        """
-        if self._store is None:
-            raise JobFailed(
-                f"cannot fetch snapshot {source.version}: this node has no snapshot"
-                " store: set snapshot.file"
-            )
-        keys = SnapshotKeys()
-        stage = f"fetching {source.version}"
-        progress(JobProgress(stage))
-        try:
-            keys = await self._threads.run(self._keys)
-            fetcher = SnapshotFetcher(self._store, keys, run_in_pool=self._threads.run)
-            backup = await fetcher.named(source.name)
-            total = None if backup.manifest is None else backup.manifest.snapshot_bytes
-
-            def on_fetched(done: int) -> None:
-                self._work.require_space_to_fetch(done, total)
-                progress(JobProgress(stage, done, total and max(done, total)))
-
-            await self._threads.run(partial(on_fetched, 0))
-            try:
-                await fetcher.fetch_unsynced(backup, path, on_fetched)
-            except ArchiveError as error:
-                raise await fetcher.offered(error, source) from None
-        except ArchiveError as error:
-            failure = error.failure
-            if isinstance(error, KeyMissing):
-                offers = (error.offer(*source.arguments),)
-                failure = evolve(failure, reason=error.reason, offers=offers)
-            unread = f"; {keys.missing[0]}" if keys.missing else ""
-            failure = evolve(failure, reason=failure.reason + unread)
-            raise JobFailed(str(failure), failure) from None
-        except StoreError as error:
-            raise JobFailed(str(error)) from None
-        self._log.info("Fetched {what}", what=source.title)
-        return backup.etcd_version, await _as_of(backup, fetcher)
-
-
-async def _as_of(backup: Backup, fetcher: SnapshotFetcher) -> datetime | None:
-    """The time up to which a backup has all writes; None if that is not known."""
-    if backup.manifest is None or backup.folder is None:
-        return None
-    times = [backup.manifest.taken_at]
-    if (revision := backup.up_to) is None:
-        return times[-1]
-
-    def take(segment: Segment) -> None:
-        marks = (segment.header.start.mark, segment.header.end.mark)
-        times.extend(mark.began_at for mark in marks if mark.revision <= revision)
-
-    try:
-        parts = await BackupStore(fetcher.store).log(
-            backup.folder, revision - 1, reaching(revision)
-        )
-        if parts:
-            await fetcher.log.read(parts[0].name, take)
-    except (ArchiveError, StoreError):
-        return None
-    return times[-1]
 
 
 def _needed_for(member: str) -> int:

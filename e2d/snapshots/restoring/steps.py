@@ -51,9 +51,8 @@ from e2d.model import (
     format_id,
 )
 from e2d.operations.compacting import shrink
-from e2d.snapshots.restoring.fetching import create_private_file
 from e2d.snapshots.restoring.leases import prolong_leases, put_leases
-from e2d.support.files import RunInPool, database_in, remove_file
+from e2d.support.files import RunInPool, create_private_file, database_in, remove_file
 
 _COMPACTION_QUOTA_FRACTION = 0.7
 """

@@ -10,6 +10,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
+from typing import TYPE_CHECKING
 
 from attrs import define
 
@@ -21,7 +22,11 @@ from e2d.interfaces import FirstMember, IDaemonReactor, IRestorer, ReportProgres
 from e2d.model import RestoredData, RestoreRequest
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.support.machine.threads import SnapshotThreads
+from e2d.support.thread_calls import ThreadCalls
 from e2d.tap.backups.tools import make_tools
+
+if TYPE_CHECKING:
+    from e2d.snapshots.restoring.from_store import StoredBackups
 
 
 def make_restorer(
@@ -72,16 +77,12 @@ class LazyRestorer:
 
     @contextmanager
     def _restorer(self) -> Iterator[IRestorer]:
-        from e2d.snapshots.opening import make_store
-        from e2d.snapshots.reading.encryption_keys import load_keys
         from e2d.snapshots.restoring.restorer import Restorer
-        from e2d.support.thread_calls import ThreadCalls
 
         reactor = self._reactor
         configuration = self._configuration
         pool = SnapshotThreads(reactor)
         threads = ThreadCalls(pool.run)
-        has_store = configuration.snapshot.file is not None
         pool.threads.start()
         try:
             yield Restorer(
@@ -93,8 +94,21 @@ class LazyRestorer:
                 quota_bytes=EtcdSettings.from_configuration(
                     configuration, self.work.data_directory
                 ).quota_bytes,
-                store=make_store(configuration, threads.run) if has_store else None,
-                keys=partial(load_keys, configuration, only_to_open=True),
+                stored=self._stored(threads),
             )
         finally:
             pool.stop()
+
+    def _stored(self, threads: ThreadCalls) -> StoredBackups | None:
+        if self._configuration.snapshot.file is None:
+            return None
+        from e2d.snapshots.opening import make_store
+        from e2d.snapshots.reading.encryption_keys import load_keys
+        from e2d.snapshots.restoring.from_store import StoredBackups
+
+        return StoredBackups(
+            threads=threads,
+            work=self.work,
+            store=make_store(self._configuration, threads.run),
+            keys=partial(load_keys, self._configuration, only_to_open=True),
+        )
