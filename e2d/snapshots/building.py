@@ -130,13 +130,14 @@ class BackupBuilder:
         lag = self._writer_lag(partial(own_lag, scheduler, changes))
         loop.follow(Rechecks(heartbeats, scheduler, check).follow)
         for service in (heartbeats, scheduler, drills, last_writes):
-            service.follow(loop)
+            if service is not None:
+                service.follow(loop)
         return Backups(
             children={
                 "heartbeats": heartbeats,
                 "scheduler": scheduler,
                 "change-log": changes,
-                "drill" if settings.drill.enabled else "drill-cleanup": drills,
+                "drill": drills,
                 "last-writes": last_writes,
                 "copy": copy,
                 "writer-lag": lag,
@@ -150,6 +151,7 @@ class BackupBuilder:
             taker=taker,
             log_wait=log_wait,
             checks=BackupChecks(clock, duties, taker, check, stores.main),
+            clean_up=self._clean_up,
             reconnect=stores.reconnect,
             loop=loop,
             snapshots=scheduler,
@@ -247,26 +249,33 @@ class BackupBuilder:
         scheduler.weigh_log_with(changes.bytes_since)
         return changes
 
-    def _drills(self, scheduler: SnapshotService, log: LogWait | None) -> DrillService:
+    def _drills(
+        self, scheduler: SnapshotService, log: LogWait | None
+    ) -> DrillService | None:
         drill = self._configuration.snapshot.drill
+        if not drill.enabled:
+            return None
         schedule = DrillSchedule(
             interval=drill.interval, every=drill.every, delay=drill.delay
         )
-        directory = drill_directory(self._configuration)
         return DrillService(
             clock=self._clock,
             wall_clock=wall_clock,
             jobs=self._jobs,
             client=self._client,
             snapshots=scheduler,
-            schedule=schedule if drill.enabled else None,
+            schedule=schedule,
             make_drill=self._make_drill,
-            clean_up=lambda: self._pool.run(partial(remove_leftovers, directory)),
+            clean_up=self._clean_up,
             await_log=None if log is None else log.until_stored,
             view=self._duties.drill_view,
             copy=self._stores.copy,
             is_responsible=self._duties.runs_drills,
         )
+
+    async def _clean_up(self) -> None:
+        directory = drill_directory(self._configuration)
+        await self._pool.run(partial(remove_leftovers, directory))
 
     def _last_writes(
         self,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
 from datetime import datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from attrs import asdict, define, evolve
 
@@ -43,6 +43,7 @@ from e2d.snapshots.writing.taking import SnapshotTaker
 from e2d.snapshots.writing.waiting import BackupChecks
 from e2d.status.report import ChangeLogReport, PlanReport, Report, SnapshotReport
 from e2d.status.warnings import StatusWarning, choices, coded
+from e2d.support.services import start_logged
 from e2d.support.tree import Feature, OrderedServices
 
 if TYPE_CHECKING:
@@ -135,6 +136,7 @@ class Backups(Feature):
 
     :param last_writes: the threads, and the services that store etcd's last writes when
         they stop. It is not a child: it must start earlier, and stop after etcd.
+    :param clean_up: deletes what a killed drill has left.
     :param reconnect: makes the store read its credentials again.
     :param tick: seconds between two writes to the change log.
     """
@@ -143,6 +145,7 @@ class Backups(Feature):
     store_check: StoreCheck
     claims: StoreClaims
     timeline: TimelineReader
+    _clean_up: Callable[[], Coroutine[Any, Any, None]]
     _reconnect: Callable[[], None]
     taker: SnapshotTaker
     _loop: ILoop
@@ -150,13 +153,21 @@ class Backups(Feature):
     log_wait: LogWait
     checks: BackupChecks
     _heartbeats: HeartbeatService
-    _drills: DrillService
+    _drills: DrillService | None
     _changes: ChangeLogService | None = None
     _tick: float = 1.0
     _lag: WriterLag | None = None
     _store_warnings: Callable[[], Iterable[StatusWarning]] = tuple
     _can_merge: Callable[[], bool] = lambda: True
     _copy: CopyService | None = None
+
+    def startService(self) -> None:
+        """Start the services. If drills are off, delete an earlier drill's files."""
+        super().startService()
+        if self._drills is None:
+            start_logged(
+                self._clean_up(), self._log, "A drill's files were not deleted"
+            )  # type: ignore[unused-awaitable]
 
     @property
     def refresh(self) -> Callable[[], Awaitable[None]] | None:
@@ -208,7 +219,7 @@ class Backups(Feature):
         own = evolve(
             self.snapshots.report(),
             changes=changes,
-            drill=self._drills.report(),
+            drill=self._drills.report() if self._drills else None,
             failure=self.problem(),
             copy=None if self._copy is None else self._copy.report(),
         )
@@ -281,7 +292,7 @@ class Backups(Feature):
 
     def _failures(self) -> Iterator[StatusWarning]:
         own = self.snapshots.report()
-        drill = self._drills.report()
+        drill = self._drills.report() if self._drills else None
         yield from coded(WarningCode.BACKUP, *self._backup_problems(own))
         if (problem := own.prune_problem) is not None:
             text = f"old snapshots were not removed: {problem}"

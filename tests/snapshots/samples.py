@@ -20,6 +20,7 @@ def parts(log=None, situation=None, copy=None, **own):
         store_check=None,
         claims=None,
         timeline=None,
+        clean_up=None,
         reconnect=None,
         taker=None,
         loop=SimpleNamespace(last_situation=lambda: situation),
@@ -27,7 +28,7 @@ def parts(log=None, situation=None, copy=None, **own):
         log_wait=None,
         checks=None,
         heartbeats=SimpleNamespace(problem=None),
-        drills=SimpleNamespace(report=lambda: None),
+        drills=None,
         changes=log and changes,
         copy=copy and SimpleNamespace(report=lambda: copy),
     )

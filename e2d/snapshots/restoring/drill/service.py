@@ -97,7 +97,6 @@ class DrillService(PeriodicService):
 
     No drill runs while that node's member is the leader of other members.
 
-    :param schedule: None if drills are switched off.
     :param make_drill: makes a drill with the current configuration.
     :param clean_up: deletes what a killed drill has left.
     :param view: what the loop has last seen; None without quorum.
@@ -111,7 +110,7 @@ class DrillService(PeriodicService):
     _jobs: JobRunner
     _client: IEtcdClient
     _snapshots: LiveSnapshots
-    _schedule: DrillSchedule | None
+    _schedule: DrillSchedule
     _make_drill: Callable[[], Drill]
     _clean_up: Callable[[], Awaitable[None]]
     _view: Callable[[], DrillView | None]
@@ -146,10 +145,8 @@ class DrillService(PeriodicService):
             self._clock, STOP_SECONDS, self._drilling.run(lambda: None)
         )
 
-    def report(self) -> DrillReport | None:
-        """The status of drills; None if they are switched off."""
-        if self._schedule is None:
-            return None
+    def report(self) -> DrillReport:
+        """The status of drills."""
         return DrillReport(
             record=self._record, passed=self._passed, failures=self._failures
         )
@@ -161,7 +158,7 @@ class DrillService(PeriodicService):
             return POLL_SECONDS
         schedule = self._schedule
         view = self._view()
-        if schedule is None or view is None:
+        if view is None:
             return POLL_SECONDS
         self._follow(view, schedule)
         if self._drilling.locked:
@@ -421,7 +418,6 @@ class DrillService(PeriodicService):
         return name
 
     def _is_recent_skip(self, before: DrillRecord, reason: str) -> bool:
-        assert self._schedule is not None
         if before.ended_at is None or _kind(before.skipped or "") != _kind(reason):
             return False
         age = (self._wall_clock() - before.ended_at).total_seconds()
