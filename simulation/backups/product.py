@@ -21,7 +21,6 @@ from e2d.cluster.backups.scheduling import Pace
 from e2d.cluster.etcd_keys import (
     LINEAGE,
     SNAPSHOT,
-    LastSnapshot,
     encode_lineage,
     read_keys,
 )
@@ -208,6 +207,8 @@ class Daemon:
         self._snapshots = self._make_snapshots(taker)
         self._upkeep = self._make_upkeep()
         self._changes = self._make_changes(taker)
+        self._heartbeats.follow_log(self._changes)
+        self._snapshots.weigh_log_with(self._changes.bytes_since)
         self.duties: Any = SimpleNamespace(
             serves=lambda: self.folder is not None,
             served_folder=lambda: self.folder,
@@ -269,9 +270,6 @@ class Daemon:
             return None
         return Promise(lag, report.users_unsaved_seconds or 0.0, report.users_unknown)
 
-    def _stored_revision(self, folder: ClusterFolder) -> int | None:
-        return self._changes.stored_revision(folder)
-
     def _make_heartbeats(self, taker: SnapshotTaker) -> HeartbeatService:
         given = self._given
         return given.parts.heartbeats(
@@ -285,16 +283,12 @@ class Daemon:
                 nonce=given.nonce,
                 cluster_name="e2d",
                 interval=INTERVAL_SECONDS,
-                logged=self._stored_revision,
             ),
             is_responsible=lambda: True,
-            content=lambda: (self._seen, self._changes.upload_fails),
+            content=lambda: self._seen,
         )
 
     def _make_snapshots(self, taker: SnapshotTaker) -> SnapshotService:
-        def log_bytes(last: LastSnapshot) -> int | None:
-            return self._changes.bytes_since(last)
-
         given = self._given
         return given.parts.snapshots(
             clock=given.clock,
@@ -308,7 +302,6 @@ class Daemon:
             url=given.store.url,
             pace=Pace(INTERVAL_SECONDS),
             logged_interval=lambda: LOGGED_INTERVAL_SECONDS,
-            log_bytes=log_bytes,
         )
 
     def _make_changes(self, taker: SnapshotTaker) -> ChangeLogService:

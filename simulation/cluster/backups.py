@@ -126,7 +126,6 @@ def make_backups(
             interval=heartbeat_interval(policy.snapshot_interval),
             instances=duties.instances,
             size=duties.confirmed_size,
-            logged=lambda folder: changes.stored_revision(folder) if changes else None,
         ),
         is_responsible=duties.takes_snapshots,
         content=duties.heartbeat_content,
@@ -145,10 +144,12 @@ def make_backups(
         url=store.url,
         pace=Pace(policy.snapshot_interval),
         logged_interval=duties.snapshot_interval,
-        log_bytes=lambda last: changes.bytes_since(last) if changes else None,
         log=log,
     )
     changes = _change_log(context, store, taker, snapshots, log) if logs else None
+    if changes is not None:
+        heartbeats.follow_log(changes)
+        snapshots.weigh_log_with(changes.bytes_since)
     return Backups(
         store=store,
         check=context.parts.store_check(

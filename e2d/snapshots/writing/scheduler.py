@@ -15,9 +15,12 @@ from typing import Any, TypeVar
 
 from attrs import define, evolve, field
 
+from twisted.application.service import Service
 from twisted.internet.defer import CancelledError, Deferred, DeferredLock
-from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
+from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from e2d.cluster.backups.scheduling import (
@@ -43,7 +46,7 @@ from e2d.snapshots.writing.taking import (
 from e2d.status.report import SnapshotReport
 from e2d.support.deadlines import cancel_timer, finishes_within
 from e2d.support.repeats import RepeatFilter
-from e2d.support.services import PeriodicService, Repeater
+from e2d.support.services import MAX_REST_SECONDS, Repeater, shielded
 
 _T = TypeVar("_T")
 
@@ -82,12 +85,13 @@ _STOPPED = "e2d is shutting down"
 
 @implementer(ISnapshotControl)
 @define(eq=False, repr=False, kw_only=True)
-class SnapshotService(PeriodicService):
+class SnapshotService(Service):
     """
     Takes snapshots when they are due, and on request.
 
     Of all nodes of a cluster, one is responsible for snapshots. It looks at the cluster
-    at each interval, and takes a snapshot if there were changes.
+    at each interval, and takes a snapshot if there were changes. The looks are a
+    ``LoopingCall``, and each look sets the time until the next.
 
     :param is_responsible: whether this node is responsible now.
     :param on_taken: writes a heartbeat; awaited before old snapshots are removed.
@@ -96,7 +100,7 @@ class SnapshotService(PeriodicService):
     :param has_loss: whether the cluster warns that backups have vanished.
     """
 
-    retry_seconds = RETRY_SECONDS
+    _clock: IReactorTime
     _wall_clock: Callable[[], datetime]
     _taker: SnapshotTaker
     _pruning: PruningRounds
@@ -108,6 +112,11 @@ class SnapshotService(PeriodicService):
     _log_bytes: Callable[[LastSnapshot], int | None] = lambda _last: None
     _has_loss: Callable[[], bool] = lambda: False
     _log: Logger = field(factory=Logger)
+    _looks: LoopingCall = field(init=False)
+    _looking: Deferred[LoopingCall] | None = field(default=None, init=False)
+    _is_woken: bool = field(default=False, init=False)
+    _is_idle: bool = field(default=False, init=False)
+    _idle_seconds: float = field(default=POLL_SECONDS, init=False)
     _watcher: Repeater = field(init=False)
     _reviewed_at: float = field(default=-inf, init=False)
     _store_differs: bool = field(default=False, init=False)
@@ -133,11 +142,15 @@ class SnapshotService(PeriodicService):
     def startService(self) -> None:
         """Check at once whether a snapshot is due."""
         super().startService()
+        self._looks = LoopingCall(self._look)
+        self._looks.clock = self._clock
+        self._looking = self._looks.start(0.0, now=False)
         self._watcher.start()
 
     def follow(self, loop: ILoop) -> None:
         """Wait for the control loop instead of polling it; see `Repeater.rest`."""
-        super().follow(loop)
+        self._idle_seconds = MAX_REST_SECONDS
+        loop.follow(lambda _situation, _plan: self._wake() if self._is_idle else None)
         self._watcher.follow(loop)
 
     def weigh_log_with(self, log_bytes: Callable[[LastSnapshot], int | None]) -> None:
@@ -146,15 +159,19 @@ class SnapshotService(PeriodicService):
 
     def stopService(self) -> Deferred[None]:
         """Abort a running snapshot; fires when it is cleaned up."""
-        idle = super().stopService()
-        stopping = finishes_within(self._clock, STOP_SECONDS, self._stop(idle))
+        if self.running:
+            self._looks.stop()
+        super().stopService()
+        stopping = finishes_within(self._clock, STOP_SECONDS, self._stop())
         return Deferred.fromCoroutine(stopping).addCallback(lambda _finished: None)
 
-    async def _stop(self, idle: Deferred[None]) -> None:
+    async def _stop(self) -> None:
         self._watcher.stop()  # type: ignore[unused-awaitable]
         if self._work is not None:
             self._work.cancel()
-        await idle
+        looking, self._looking = self._looking, None
+        if looking is not None:
+            await shielded(looking)
         async with self._lock:
             return  # requests that were waiting have ended as well
 
@@ -182,7 +199,7 @@ class SnapshotService(PeriodicService):
         now = self._clock.seconds()
         if self._problem is not None and now >= self._pace.hurry_at:
             self._pace = self._pace.after_hurry(now)
-            self._repeater.wake()
+            self._wake()
 
     @property
     def removal_denied(self) -> str | None:
@@ -237,7 +254,7 @@ class SnapshotService(PeriodicService):
         if decision is Reason.HASHED_DRILL:
             await self._pruning.run()  # an idle cluster may take no other snapshots
         else:
-            self._repeater.wake()  # to prune: there may be many within one interval
+            self._wake()  # to prune: there may be many within one interval
         return taken.record, True
 
     async def _decide(
@@ -325,12 +342,12 @@ class SnapshotService(PeriodicService):
             unlogged.forget()
             self._reviewed_at = -inf
             if self._problem is not None:
-                self._repeater.wake()  # to drop the failure, which is outdated now
+                self._wake()  # to drop the failure, which is outdated now
             return self._watcher.rest(WATCH_SECONDS)
         await unlogged.look()
         is_urgent = unlogged.reason and self._pace.allows_early(self._clock.seconds())
         if (is_urgent or self._is_review_due()) and not self._taking:
-            self._repeater.wake()
+            self._wake()
         return WATCH_SECONDS
 
     def _is_review_due(self) -> bool:
@@ -366,12 +383,34 @@ class SnapshotService(PeriodicService):
         if is_suspect and not state.unfound and not await self._is_stored(last, state):
             self._store_differs = True
 
+    def _wake(self) -> None:
+        """Look at the cluster now, or right after the look in progress."""
+        if self.running:
+            self._is_woken = True
+            self._looks.interval = 0.0
+            self._looks.reset()
+
+    async def _look(self) -> None:
+        """Never fails, since that would end the ``LoopingCall``."""
+        self._is_woken = False
+        wait = await Deferred.fromCoroutine(self._turn()).addErrback(self._crashed)
+        self._looks.starttime = self._clock.seconds()
+        self._looks.interval = 0.0 if self._is_woken else max(0.0, wait)
+
+    def _crashed(self, failure: Failure) -> float:
+        self._failures += 1
+        self._problem = "a bug in e2d or in a store plugin: see e2d's log"
+        if self._repeats.is_new(repr(failure.value)):
+            self._log.failure("A snapshot failed unexpectedly; e2d retries", failure)
+        return RETRY_SECONDS
+
     async def _turn(self) -> float:
-        if not self._is_responsible():
+        self._is_idle = not self._is_responsible()
+        if self._is_idle:
             self._problem = self._unready_since = None
             self._pruning = evolve(self._pruning)
             self._store_differs = False
-            return self._repeater.rest(POLL_SECONDS)
+            return self._idle_seconds
         try:
             wait = await self._run_exclusively(self._save_when_due)
         except SnapshotFailed as error:
@@ -383,10 +422,6 @@ class SnapshotService(PeriodicService):
                 with suppress(SnapshotFailed):  # the status has a failure already
                     await self._run_exclusively(self._prune_from_last_good)
             return max(0.0, self._pace.retry_at - self._clock.seconds())
-        except Exception:
-            self._failures += 1
-            self._problem = "a bug in e2d or in a store plugin: see e2d's log"
-            raise
         self._problem = self._unready_since = None  # also that of a removal that hung
         return wait
 
