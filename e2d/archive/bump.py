@@ -9,7 +9,7 @@ of the bucket ``key``, and carries out a scheduled compaction when it starts.
 from __future__ import annotations
 
 from e2d.archive.bbolt.writer import BboltWriter
-from e2d.archive.replay import REVISION_KEY
+from e2d.archive.rows import REVISION_KEY
 
 
 def bump_revision(file: BboltWriter, revision: int) -> None:

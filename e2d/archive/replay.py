@@ -30,7 +30,13 @@ from zstandard import ZstdDecompressor
 from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.bbolt.writer import BboltWriter, Row, Tree
 from e2d.archive.errors import ArchiveError
-from e2d.archive.rows import compacted_revision, encode_varint, key_in, split_row
+from e2d.archive.rows import (
+    REVISION_KEY,
+    compacted_revision,
+    encode_varint,
+    key_in,
+    split_row,
+)
 from e2d.archive.segments import Header, Records, Segment, fingerprint
 from e2d.model.changes import Change, has_hole
 
@@ -43,11 +49,6 @@ The TTL given to a restored lease that had already ended when e2d asked for its 
 Without a lease, its keys would never expire.
 """
 
-REVISION_KEY = struct.Struct(">QcQ")
-"""
-The key of a change in etcd's database: the revision, ``_``, and the change's position
-in that revision.
-"""
 
 _OTHER_REVISIONS = "a segment does not have the revisions that its header states"
 

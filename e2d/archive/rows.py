@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import struct
 from collections.abc import Iterator
 from itertools import islice
 
@@ -10,6 +11,12 @@ from attrs import frozen
 
 from e2d.archive.bbolt.reader import BboltError, Database
 from e2d.model.changes import Change
+
+REVISION_KEY = struct.Struct(">QcQ")
+"""
+The key of a change in etcd's database: the revision, ``_``, and the change's position
+in that revision.
+"""
 
 _NUMBERS = re.compile(rb"(?:[\x10\x18\x20][\x80-\xff]*[\x00-\x7f])*")
 """The fields 2 to 4 of a ``KeyValue``, which lie between its key and its value."""

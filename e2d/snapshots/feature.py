@@ -165,9 +165,9 @@ class Backups(Feature):
         """Start the services. If drills are off, delete an earlier drill's files."""
         super().startService()
         if self._drills is None:
-            start_logged(
+            start_logged(  # type: ignore[unused-awaitable]
                 self._clean_up(), self._log, "A drill's files were not deleted"
-            )  # type: ignore[unused-awaitable]
+            )
 
     @property
     def refresh(self) -> Callable[[], Awaitable[None]] | None:

@@ -12,7 +12,7 @@ from attrs import evolve, field, frozen
 
 from e2d.archive.bbolt import layout as bbolt
 from e2d.archive.bbolt.reader import open_database
-from e2d.archive.replay import REVISION_KEY
+from e2d.archive.rows import REVISION_KEY
 from e2d.model.changes import Change
 
 __all__ = ["Item", "State", "Users", "database_of", "item_in", "state_in"]

@@ -15,8 +15,7 @@ from attrs import define, field
 
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.database import AuthState
-from e2d.archive.replay import REVISION_KEY
-from e2d.archive.rows import compacted_revision, key_in
+from e2d.archive.rows import REVISION_KEY, compacted_revision, key_in
 from e2d.interfaces import IEtcdClient, JobFailed
 from e2d.model import RestoredData, Revision
 

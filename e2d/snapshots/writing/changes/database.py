@@ -14,8 +14,7 @@ from zope.interface import implementer
 
 from e2d.archive.bbolt.reader import BboltError, Database, open_database
 from e2d.archive.database import AuthState
-from e2d.archive.replay import REVISION_KEY
-from e2d.archive.rows import compacted_revision, read_varint, split_row
+from e2d.archive.rows import REVISION_KEY, compacted_revision, read_varint, split_row
 from e2d.archive.segments import PIECE_BYTES
 from e2d.interfaces import EtcdRefused, IChangeSource
 from e2d.model import LeaseID
