@@ -45,6 +45,7 @@ _BACKUPS = (
     "e2d.etcd.client.changes",
     "e2d.etcd.client.http2",
     "e2d.snapshots.restoring.drill.trial",
+    "e2d.snapshots.restoring.from_store",
     "e2d.snapshots.writing.changes.service",
     "e2d.tap.backups.building",
     "e2d.tap.backups.tools",
