@@ -108,10 +108,7 @@ class IFeature(Interface):
         """The current warnings of this component of the daemon, for the operator."""
 
     def commands() -> Mapping[str, Command]:
-        """
-        The commands that this component of the daemon adds to the control socket, by
-        path. Called once.
-        """
+        """Not used by e2d, which lists all commands in `e2d.tap.control`."""
 
 
 class IDaemonView(Interface):

@@ -47,11 +47,6 @@ class OrderedServices(MultiService):
         for child in reversed(list(filter(None, children.values()))):
             await maybeDeferred(child.disownServiceParent)
 
-    def leaves(self) -> Iterator[IService]:
-        """Yield the services that have no children, in their starting order."""
-        for child in self:
-            yield from child.leaves() if isinstance(child, OrderedServices) else [child]
-
     def startService(self) -> None:
         """Start the children. If one raises, stop those that have started."""
         started: list[IService] = []
@@ -60,8 +55,9 @@ class OrderedServices(MultiService):
                 child.startService()
                 started.append(child)
         except BaseException:
-            for child in reversed(started):
-                child.stopService()
+            # Without waiting, since the reactor may never run.
+            for leaf in reversed(list(leaves(started))):
+                leaf.stopService()
             raise
         Service.startService(self)
 
@@ -78,6 +74,14 @@ class OrderedServices(MultiService):
                 "The service {name} did not stop cleanly", name=child.name
             ):
                 await maybeDeferred(child.stopService)
+
+
+def leaves(services: Iterable[IService]) -> Iterator[IService]:
+    """Yield the services at the ends of these branches, in their starting order."""
+    for service in services:
+        yield from (
+            leaves(service) if isinstance(service, OrderedServices) else [service]
+        )
 
 
 @implementer(IFeature)

@@ -71,6 +71,9 @@ def makeService(
     """
     Make the tree of services that ``twistd e2d`` runs.
 
+    Its children are replaced if the node's address comes late, and if twistd changes
+    the user or the directory. So look them up by name, and add your own to the root.
+
     :param reactor: None: the global one.
     """
     from e2d.tap.daemon import Daemon

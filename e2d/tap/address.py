@@ -51,11 +51,11 @@ _LOOKUP_SECONDS = 40.0
 
 def waiting_tree(process: Process) -> Children:
     """The services of a daemon without an address, which only says why it waits."""
-    decisions = process.loop.decisions
+    decisions = process.state.decisions
     view = _WaitingReporter(
         clock=process.reactor,
         wall_clock=wall_clock,
-        loop=process.loop,
+        loop=process.state,
         node=process.node,
         client_url="",
         features=(process.root,),
@@ -145,7 +145,7 @@ class AddressWatch(InterruptibleService):
             case _, MissingAddress(reason=reason, remedy=remedy):
                 if process.is_waiting:
                     plan = waiting_report(Code.NO_ADDRESS, reason, remedy, POLL_SECONDS)
-                    process.loop.decisions.show_plan(plan)
+                    process.state.decisions.show_plan(plan)
             case ChosenAddress(ip=before), ChosenAddress(ip=now) if before == now:
                 pass
             case _:
@@ -155,8 +155,8 @@ class AddressWatch(InterruptibleService):
 def _may_change(process: Process) -> bool:
     """Whether the address is missing, or provisional while the node looks for peers."""
     address = process.configuration.address
-    situation = process.loop.last_situation()
-    plan = process.loop.decisions.plan
+    situation = process.state.last_situation()
+    plan = process.state.decisions.plan
     return process.is_waiting or (
         isinstance(address, ChosenAddress)
         and address.is_provisional

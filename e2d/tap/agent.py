@@ -44,11 +44,11 @@ def agent_tree(process: Process) -> Children:
         process.settings.current,
         client,
         process.jobs,
-        process.loop,
-        agent=AgentDuties(process.loop),
+        process.state,
+        agent=AgentDuties(process.state),
     )
     monitor = _monitor(process, pool, client, backups)
-    checks = make_checks(process.configuration, process.loop, pool, client, backups)
+    checks = make_checks(process.configuration, process.state, pool, client, backups)
     view = _view(process, backups)
     commands = {
         **snapshot_commands(backups.snapshots),
@@ -106,7 +106,7 @@ def _monitor(
         identity=Identity(client, secrets.token_bytes),
         election=Election(client),
         generations=backups.taker.generations,
-        state=process.loop,
+        state=process.state,
         policy=policy_of(configuration),
         name=_name(configuration),
         store=backups.store_check.current_answer,
@@ -120,7 +120,7 @@ def _view(process: Process, backups: Backups) -> AgentReporter:
     return AgentReporter(
         clock=process.reactor,
         wall_clock=wall_clock,
-        loop=process.loop,
+        loop=process.state,
         node=evolve(process.node, name=_name(configuration)),
         client_url=configuration.etcd_url(own_etcd_address(configuration)),
         features=(process.root,),

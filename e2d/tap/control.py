@@ -40,7 +40,7 @@ def make_view(
     view = Reporter(
         clock=process.reactor,
         wall_clock=wall_clock,
-        loop=process.loop,
+        loop=process.state,
         step_runner=loop.step_runner,
         server=etcd.server,
         node=process.node,
@@ -53,7 +53,7 @@ def make_view(
         shows=process.settings.shows,
         timeline=(lambda: None) if backups is None else backups.timeline.current,
     )
-    process.loop.summarize_with(view.summary)
+    process.state.summarize_with(view.summary)
     return view
 
 
@@ -67,7 +67,7 @@ def make_commands(
     rotation: Rotation | None,
 ) -> dict[str, Command]:
     """Create the API's commands, by path. Those of a feature that is off say so."""
-    state = process.loop
+    state = process.state
     node = NodeControl(
         wall_clock=wall_clock,
         loop=state,

@@ -38,7 +38,7 @@ from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.services import ResourceService, start_logged
 from e2d.support.tree import Children, Feature
 from e2d.tap.address import AddressWatch, waiting_tree
-from e2d.tap.imports import import_needed
+from e2d.tap.imports import check_installation, import_needed
 from e2d.tap.loading import (
     EXIT_CONFIGURATION,
     EXIT_FAILED,
@@ -134,6 +134,8 @@ class Daemon(Feature):
         )
         self._own_children = _children_of(self._process)
         self.add(self._own_children)
+        # Services that a .tac file has added stay last.
+        self.services.sort(key=lambda child: child.name not in self._own_children)
 
     def _current_process(self) -> Process:
         return self._process
@@ -147,7 +149,7 @@ class Daemon(Feature):
         """
         share_one_arena()
         with _exiting():
-            if self._built_in != _surroundings():
+            if self._built_in != _surroundings():  # after --uid or --rundir
                 for child in filter(None, self._own_children.values()):
                     child.disownServiceParent()
                 self._build(self._process.settings.loaded)
@@ -240,11 +242,12 @@ class Daemon(Feature):
         The new process would not know of those commands.
         """
         configuration = self._process.configuration
-        self.reload(evolve(configuration, hooks=()))
+        hooks = self.namedServices.get("hooks", Feature())
+        hooks.reload(evolve(configuration, hooks=()))
         try:
             execute()
         finally:
-            self.reload(configuration)
+            hooks.reload(configuration)
 
 
 def _children_of(process: Process) -> Children:
@@ -260,16 +263,16 @@ def _children_of(process: Process) -> Children:
     return node_tree(process)
 
 
-def _surroundings() -> tuple[int, int, str | None]:
+def _surroundings() -> tuple[int, str | None]:
     """
-    The process, the user and the working directory, which the services depend on.
+    The user and the working directory, which the services depend on.
 
-    twistd may change each of them between making the daemon and starting it.
+    twistd may change both between making the daemon and starting it.
     """
     directory = None
     with suppress(OSError):  # it may have been deleted
         directory = os.getcwd()
-    return os.getpid(), os.geteuid(), directory
+    return os.geteuid(), directory
 
 
 @contextmanager
@@ -342,4 +345,4 @@ def run_foreground(
 
 def load_only(config: str | None, flags: Mapping[str, str]) -> None:
     """Check the configuration and import the daemon's modules, but start nothing."""
-    import_needed(load(config, flags).configuration)
+    check_installation(load(config, flags).configuration)

@@ -18,6 +18,7 @@ from importlib import import_module
 from e2d.config.configuration import Configuration
 from e2d.discovery.providers import BUILT_IN
 from e2d.snapshots.opening import is_s3
+from e2d.snapshots.plugins import is_own_azure
 from e2d.support.machine.heap import clean_up_after_imports
 from e2d.support.own_files import own_files
 
@@ -63,6 +64,12 @@ def import_needed(configuration: Configuration) -> None:
     clean_up_after_imports()
 
 
+def check_installation(configuration: Configuration) -> None:
+    """Import as `import_needed` does, but raise if any of the modules fails."""
+    for name in (*_needed(configuration), *_adaptors(configuration)):
+        import_module(name)
+
+
 def can_import(configuration: Configuration) -> bool:
     """Whether the modules for a configuration are loaded, or can still be loaded."""
     is_loaded = sys.modules.keys() >= {
@@ -104,7 +111,7 @@ def _adaptors(configuration: Configuration) -> Iterator[str]:
         yield provider.partition(":")[0]
     snapshot = configuration.snapshot
     for url in filter(None, (snapshot.file, snapshot.copy.file)):
-        if url.startswith("az://"):
+        if url.startswith("az://") and is_own_azure(url):
             yield "e2d.snapshots.stores.azure.store"
         elif is_s3(url):
             yield "e2d.snapshots.stores.s3.store"

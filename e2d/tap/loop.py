@@ -66,7 +66,7 @@ def make_loop(
     rotation: Rotation | None,
 ) -> Loop:
     """Create the node's loop, which observes the given parts of the daemon."""
-    reactor, loop, jobs = process.reactor, process.loop, process.jobs
+    reactor, loop, jobs = process.reactor, process.state, process.jobs
     jobs.subscribe(loop.wake)
     policy = policy_of(process.configuration)
     defragmenter = _make_defragmenter(process, etcd)

@@ -28,7 +28,7 @@ from e2d.host import remember_address
 from e2d.interfaces import ClusterChangeRefused, IDaemonReactor
 from e2d.model import JobKind, RestorePhase, StoreState
 from e2d.support.services import ResourceService, finish_first
-from e2d.support.tree import OrderedServices
+from e2d.support.tree import OrderedServices, leaves
 from e2d.tap.configuration import policy_of
 from e2d.tap.loop import Loop, default_name
 from e2d.tap.process import Process
@@ -74,7 +74,7 @@ async def offline_node(
     )
     async with AsyncExitStack() as started:
         # Only the passive services: the lock, threads and connections.
-        for service in tree.leaves():
+        for service in leaves(tree):
             if isinstance(service, ResourceService):
                 service.startService()
                 started.push_async_callback(service.stopService)

@@ -86,10 +86,11 @@ class Process:
         return isinstance(self.configuration.address, MissingAddress)
 
     @cached_property
-    def loop(self) -> LoopState:
+    def state(self) -> LoopState:
         """The loop's last observation and plan, which all services can follow."""
-        if self.configuration.is_agent:
-            return LoopState(self.reactor, wall_clock, Logger(namespace="e2d.agent"))
+        if self.is_waiting or self.configuration.is_agent:
+            log = Logger(namespace="e2d.tap" if self.is_waiting else "e2d.agent")
+            return LoopState(self.reactor, wall_clock, log)
         return LoopState(self.reactor, wall_clock)
 
     @cached_property
@@ -133,7 +134,7 @@ class Process:
         The details that a suggested command needs to reach this daemon or its peers.
         """
         node = self.node
-        situation = self.loop.last_situation()
+        situation = self.state.last_situation()
         if situation is None:
             return node.target(())
         peers = (
@@ -157,6 +158,10 @@ class _ProcessService(Feature):
     def startService(self) -> None:
         _check_data_directory(self._settings.current())
         super().startService()
+
+    def report(self, report: Report) -> Report:
+        # twistd forks after the tree was built.
+        return evolve(report, node=evolve(report.node, pid=os.getpid()))
 
     def warnings(self) -> Sequence[StatusWarning]:
         return self._settings.warnings()
@@ -199,7 +204,7 @@ def hooks_service(
     """Create the service ``hooks``; see `make_hooks`."""
     reactor, configuration = process.reactor, process.configuration
     return make_hooks(
-        reactor, configuration, process.loop, process.target, report, slowness
+        reactor, configuration, process.state, process.target, report, slowness
     )
 
 

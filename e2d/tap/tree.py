@@ -7,7 +7,8 @@ time. A service that is None is switched off, and is neither imported nor added.
 To add a service, build it by one function in its own package, and list it below those
 that it uses. If it is an `e2d.support.tree.Feature`, it can add to the status and
 follow reloads. Its commands go into `e2d.tap.control`, and a module that it imports in
-a function goes into `e2d.tap.imports`.
+a function goes into `e2d.tap.imports`. A ``ResourceService`` also runs during a restore
+without a daemon (`e2d.tap.offline`).
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ def node_tree(process: Process) -> Children:
     rotation = _rotation(process, etcd, gossip)
     loop = make_loop(process, etcd, discovery, ring, backups, rotation)
     space = _space(process, etcd, loop, backups)
-    diagnosis = make_diagnosis(process.reactor, etcd, process.loop)
+    diagnosis = make_diagnosis(process.reactor, etcd, process.state)
     view = make_view(process, etcd, loop, ring, backups)
     commands = make_commands(process, etcd, loop, view, gossip, backups, rotation)
     return {
@@ -110,7 +111,7 @@ def _etcd(process: Process, ring: IGossipRing | None) -> Etcd:
         process.reactor,
         process.configuration,
         ring,
-        process.loop,
+        process.state,
         lock=process.lock,
         disk=process.disk,
         network=process.network,
@@ -128,7 +129,7 @@ def _snapshots(process: Process, etcd: Etcd, gossip: Gossip | None) -> Backups |
         process.settings.current,
         etcd.client,
         process.jobs,
-        process.loop,
+        process.state,
         ring=gossip.ring if gossip else None,
         skipped_seconds=process.skipped_seconds,
         has_crashed=etcd.server.has_crashed,
@@ -142,7 +143,7 @@ def _rotation(process: Process, etcd: Etcd, gossip: Gossip | None) -> Rotation |
 
     keys = gossip.derived_keys if gossip else None
     return make_rotation(
-        process.reactor, process.configuration, etcd, keys, process.loop
+        process.reactor, process.configuration, etcd, keys, process.state
     )
 
 
@@ -151,7 +152,7 @@ def _space(process: Process, etcd: Etcd, loop: Loop, backups: Backups | None) ->
         process.reactor,
         process.settings.current,
         etcd,
-        process.loop,
+        process.state,
         defragmenter=loop.defragmenter,
         snapshots=backups.snapshots if backups else None,
         await_log=no_log if backups is None else backups.log_wait.until_stored,

@@ -92,3 +92,9 @@ class OrderedServicesTests(SynchronousTestCase):
         self.assertRaises(OSError, root.add, {"late": late})
         self.successResultOf(root.stopService())
         self.assertEqual(self.diary, ["start a", "stop a"])
+
+    def test_failed_start_waits_for_nothing(self) -> None:
+        """Threads would keep the process alive behind a stop that needs the reactor."""
+        root = OrderedServices({"both": self.both, "broken": Unstartable()})
+        self.assertRaises(OSError, root.startService)
+        self.assertEqual(self.diary[2:], ["stop second", "stop first"])

@@ -145,10 +145,19 @@ class CoverageTests(SynchronousTestCase):
 
 
 class UpgradeTests(SynchronousTestCase):
-    """A reload may switch features on while the daemon waits for its address."""
+    """Another version is installed."""
+
+    @slow
+    def test_broken_library(self) -> None:
+        """A daemon starts without its store's library, but is not replaced by one."""
+        self.patch(daemon_imports, "_adaptors", lambda _configuration: ["e2d.broken"])
+        daemon_imports.import_needed(configured("{}"))
+        self.assertRaises(
+            ImportError, daemon_imports.check_installation, configured("{}")
+        )
 
     def test_replaced_files(self) -> None:
-        """After an upgrade, that is possible only if their modules are loaded."""
+        """A waiting daemon can then only reload features whose modules it has."""
         configuration = configured("{}")
         self.patch(daemon_imports, "_ALWAYS", ())
         self.patch(daemon_imports, "_NODE", ("e2d.not_loaded",))

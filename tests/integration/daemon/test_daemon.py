@@ -271,6 +271,22 @@ class SystemdTests(DaemonTestCase):
             self.assertIn("STOPPING=1", systemd.lines)
 
 
+TAC = """
+from twisted.application.service import Application, Service
+from e2d.tap import makeService
+
+class Own(Service):
+    def startService(self):
+        print("the API runs:", self.parent.getServiceNamed("api").running)
+    stopService = startService
+
+application = Application("own")
+tree = makeService(dict(config="{config}"))
+tree.setServiceParent(application)
+Own().setServiceParent(tree)
+"""
+
+
 @on_newest_line
 class TwistdTests(DaemonTestCase):
     """The same service under Twisted's own daemon runner, and as JSON lines."""
@@ -301,6 +317,16 @@ class TwistdTests(DaemonTestCase):
             os.kill(pid, signal.SIGTERM)
         until("it is gone", lambda: not is_running(pid))
         self.assertEqual(node.etcds(), [])
+
+    def test_tac_file(self, etcd: EtcdLine) -> None:
+        """An added service runs inside e2d's own, also with twistd's ``--rundir``."""
+        node = self.daemon(etcd)
+        (elsewhere := node.root / "elsewhere").mkdir()
+        node.root.joinpath("own.tac").write_text(TAC.format(config=node.config))
+        node.start("-y", "own.tac", f"--rundir={elsewhere}", program=TWISTD[:-1])
+        node.wait_ready()
+        self.assertEqual(node.stop(), 0, node.log())
+        self.assertEqual(node.log().count("the API runs: 1"), 2, node.log())
 
     def test_wrong_configuration_exits_with_2(self, etcd: EtcdLine) -> None:
         """Every mistake has a line with its place, and there is no traceback."""
