@@ -23,7 +23,6 @@ from zope.interface import implementer
 from e2d.config.sections.snapshot import S3Options, Snapshots
 from e2d.interfaces import IUpload, ObjectMissing, StoreError
 from e2d.snapshots.stores.s3 import google
-from e2d.snapshots.stores.s3.quick import SMALL_BYTES, QuickClient
 from e2d.snapshots.stores.s3.session import open_session
 from e2d.support.aws_sessions import keep_loaded_cas
 
@@ -117,6 +116,14 @@ The size of the S3 client's connection pool.
 It exceeds the number of a store's threads, or requests would have to connect again.
 """
 
+_SMALL_BYTES = 64 * 1024
+"""
+The size in bytes up to which an object is sent without ``Expect: 100-continue``.
+
+A server may refuse a larger object while it is sent, which would look like a network
+error.
+"""
+
 _ADDRESSING_STYLES = {None: "auto", True: "path", False: "virtual"}
 """
 The addressing style of botocore for each value of ``snapshot.s3.pathStyle``.
@@ -157,12 +164,12 @@ def connect(
     events.register("before-sign.s3.DeleteObjects", _check_by_md5)
     events.register("before-parse.s3.ListObjectVersions", google.translate_versions)
     events.register("after-call.s3.GetObject", keep_loaded_cas)
-    return QuickClient(client, session.get_credentials())
+    return client
 
 
 def _send_at_once(request: AWSRequest, **_: object) -> None:
     """Remove ``Expect: 100-continue`` from a small S3 upload, to save a round trip."""
-    if determine_content_length(request.data) <= SMALL_BYTES:
+    if determine_content_length(request.data) <= _SMALL_BYTES:
         del request.headers["Expect"]
 
 
