@@ -9,10 +9,8 @@ from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
 from subprocess import TimeoutExpired
-from threading import Lock
 
 from botocore import credentials
-from botocore.awsrequest import AWSResponse
 from botocore.httpsession import get_cert_path
 from botocore.session import Session
 
@@ -109,36 +107,6 @@ def _trust_host_cas(session: Session) -> None:
     if set(cas) != botocore_cas:
         with suppress(OSError, AttributeError):  # not Linux: botocore's own remain
             session.set_config_variable("ca_bundle", _file_with("\n".join(cas)))
-
-
-def keep_loaded_cas(http_response: AWSResponse, **_: object) -> None:
-    """
-    Have a client's further connections load the file of CAs only if it has changed.
-
-    They share one TLS context, into which urllib3 loads the file again for each. That
-    takes as long as dozens of requests.
-
-    :param http_response: a download, which still has its connection.
-    """
-    with suppress(AttributeError):  # no TLS, or no connection
-        connection = http_response.raw.connection
-        context = connection.ssl_context
-        if "load_verify_locations" in vars(context):
-            return
-        load = context.load_verify_locations
-        path = connection.ca_certs
-        loaded = None  # the file may have changed since the first connection
-        lock = Lock()
-
-        def load_if_changed(*args: object, **kwargs: object) -> None:
-            nonlocal loaded
-            with lock:
-                changed = os.stat(path).st_ctime_ns
-                if changed != loaded:
-                    load(*args, **kwargs)
-                    loaded = changed
-
-        context.load_verify_locations = load_if_changed
 
 
 @cache

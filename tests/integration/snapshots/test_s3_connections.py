@@ -6,7 +6,7 @@ import os
 import ssl
 from pathlib import Path
 
-from e2d.snapshots.stores.objects import exists, read_document
+from e2d.snapshots.stores.objects import exists, pieces_of, read_document
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from e2d.support.machine.clock import wall_clock
 from simulation.certificates import TestAuthority
@@ -24,14 +24,16 @@ class RequestTests(ProxiedTestCase):
     """On a server that checks signatures."""
 
     def setUp(self) -> None:
-        """Note the headers of the requests that are passed on."""
+        """Note the headers and sockets of the requests that are passed on."""
         super().setUp()
         self.headers = []
+        self.connections = set()
         self.proxy.otherwise = self.note
 
     def note(self, asked) -> None:
         """Pass a request on."""
         self.headers.append(asked.headers)
+        self.connections.add(asked.connection)
         forward(asked)
 
     async def use(self, store, name="a", content=b"x") -> None:
@@ -49,6 +51,18 @@ class RequestTests(ProxiedTestCase):
         await self.use(store, f"{ODD}1")
         await self.use(store, f"{ODD}2", b"")
         self.assertFalse(await exists(store, "missing"))
+
+    @driven
+    async def test_one_connection(self) -> None:
+        """Routine requests share a connection, even if an object is missing."""
+        await self.use(self.store, "a")
+        await self.store.write("b", bytes(100_000))
+        await self.store.read("b", lambda reader: list(pieces_of(reader)))
+        self.assertTrue(await exists(self.store, "a"))
+        self.assertFalse(await exists(self.store, "missing"))
+        await self.store.create("c", b"x")
+        await self.store.remove_at_once(["a", "b", "c"])
+        self.assertEqual(len(self.connections), 1)
 
     @driven
     async def test_proxy(self) -> None:
@@ -111,23 +125,17 @@ class TlsTests(BucketCase):
         return authority.ca
 
     def test_cas(self) -> None:
-        """The CAs are loaded again only after a change, and no others are trusted."""
+        """A changed file of CAs takes effect, and no other CA is trusted."""
         self.serve(CrowdedStore())
         self.bucket.store.content["a"] = b"x"
-        accept, loads = self.bucket.get_request, []
+        accept = self.bucket.get_request
         self.bucket.get_request = lambda: (
             self.tls.wrap_socket(accept()[0], server_side=True),
             ("", 0),
         )
-        load = ssl.SSLContext.load_verify_locations
-        self.patch(
-            ssl.SSLContext, "load_verify_locations", lambda *a: loads.append(load(*a))
-        )
         cas, store = self.certify("first"), self.open()
         os.environ["AWS_CA_BUNDLE"] = str(cas)
-        for _ in range(5):
-            self.successResultOf(read_document(store, "a"))
-        self.assertEqual(len(loads), 2)  # the file's age is unknown after the first
+        self.successResultOf(read_document(store, "a"))
         self.certify("second").replace(cas)
         self.successResultOf(read_document(store, "a"))
         self.certify("unknown")

@@ -24,7 +24,6 @@ from e2d.config.sections.snapshot import S3Options, Snapshots
 from e2d.interfaces import IUpload, ObjectMissing, StoreError
 from e2d.snapshots.stores.s3 import google
 from e2d.snapshots.stores.s3.session import open_session
-from e2d.support.aws_sessions import keep_loaded_cas
 
 Client: TypeAlias = Any
 """An S3 client. It is untyped, because botocore makes its classes at run time."""
@@ -114,6 +113,7 @@ _MAX_IDLE_CONNECTIONS = 64
 The size of the S3 client's connection pool.
 
 It exceeds the number of a store's threads, or requests would have to connect again.
+That is slow with TLS, because urllib3 loads all CAs for each connection.
 """
 
 _SMALL_BYTES = 64 * 1024
@@ -163,7 +163,6 @@ def connect(
     events.register("before-sign.s3.PutObject", _send_at_once)
     events.register("before-sign.s3.DeleteObjects", _check_by_md5)
     events.register("before-parse.s3.ListObjectVersions", google.translate_versions)
-    events.register("after-call.s3.GetObject", keep_loaded_cas)
     return client
 
 
