@@ -17,7 +17,7 @@ from twisted.trial.unittest import SkipTest
 
 from e2d.interfaces import StoreError
 from e2d.snapshots.stores.s3.client import S3Location, S3Timeouts, connect
-from e2d.snapshots.stores.s3.session import create_loader, open_session
+from e2d.snapshots.stores.s3.session import open_session, shared_loader
 from simulation.contracts.driving import driven
 from tests.config.loading import loaded
 from tests.docs.pages import blocks
@@ -104,7 +104,7 @@ class RegionTests(SynchronousTestCase):
         url = "s3://backups/etcd/"
         options = loaded(f"snapshot: {{file: '{url}', s3: {{{keys}}}}}").snapshot
         place = S3Location.from_url(url, options.s3)
-        client = connect(url, place, options, S3Timeouts(), create_loader())
+        client = connect(url, place, options, S3Timeouts(), shared_loader())
         return str(client.meta.endpoint_url)
 
     def test_variable(self) -> None:
@@ -153,7 +153,7 @@ class RegionTests(SynchronousTestCase):
         self.patch(os, "environ", {**Instance(self, "").environment, **more})
         options = loaded("snapshot: {file: 's3://backups/'}").snapshot
         session, _ = open_session(
-            options.file, "cn-north-1", options, Config(), create_loader()
+            options.file, "cn-north-1", options, Config(), shared_loader()
         )
 
         def note(request: Any, **_: object) -> None:  # noqa: ANN401 - of botocore

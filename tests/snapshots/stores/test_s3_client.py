@@ -6,15 +6,13 @@ import os
 from io import BytesIO
 
 from botocore.awsrequest import AWSPreparedRequest, AWSResponse
-from botocore.loaders import Loader
-from botocore.regions import EndpointResolver
 from urllib3 import HTTPResponse
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.problems import ConfigurationError
 from e2d.snapshots.stores.s3.client import S3Location, S3Timeouts, connect
-from e2d.snapshots.stores.s3.session import create_loader
+from e2d.snapshots.stores.s3.session import shared_loader
 from tests.config.loading import loaded
 from tests.options import slow
 
@@ -47,7 +45,7 @@ class ClientTests(SynchronousTestCase):
         options = loaded(f"snapshot: {{file: '{url}', s3: {{{keys}}}}}").snapshot
 
         place = S3Location.from_url(url, options.s3)
-        client = connect(url, place, options, S3Timeouts(), create_loader())
+        client = connect(url, place, options, S3Timeouts(), shared_loader())
         asked: list[AWSPreparedRequest] = []
 
         def answer(request: AWSPreparedRequest, **_: object) -> AWSResponse:
@@ -100,29 +98,3 @@ class ClientTests(SynchronousTestCase):
                 self.asked("s3://backups/etcd/", keys, **OF_AMAZON)
             (problem,) = caught.exception.problems
             self.assertIn("needs `snapshot.s3.sse: aws:kms`", str(problem))
-
-
-class LoaderTests(SynchronousTestCase):
-    """`create_loader`."""
-
-    def test_same_endpoints(self) -> None:
-        """S3 and the sources of credentials keep their endpoints in all regions."""
-        whole = Loader()
-        theirs = EndpointResolver(whole.load_data("endpoints"))
-        ours = EndpointResolver(create_loader().load_data("endpoints"))
-        for service in ("s3", "sts", "sso", "sso-oidc"):
-            model = whole.load_service_model(service, "service-2")
-            prefix = model["metadata"]["endpointPrefix"]
-            for partition in theirs.get_available_partitions():
-                self.assertEqual(
-                    ours.get_service_endpoints_data(prefix, partition),
-                    theirs.get_service_endpoints_data(prefix, partition),
-                )
-
-    def test_trimmed(self) -> None:
-        """Neither manuals nor other services stay in memory."""
-        loader = create_loader()
-        model = loader.load_service_model("s3", "service-2")
-        self.assertEqual(model["operations"]["PutObject"]["documentation"], "")
-        endpoints = EndpointResolver(loader.load_data("endpoints"))
-        self.assertIsNone(endpoints.get_service_endpoints_data("ec2"))

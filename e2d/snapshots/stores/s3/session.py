@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import gzip
-import json
 import os
 import re
 from contextlib import suppress
@@ -20,7 +18,7 @@ from botocore.credentials import (
     DeferredRefreshableCredentials,
 )
 from botocore.exceptions import BotoCoreError, NoCredentialsError
-from botocore.loaders import JSONFileLoader, Loader
+from botocore.loaders import Loader
 from botocore.utils import BadIMDSRequestError, IMDSRegionProvider, parse_timestamp
 
 from e2d.config.sections.snapshot import Snapshots
@@ -35,44 +33,7 @@ The pattern of the AWS region at the start of an availability zone's name.
 It also fits a Local Zone, such as ``us-west-2-lax-1a``.
 """
 
-_SERVICES = frozenset({"s3", "sts", "portal.sso", "oidc", "signin"})
-"""The endpoint prefixes of S3, and of the AWS services that supply credentials."""
-
-
-class _SmallModels(JSONFileLoader):  # type: ignore[misc]  # botocore has no types
-    def load_file(self, file_path: str) -> object:
-        """
-        Load a JSON model of botocore, without documentation and unused endpoints.
-
-        They are dropped while parsing: memory that is freed later stays with the
-        process.
-        """
-        for suffix, opener in ((".json", open), (".json.gz", gzip.open)):
-            if os.path.isfile(file_path + suffix):
-                with opener(file_path + suffix, "rb") as file:
-                    return json.load(file, object_hook=_trimmed)
-        return super().load_file(file_path)
-
-
-def _trimmed(entry: dict[str, Any]) -> dict[str, Any]:
-    if isinstance(entry.get("documentation"), str):
-        entry["documentation"] = ""
-    if "partition" in entry and "services" in entry:
-        services = entry["services"].items()
-        entry["services"] = {
-            name: service for name, service in services if name in _SERVICES
-        }
-    return entry
-
-
-def create_loader() -> Loader:
-    """
-    Create a botocore loader that saves 9 MB by dropping docs and unused endpoints.
-    """
-    return Loader(file_loader=_SmallModels())
-
-
-shared_loader = cache(create_loader)
+shared_loader = cache(Loader)
 """
 Return the process's one botocore loader, which caches the API models.
 
