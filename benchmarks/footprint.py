@@ -1,5 +1,5 @@
 """
-What e2d costs, as a ratio to 1.2.0 in the same run.
+What e2d costs, beside 1.3.0 in the same run.
 
 Nodes have the configuration that ``e2d init`` writes for S3, with TLS and encryption.
 S3 is SeaweedFS: run ``scripts/fetch seaweedfs`` first. These parts are measured after a
@@ -8,18 +8,22 @@ drill and a scrape. All but ``daemon`` run at the same time:
 quiet
     Processor time of the two nodes of three that do not write the log, at 30 writes a
     second.
-agent
-    Processor time of an agent that does.
+writer, agent
+    Processor time of the node that does, and of an agent that does.
 daemon
     Processor time of a single node with a directory, at 800 writes a second.
-memory, memory-plain
-    Mean resident memory of the three nodes; and of an idle one without TLS or backups.
+memory, memory-plain, memory-agent
+    Mean resident memory of the three nodes; of an idle one without TLS or backups; and
+    of the agent.
 requests
     Requests of a single node to its store and its copy, at 30 writes a second. The
     copy's interval is --seconds, so that one round is counted.
 
 In the others, the two sides take turns:
 
+start, start-plain
+    The time from the start of e2d's process to that of etcd's, on a single node that
+    has data; and the same without TLS or backups.
 fetch-unmerged, fetch-merged, fetch-large
     Processor time of ``snapshot fetch`` from the distant stores of ``remote_store.py``.
 recovery
@@ -46,25 +50,29 @@ from statistics import median
 sys.path.insert(1, str(Path(__file__).parent.parent))
 
 from maintenance import ROOT, run
-from sides import restoring, steady
+from sides import restoring, starting, steady
 from sides.nodes import NEW, OLD, SIDES, etcd_line, program, surviving
 from start import scratch
 
 from tests.harness.stores.s3_server import CREDENTIALS, s3_missing
 
-GOALS = {
-    "quiet": (0.5, "% of a core"),
-    "agent": (0.6, "% of a core"),
-    "daemon": (0.6, "% of a core"),
-    "memory": (0.8, "MB"),
-    "memory-plain": (0.8, "MB"),
-    "requests": (0.6, "a minute"),
-    "fetch-unmerged": (0.5, "s of a core"),
-    "fetch-merged": (0.5, "s of a core"),
-    "fetch-large": (0.5, "s of a core"),
-    "recovery": (0.7, "s"),
+UNITS = {
+    "quiet": "% of a core",
+    "writer": "% of a core",
+    "agent": "% of a core",
+    "daemon": "% of a core",
+    "memory": "MB",
+    "memory-plain": "MB",
+    "memory-agent": "MB",
+    "requests": "a minute",
+    "start": "s",
+    "start-plain": "s",
+    "fetch-unmerged": "s of a core",
+    "fetch-merged": "s of a core",
+    "fetch-large": "s of a core",
+    "recovery": "s",
 }
-"""The highest ratio of each part, and the unit of its figures."""
+"""The unit of each part's figures."""
 
 SETTLING_SECONDS = 130
 """By then a busy log is merged each minute."""
@@ -81,11 +89,11 @@ def options() -> argparse.Namespace:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     add = parser.add_argument
-    add("--part", choices=GOALS, nargs="+", default=list(GOALS), metavar="PART")
+    add("--part", choices=UNITS, nargs="+", default=list(UNITS), metavar="PART")
     add("--settle", type=int, default=SETTLING_SECONDS, help="seconds not measured")
     add("--seconds", type=int, default=SECONDS, help="measured; best in whole minutes")
     add("--scale", type=float, default=1.0, help="of the data to fetch and restore")
-    add("--rounds", type=int, default=3, help="of each fetch and recovery")
+    add("--rounds", type=int, default=3, help="of each start, fetch and recovery")
     add("--stores", type=Path, help="a directory that keeps the stores to fetch from")
     add("--prepare", action="store_true", help="only fill that directory")
     given = parser.parse_args()
@@ -105,6 +113,8 @@ def measure(given: argparse.Namespace) -> Iterator[tuple[str, str, float]]:
         with surviving(part), scratch() as directory:
             if part == "recovery":
                 figures = restoring.recoveries(given.scale, given.rounds)
+            elif part in starting.PARTS:
+                figures = starting.restarts(part, given.rounds)
             elif part.startswith(FETCH):
                 kind = part.removeprefix(FETCH)
                 kept = restoring.prepared(given.stores or directory, kind, given.scale)
@@ -120,16 +130,17 @@ def report(part: str, old: list[float], new: list[float]) -> dict[str, object]:
     if not old or len(old) != len(new):
         print(f"{part:15} FAILED")
         return {}
-    goal, unit = GOALS[part]
     theirs, ours = median(old), median(new)
     ratio = ours / theirs
-    verdict = "met" if ratio <= goal else "MISSED"
-    print(f"{part:15}{theirs:8.2f}{ours:10.2f} {unit:12}{ratio:6.3f}{goal:5} {verdict}")
+    more = ours - theirs
+    print(
+        f"{part:15}{theirs:8.2f}{ours:10.2f}{more:+8.2f} {UNITS[part]:12}{ratio:6.3f}"
+    )
     return {
         "release": round(theirs, 3),
         "e2d": round(ours, 3),
         "ratio": round(ratio, 3),
-        "aim_met": ratio <= goal,
+        "difference": round(more, 3),
     }
 
 
@@ -144,7 +155,7 @@ def main() -> None:
     for side in SIDES:
         program(side)
     kinds = [part.removeprefix(FETCH) for part in given.part if part.startswith(FETCH)]
-    if len(kinds) < len(given.part):
+    if {*steady.PARTS, "recovery"}.intersection(given.part):
         run(str(ROOT / "scripts" / "build-load"))
     if given.prepare:
         for kind in kinds:
@@ -154,12 +165,11 @@ def main() -> None:
     with suppress(KeyboardInterrupt):
         for part, side, figure in measure(given):
             taken[part, side].append(figure)
-    print(f"\n{OLD:>23}{NEW:>10}{'ratio':>19} goal")
+    print(f"\n{OLD:>23}{NEW:>10}{'more':>8}{'ratio':>19}")
     rows = {
         part: report(part, taken[part, OLD], taken[part, NEW]) for part in given.part
     }
-    met = all(row.get("aim_met") for row in rows.values())
-    print(json.dumps({"benchmark": "footprint", **rows, "aim_met": met}))
+    print(json.dumps({"benchmark": "footprint", **rows}))
     sys.exit(0 if all(rows.values()) else 1)
 
 

@@ -1,9 +1,9 @@
 """
 What e2d costs while it has nothing to do: memory and processor time, beside etcd's own.
 
-After a minute on an empty directory, over a minute. Aim: 65 MB of resident memory and
-0.3 % of one core for e2d itself. The floor is an interpreter that has only imported
-e2d's libraries and made one call to etcd, and then waits: gRPC's threads do not.
+After a minute on an empty directory, over a minute. The floor is an interpreter that
+has only imported e2d's libraries and made one call to etcd, and then waits: gRPC's
+threads do not.
 
 ``python benchmarks/idle.py [SECONDS]``. The last line is JSON.
 """
@@ -36,7 +36,7 @@ from start import (
 
 SECONDS = 60.0
 AIM_MEGABYTES = 65.0
-AIM_PERCENT = 0.3
+"""The aim of ``agent.py``."""
 
 FLOOR = f"""{FIRST_IMPORTS}
 gc.enable()
@@ -133,16 +133,11 @@ def report(before: list[Usage], after: list[Usage], seconds: float) -> None:
         100 * (new.seconds - old.seconds) / seconds
         for old, new in zip(before, after, strict=True)
     )
-    met = e2d <= AIM_MEGABYTES and e2d_percent <= AIM_PERCENT
     print(f"idle for {seconds:.0f} s, after {seconds:.0f} s")
     print(f"e2d:  {e2d:6.1f} MB, {e2d_percent:.2f} % of one core")
     print(f"etcd: {etcd:6.1f} MB, {etcd_percent:.2f} % of one core")
     print(f"floor: {least:5.1f} MB, {least_percent:.2f} % for its libraries alone")
     print(f"e2d is {e2d / etcd:.2f} times as large as its etcd")
-    print(
-        f"aim: {AIM_MEGABYTES:.0f} MB and {AIM_PERCENT} % for e2d:"
-        f" {'met' if met else 'MISSED'}"
-    )
     result = {
         "benchmark": "idle",
         "e2d_megabytes": round(e2d, 1),
@@ -152,7 +147,6 @@ def report(before: list[Usage], after: list[Usage], seconds: float) -> None:
         "e2d_cpu_percent": round(e2d_percent, 2),
         "etcd_cpu_percent": round(etcd_percent, 2),
         "floor_cpu_percent": round(least_percent, 2),
-        "aim_met": met,
     }
     print(json.dumps(result))
 

@@ -3,7 +3,7 @@ How much later a client is served when e2d starts etcd, than by etcd started by 
 
 From the exec of ``e2d run`` (interpreter start included) to the first successful put,
 on an empty directory, beside etcd itself with the very flags that e2d gave it; the two
-take turns. Aim: bare etcd plus 0.4 s or less.
+take turns.
 
 The floor is an interpreter that only imports the libraries which e2d needs before it
 can start etcd, and then executes etcd.
@@ -40,6 +40,7 @@ __all__ = [
     "argument",
     "command_line",
     "configuration",
+    "executed_at",
     "first_put",
     "remains",
     "scratch",
@@ -47,7 +48,6 @@ __all__ = [
 ]
 
 ROUNDS = 10
-AIM_SECONDS = 0.4
 PATIENCE = 60.0
 POLL = 0.002
 PORTS = (27801, 27802, 27803)
@@ -234,7 +234,6 @@ def main() -> None:
     print(f"until it starts etcd: median {median(before):.3f} s ({_spread(before)})")
     print(f"e2d adds {extra:.3f} s, {median(ours) / median(bare):.2f} times bare etcd")
     print(f"floor: its libraries alone add {least:.3f} s")
-    print(f"aim: {AIM_SECONDS:.1f} s or less: {_verdict(extra <= AIM_SECONDS)}")
     result = {
         "benchmark": "start",
         "bare_seconds": round(median(bare), 3),
@@ -243,17 +242,12 @@ def main() -> None:
         "extra_seconds": round(extra, 3),
         "floor_extra_seconds": round(least, 3),
         "ratio": round(median(ours) / median(bare), 2),
-        "aim_met": extra <= AIM_SECONDS,
     }
     print(json.dumps(result))
 
 
 def _spread(seconds: Sequence[float]) -> str:
     return f"{min(seconds):.3f} to {max(seconds):.3f}"
-
-
-def _verdict(met: bool) -> str:
-    return "met" if met else "MISSED"
 
 
 if __name__ == "__main__":

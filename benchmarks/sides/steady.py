@@ -128,12 +128,14 @@ class Scene:
         """Of one core."""
         return mean(self._percents)
 
-    def quiet_percent(self) -> float:
-        """The same, without the writer of the log."""
+    def writer_percent(self) -> float:
+        """The same, of the writer of the log."""
         names = [node.keys["overrideName"] for node in self.nodes]
-        percents = dict(zip(names, self._percents, strict=True))
-        del percents[self._writer]
-        return float(mean(percents.values()))
+        return self._percents[names.index(self._writer)]
+
+    def quiet_percent(self) -> float:
+        """The mean of the other nodes."""
+        return (sum(self._percents) - self.writer_percent()) / (len(self.nodes) - 1)
 
     def megabytes(self) -> float:
         """Resident, at the end."""
@@ -176,10 +178,12 @@ _Scenes = dict[tuple[_Builder, str], Scene]
 
 PARTS: dict[str, tuple[_Builder, Callable[[Scene], float]]] = {
     "quiet": (_cluster, Scene.quiet_percent),
+    "writer": (_cluster, Scene.writer_percent),
     "agent": (_agent, Scene.percent),
     "daemon": (_directory, Scene.percent),
     "memory": (_cluster, Scene.megabytes),
     "memory-plain": (_plain, Scene.megabytes),
+    "memory-agent": (_agent, Scene.megabytes),
     "requests": (_copy, Scene.requests),
 }
 
