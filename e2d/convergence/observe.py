@@ -82,6 +82,7 @@ from e2d.model import (
     Unreadable,
 )
 from e2d.model.maintenance import Space
+from e2d.model.peer_state import Confirmation
 from e2d.model.trust import CAFile
 
 _PROPOSAL_ID_BYTES = 16
@@ -93,8 +94,11 @@ it was removed. It may be waiting for a cluster that has moved to other addresse
 """
 
 
-_LAYOUT_CHECK_SECONDS = 60.0
-"""The seconds after a good result until the host's mounts are read again."""
+_RECHECK_SECONDS = 60.0
+"""
+The seconds after a good result until the mounts or the saved confirmations are read
+again. A bad result is not kept, since it would refuse a restore after the repair.
+"""
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -177,6 +181,8 @@ class Observer:
     _restore_files: bool | None = field(default=None, init=False)
     _had_members: bool = field(default=False, init=False)
     _layout_check_due: float = field(default=0.0, init=False)
+    _saved: Sequence[Confirmation] = field(default=(), init=False)
+    _saved_check_due: float = field(default=0.0, init=False)
 
     def node_id(self) -> NodeID | None:
         """The node ID that was last read from the data directory, if any."""
@@ -281,9 +287,15 @@ class Observer:
     async def _check_keys(self, observation: Observation) -> Observation:
         """Leave out of e2d's keys what no node confirms, and save the confirmations."""
         uses_disk = observation.keys is not None and observation.data_in_place
-        saved = await self._directory.confirmations() if uses_disk else ()
-        observation = self.confirmed.update(Situation(observation, self._policy), saved)
-        if uses_disk and observation.confirmations not in ((), saved):
+        if not uses_disk:
+            self._saved, self._saved_check_due = (), 0.0
+        elif observation.now >= self._saved_check_due:
+            self._saved = await self._directory.confirmations()
+            self._saved_check_due = observation.now + _RECHECK_SECONDS
+        situation = Situation(observation, self._policy)
+        observation = self.confirmed.update(situation, self._saved)
+        if uses_disk and observation.confirmations not in ((), self._saved):
+            self._saved_check_due = 0.0
             with suppress(DataDirectoryError):  # the next turn tries again
                 await self._directory.record_confirmations(observation.confirmations)
         return observation
@@ -393,7 +405,7 @@ class Observer:
             await self._directory.check_layout()
         except DataDirectoryError as error:
             return error.message
-        self._layout_check_due = now + _LAYOUT_CHECK_SECONDS
+        self._layout_check_due = now + _RECHECK_SECONDS
         return None
 
     def _gossip_members(

@@ -88,6 +88,17 @@ class UnconfirmedTests(ConfirmedCase):
         self.run_for(10)
         self.assertEqual(self.value(SIZE), before)
 
+    def test_deleted_file(self) -> None:
+        """The saved confirmations are checked once a minute, and not in each turn."""
+        self.told(self.requests.scale(5, "uid 0"))
+        self.run_for(6)
+        disk = self.world.machines[self.first].mount.disk
+        (saved,), disk.confirmations = disk.confirmations, ()
+        self.run_for(15)
+        self.assertEqual(disk.confirmations, ())
+        self.run_for(50)
+        self.assertEqual(disk.confirmations, (saved,))
+
     def test_removal_request(self) -> None:
         """The member stays, and the status names it."""
         member_id = self.member_id(self.second)
