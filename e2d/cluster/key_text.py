@@ -13,7 +13,10 @@ from e2d import fields as check
 from e2d.advice import printable
 
 MAX_QUOTED = 600
-"""The character limit of a quotation: that of the longest text that e2d records."""
+"""
+The character limit of a quotation, and of a drill's recorded reason. Three reasons must
+fit into one value in etcd; see `e2d.cluster.etcd_keys`.
+"""
 
 _WORD = r"[\w.:/@+-]{1,255}"
 _COMMAND = re.compile(r"`([^`]*)`?")

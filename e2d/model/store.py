@@ -230,11 +230,10 @@ class StoreAnswer:
     asked_at: float = field(default=0.0, kw_only=True, eq=False)
     watched_for: float = field(default=0.0, kw_only=True, eq=False)
 
-    @property
-    def heartbeat_name(self) -> str | None:
-        """The ``cluster.name`` in the last heartbeat of the newest backup's lineage."""
+    def heartbeat_name(self, lineage: str | None) -> str | None:
+        """The ``cluster.name`` in the last heartbeat of a lineage."""
         names = {cluster.lineage: cluster.cluster_name for cluster in self.clusters}
-        return names.get(self.newest.lineage or "") if self.newest else None
+        return names.get(lineage or "")
 
     def name_problem(self, own: str) -> str | None:
         """
@@ -243,7 +242,9 @@ class StoreAnswer:
         The heartbeat's name counts too. A restore does not fence a cluster of another
         name, which may be the same one after it was renamed.
         """
-        for name in (self.heartbeat_name, self.newest and self.newest.cluster_name):
+        if (newest := self.newest) is None:
+            return None
+        for name in (self.heartbeat_name(newest.lineage), newest.cluster_name):
             if name not in (None, own):
                 return f"the newest backup has cluster.name {name!a}, not {own!a}"
         return None

@@ -14,6 +14,7 @@ clock.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from math import inf
 
 from attrs import evolve
 
@@ -93,10 +94,7 @@ def serves_elsewhere(situation: Situation, *, certain: bool = False) -> str | No
         return None
     for stored in reversed(view.stored):
         names = _unreachable_voters(situation, stored)
-        after = stored.alive_after if certain else stored.written_after
-        is_alive = (
-            after is not None and after >= since and is_on_time(situation, stored)
-        )
+        is_alive = is_beating(situation, stored, since, certain=certain)
         if 2 * len(names) > len(stored.voters) and is_alive:
             urls = {url for voter in stored.voters for url in voter.peer_urls}
             is_twin = urls <= {node.peer_url for node in view.nodes}
@@ -120,8 +118,17 @@ def _unreachable_voters(situation: Situation, stored: StoredCluster) -> list[str
     )
 
 
-def is_on_time(situation: Situation, stored: StoredCluster) -> bool:
-    """Whether a cluster's next heartbeat is not overdue yet."""
+def is_beating(
+    situation: Situation,
+    stored: StoredCluster,
+    since: float = -inf,
+    *,
+    certain: bool = True,
+) -> bool:
+    """Whether a cluster wrote a heartbeat after ``since``, and none is overdue."""
+    after = stored.alive_after if certain else stored.written_after
+    if after is None or after < since:
+        return False
     unasked = situation.observation.now - situation.recovery.store.asked_at
     still_for = stored.still_for + max(0.0, unasked - _ANSWER_SECONDS)
     most = HURRIED_INTERVALS * long_interval(situation.policy, stored)

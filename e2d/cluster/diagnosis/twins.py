@@ -22,7 +22,7 @@ from collections.abc import Sequence
 from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, TwinSuspected
-from e2d.cluster.diagnosis.cut_off import LOOKS_LOST, is_on_time
+from e2d.cluster.diagnosis.cut_off import LOOKS_LOST, is_beating
 from e2d.cluster.recovery.fencing import PROVED, fences
 from e2d.cluster.recovery.watching import long_interval
 from e2d.cluster.situation import Situation
@@ -43,8 +43,7 @@ def twin_conditions(situation: Situation) -> Sequence[Condition]:
         return ()
     stored = view.stored[-1]
     if (
-        stored.alive_after is None
-        or not is_on_time(situation, stored)
+        not is_beating(situation, stored)
         or view.successor(stored.cluster_id)
         or situation.observation.generation not in (None, stored.generation)
     ):
@@ -69,9 +68,7 @@ def has_twin(situation: Situation) -> bool:
         return False
     stored = situation.recovery.stored[-1]
     # A member has seen earlier heartbeats, and its cluster's last may be on its way.
-    since += (stored.interval or 0.0) / 2
-    after = stored.alive_after
-    return after is not None and after >= since and is_on_time(situation, stored)
+    return is_beating(situation, stored, since + (stored.interval or 0.0) / 2)
 
 
 def has_lasting_twin(situation: Situation) -> bool:
@@ -94,7 +91,7 @@ def twin_halt(situation: Situation) -> Halt:
     stored = situation.recovery.stored[-1]
     what = "disks" if stored.cluster_id in situation.recovery.held else "addresses"
     state = "was alive in another network, and may only have paused"
-    if stored.alive_after is not None and is_on_time(situation, stored):
+    if is_beating(situation, stored):
         state = "is alive in another network, and writes to the same snapshot store"
     return Halt(
         code=Code.TWIN,

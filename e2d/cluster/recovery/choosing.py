@@ -200,11 +200,11 @@ def store_advice(situation: Situation) -> str | None:
         return offers_advice(situation, filter(None, (*store.choices, store.advice)))
     offer = RestoreOffer("to restore it under this name", store.newest.source.arguments)
     advice = offers_advice(situation, [offer])
-    if store.heartbeat_name in (None, own):
+    if (name := store.heartbeat_name(store.newest.lineage)) in (None, own):
         return advice
     # Only under that name does a restore fence the old cluster, and keep its lineage.
     return Advice(
-        f"to replace that cluster, set cluster.name to {store.heartbeat_name!a} on all"
+        f"to replace that cluster, set cluster.name to {name!a} on all"
         " nodes and restart e2d; or, ",
         advice,
     )

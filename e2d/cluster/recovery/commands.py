@@ -564,8 +564,7 @@ def _backup_warnings(
 def _other_name(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     """Warn that a restore does not fence the backup's cluster, which was renamed."""
     view = situation.recovery
-    names = {cluster.lineage: cluster.cluster_name for cluster in view.store.clusters}
-    name = names.get(order.lineage or "")
+    name = view.store.heartbeat_name(order.lineage)
     if name not in (None, situation.policy.cluster_name) and not view.held:
         yield (
             f"WARNING: the cluster {name!a} may still be running, and this restore does"

@@ -33,6 +33,7 @@ from e2d.cluster.backups.change_log import (
 from e2d.cluster.backups.drills import DrillSchedule, DrillView, drill_warnings
 from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import DRILL, DrillRecord, LastSnapshot, encode_drill
+from e2d.cluster.key_text import MAX_QUOTED
 from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import (
     EtcdError,
@@ -81,13 +82,6 @@ A brief outage of the store says nothing about the backup.
 
 _OVERLAP_ATTEMPTS = 8
 """From this attempt on, after about two hours, a drill by hand is taken to hang."""
-
-_MAX_REASON_CHARACTERS = 600
-"""
-The maximum length of the recorded reason why a drill failed or was skipped.
-
-Three reasons must fit into one value in etcd; see `e2d.cluster.etcd_keys`.
-"""
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -474,7 +468,7 @@ def _reason(view: DrillView, error: Exception | str) -> str:
     """Format a drill's error as one printable line that names the node."""
     line = Advice(f"on {view.member}: ", error)
     escaped = converted(line, lambda text: text.encode("unicode_escape").decode())
-    return cut(escaped, _MAX_REASON_CHARACTERS)
+    return cut(escaped, MAX_QUOTED)
 
 
 def _kind(reason: str) -> tuple[str, str]:
