@@ -186,7 +186,7 @@ class Code(Enum):
     """A member's Raft log was rolled back, and the cluster needs it for a quorum."""
 
     KEYS_UNCLEAR = "E2D-H20"
-    """e2d cannot decode its own keys in etcd."""
+    """e2d cannot use its own keys in etcd."""
 
     VERSION_UNFIT = "E2D-H22"
     """etcd is not started, because another etcd version has to run first."""

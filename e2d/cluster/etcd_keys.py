@@ -252,7 +252,7 @@ class ClusterKeys:
     :param inventory: the value of `INVENTORY`: see `e2d.cluster.backups.inventory`.
     :param drill: the results of drills; None if this generation has had none.
     :param restart: the lock for restarts, and the last order for a rolling restart.
-    :param undecodable: `SIZE` if its value cannot be decoded; `CHANGE` if it has no
+    :param unusable: `SIZE` if its value cannot be decoded; `CHANGE` if it has no
         lease; `PREFIX` if there were too many keys to read.
     """
 
@@ -278,7 +278,7 @@ class ClusterKeys:
     inventory: bytes | None = None
     drill: DrillRecord | None = None
     restart: RestartRecord = RestartRecord()
-    undecodable: frozenset[bytes] = frozenset()
+    unusable: frozenset[bytes] = frozenset()
 
     @property
     def drill_writes(self) -> int:
@@ -450,7 +450,7 @@ def read_keys(pairs: Iterable[tuple[bytes, bytes]]) -> ClusterKeys:
         inventory=values.get(INVENTORY),
         drill=_drill(values.get(DRILL), generation),
         restart=read_restart(values.get(RESTART), generation),
-        undecodable=frozenset({SIZE} if SIZE in values and size is None else ()),
+        unusable=frozenset({SIZE} if SIZE in values and size is None else ()),
     )
 
 

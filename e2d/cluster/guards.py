@@ -9,7 +9,7 @@ Note [Two clusters under one name]
 While nodes of one cluster name hold data of two clusters, e2d does not choose between
 them. See "Two clusters, one name" in docs/internals/safety.rst.
 
-Note [Keys that cannot be decoded]
+Note [Unusable keys]
 
 The keys below ``/.e2d/`` may have been written by a newer version, or by hand and with
 a mistake. They are not overwritten, since they may be right. Nor is the membership
@@ -532,7 +532,7 @@ def _holders_by_cluster(situation: Situation) -> dict[ClusterID, list[str]]:
     return holders
 
 
-# -- what cannot be decoded ---------------------------------------------------------
+# -- unusable keys ------------------------------------------------------------------
 
 _KEY_DESCRIPTIONS = {
     SIZE: SIZE.decode(),
@@ -559,19 +559,19 @@ _REMEDIES = {
 }
 
 
-def undecodable_keys(observation: Observation) -> Halt | None:
+def unusable_keys(observation: Observation) -> Halt | None:
     """
-    Halt membership changes if e2d cannot decode its own keys in etcd.
+    Halt membership changes if e2d cannot use its own keys in etcd.
 
-    See Note [Keys that cannot be decoded].
+    See Note [Unusable keys].
     """
     keys = observation.keys
-    if keys is None or not keys.undecodable:
+    if keys is None or not keys.unusable:
         return None
-    unclear = [key for key in _REMEDIES if key in keys.undecodable]
+    unclear = [key for key in _REMEDIES if key in keys.unusable]
     return Halt(
         code=Code.KEYS_UNCLEAR,
-        reason="e2d cannot decode its own keys in etcd"
+        reason="e2d cannot use its own keys in etcd"
         f" ({', '.join(_KEY_DESCRIPTIONS[key] for key in unclear)}): the membership is"
         " not changed, and dead members are not replaced",
         remedy=joined("; ", (_REMEDIES[key] for key in unclear))

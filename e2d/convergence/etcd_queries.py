@@ -178,7 +178,7 @@ class EtcdQueries:
         """
         Read all of e2d's own keys from etcd, at one revision.
 
-        If there are too many to read, they count as undecodable. So does a membership
+        If there are too many to read, they count as unusable. So does a membership
         lock without a lease, as a mirror copies it: it would never expire.
         """
         items: list[KeyValue] = []
@@ -190,13 +190,13 @@ class EtcdQueries:
             if page.next_key is None:
                 keys = read_keys((item.key, item.value) for item in items)
                 if any(item.key == CHANGE and not item.lease for item in items):
-                    return evolve(keys, undecodable=keys.undecodable | {CHANGE})
+                    return evolve(keys, unusable=keys.unusable | {CHANGE})
                 return keys
             start = page.next_key
             revision = page.revision
         item = await self._client.get(LINEAGE)
         keys = read_keys([(LINEAGE, item.value)] if item else [])
-        return evolve(keys, undecodable=frozenset({PREFIX}))
+        return evolve(keys, unusable=frozenset({PREFIX}))
 
     async def _with_old_tokens(
         self, keys: ClusterKeys, status: EtcdStatus

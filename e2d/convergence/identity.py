@@ -45,7 +45,7 @@ def believed_keys(
     from_a_disk = keys.put_back == encode_put_back(own.cluster_id, keys.lineage)
     if continues((own.lineage, own.generation), in_etcd):
         # Without the mark, a single disk with another lineage would convert all.
-        is_marked = from_a_disk or PREFIX in keys.undecodable
+        is_marked = from_a_disk or PREFIX in keys.unusable
         return keys if is_marked else evolve(keys, overruled=in_etcd)
     if from_a_disk and keys.lineage not in {None, own.lineage}:
         return keys  # the disks disagree, and another one came first

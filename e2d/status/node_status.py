@@ -253,7 +253,7 @@ def cluster_report(
     last_list = None if observation.members else newest_voter_list(situation)
     return ClusterReport(
         size=None if target is None else target.size,
-        size_undecodable=keys is not None and SIZE in keys.undecodable,
+        size_undecodable=keys is not None and SIZE in keys.unusable,
         member_reports=()
         if membership is None
         else tuple(map(membership.report, membership.members)),

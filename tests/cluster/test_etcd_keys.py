@@ -222,7 +222,7 @@ class KeysTests(SynchronousTestCase):
             self.assertTrue(word is None or word.isprintable())
         there = {key for key, _ in pairs}
         unclear = {SIZE} if SIZE in there and keys.size is None else set()
-        self.assertEqual(keys.undecodable, unclear)
+        self.assertEqual(keys.unusable, unclear)
 
 
 class UnclearTests(SynchronousTestCase):
@@ -245,7 +245,7 @@ class UnclearTests(SynchronousTestCase):
         ):
             keys = read_keys([(SIZE, value)])
             self.assertIsNone(keys.size, value)
-            self.assertEqual(keys.undecodable, {SIZE}, value)
+            self.assertEqual(keys.unusable, {SIZE}, value)
 
     def test_a_lineage(self) -> None:
         """None that no disk could keep, so that nobody could join."""
@@ -261,12 +261,12 @@ class UnclearTests(SynchronousTestCase):
         ):
             keys = read_keys([(LINEAGE, value), (SIZE, b"")])
             self.assertIsNone(keys.lineage, value)
-            self.assertEqual(keys.undecodable, {SIZE}, value)
+            self.assertEqual(keys.unusable, {SIZE}, value)
 
     def test_what_is_not_there(self) -> None:
         """It is not unclear."""
         keys = read_keys([(LINEAGE, encode_lineage("11ea9e0000000000"))])
-        self.assertEqual((keys.size, keys.undecodable), (None, frozenset()))
+        self.assertEqual((keys.size, keys.unusable), (None, frozenset()))
 
     def test_sizes_at_the_edge(self) -> None:
         """One to nine."""

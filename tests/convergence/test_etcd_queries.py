@@ -124,9 +124,7 @@ class AskTests(AskingCase):
     def test_more_keys_than_are_read(self) -> None:
         """Half of them would be worse than none; that it is so is known."""
         self.record_departures(8001)
-        self.assertEqual(
-            self.asked().keys, ClusterKeys(undecodable=frozenset({PREFIX}))
-        )
+        self.assertEqual(self.asked().keys, ClusterKeys(unusable=frozenset({PREFIX})))
 
     def test_alarms(self) -> None:
         """By member, as people read its id."""

@@ -20,7 +20,7 @@ from e2d.cluster.codes import Code
 from e2d.cluster.conditions import CaughtUp
 from e2d.cluster.diagnosis.tcp_gossip import death_not_confirmed
 from e2d.cluster.diagnosis.tls import differs_in_tls
-from e2d.cluster.guards import paused_anywhere, undecodable_keys
+from e2d.cluster.guards import paused_anywhere, unusable_keys
 from e2d.cluster.membership.addresses import correct_peer_url
 from e2d.cluster.membership.joining import (
     accepts_learners,
@@ -109,9 +109,9 @@ def change_membership(situation: Situation) -> Step | None:
     membership = situation.membership
     if membership is None or situation.observation.keys is None:
         return None
-    undecodable = undecodable_keys(situation.observation)
-    if undecodable is not None or not membership.is_coordinator:
-        return undecodable
+    unusable = unusable_keys(situation.observation)
+    if unusable is not None or not membership.is_coordinator:
+        return unusable
     due = _stale_records(membership) or _next_change(membership)
     duplicate = _duplicate_member(*membership.members)
     obstacle = duplicate or _change_in_progress(membership, due)

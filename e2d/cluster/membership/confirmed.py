@@ -150,7 +150,7 @@ class ConfirmedKeys:
             unconfirmed_requests=unconfirmed,
         )
         size = self._size(membership)
-        is_unclear = keys.undecodable & {SIZE, PREFIX}
+        is_unclear = keys.unusable & {SIZE, PREFIX}
         if size is None or size == _among(keys.size, membership) or is_unclear:
             return keys
         size = _without_surplus(size, membership)

@@ -319,7 +319,7 @@ class UndecodableKeysTests(MembershipTests):
         assert observation.keys is not None
         there = evolve(
             observation.keys,
-            undecodable=frozenset(keys),
+            unusable=frozenset(keys),
             size=None if SIZE in keys else observation.keys.size,
         )
         step = decided(evolve(observation, keys=there))
@@ -361,7 +361,7 @@ class UndecodableKeysTests(MembershipTests):
         """A node still corrects its own peer URL."""
         seen = with_member(cluster(3), evolve(MEMBER, peer_urls=("http://old:1",)))
         assert seen.keys is not None
-        there = evolve(seen.keys, undecodable=frozenset({SIZE}), size=None)
+        there = evolve(seen.keys, unusable=frozenset({SIZE}), size=None)
         step = done(new_peer_url, evolve(seen, keys=there), THREE)
         self.assertIsInstance(step, UpdatePeerURL)
 
