@@ -104,13 +104,13 @@ class Difference(NamedTuple):
         return bool(self.lease) and self.key.endswith(LEADER_SUFFIX)
 
 
-def _orders_failover(value: bytes | None) -> bool:
+def _orders_failover(stored: bytes | None) -> bool:
     """Whether a value has the form that ``manual_failover`` writes in Patroni."""
-    order = fields_in(value).document
+    order = fields_in(stored).document
     return (
         bool(order.keys() & {"leader", "member"})
         and order.keys() <= {"leader", "member", "scheduled_at"}
-        and all(isinstance(each, str) for each in order.values())
+        and all(isinstance(value, str) for value in order.values())
     )
 
 

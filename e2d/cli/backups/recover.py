@@ -201,12 +201,18 @@ async def _precautions(daemon: DaemonClient, preview: RecoveryAnswer) -> list[st
         pool.stop()
     lines = applications.preview_lines(found)
     if found.kubernetes and preview.action == "survivors":
-        return ["What follows on Kubernetes applies if any writes are lost.", *lines]
+        return [
+            "If any writes are lost, this warning about Kubernetes applies:",
+            *lines,
+        ]
     return lines
 
 
 _SEARCH_SECONDS = 5.0
-"""A large database or a failing disk must not hold up a recovery."""
+"""
+A large database or a failing disk must not hold up a recovery. Each application has its
+own limit, so that a long search for one does not discard the result for the other.
+"""
 
 _ACCEPTED_MESSAGES = {
     "stop": Advice(

@@ -131,7 +131,7 @@ def scale(
     if not yes:
         require_terminal(f"resizing the cluster to {size} may remove members")
     if size > 1:
-        _require_gossip(read_status(where), size)
+        _explain_single_node(read_status(where), size)
 
     async def change(daemon: DaemonClient) -> Document:
         preview = await daemon.post("scale/leaving", body)
@@ -145,7 +145,7 @@ def scale(
     _show_answer(ask_at(sockets, change), as_json)
 
 
-def _require_gossip(status: Status, size: int) -> None:
+def _explain_single_node(status: Status, size: int) -> None:
     """If this is a single node that others cannot find, say how to grow it, and end."""
     if status.gossip is None and len(status.cluster.members or ()) == 1:
         from e2d.cli.members.growing import growing_steps

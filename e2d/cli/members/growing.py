@@ -74,19 +74,19 @@ def _preparations(status: Status, size: int) -> Iterator[str]:
     with suppress(NotEtcd):  # the version is not known yet
         version = parse_version(f"etcd Version: {status.etcd.version}".encode())
         if refusal := version_refusal(version, cluster_size=size, allowed=()):
-            yield from _text(f"First: {refusal.message}; {refusal.remedy}.")
+            yield from _text(f"Before step 1: {refusal.message}; {refusal.remedy}.")
             yield ""
     urls = map(urlsplit, (status.etcd.peer_url, status.etcd.client_url))
     if any(url.scheme == "http" and is_loopback(url.hostname or "") for url in urls):
         yield from _text(
-            "First: these steps move etcd from loopback to a network. Without TLS,"
+            "These steps move etcd from loopback to a network. Without TLS,"
             " anybody there can then reach its data. Unless you trust that network,"
             " set up TLS before you go on (see `e2d explain E2D-W53`)."
         )
         yield ""
     backups = status.snapshots
     if backups is not None and urlsplit(backups.store).scheme in {"", "file"}:
-        yield from _text(f"First: all machines must share the store {backups.store}")
+        yield from _text(f"All machines must share the store {backups.store}")
         yield ""
 
 

@@ -38,18 +38,17 @@ def require_plain_tree(data_directory: str, program: str = "e2d") -> None:
                 f" current data after the next boot: remove its line from"
                 f" {fstab_path()}, and run `{quoted('umount', path)}`"
             )
-        steps = f"remove it from {fstab_path()}, stop {program}"
         # The files below a mount that e2d 1.3 has moved may be the current ones.
         move = "-T" if _was_moved(root, path) else "-bT"
-        raise _in_the_way(path, "a mount point", steps, "umount", move)
+        raise _in_the_way(path, "a mount point", program, "umount", move)
     for path in (f"{root}/{name}" for name in _LINKS):
         if os.path.islink(path):
-            raise _in_the_way(path, "a symbolic link", f"stop {program}", "rm", "-T")
+            raise _in_the_way(path, "a symbolic link", program, "rm", "-T")
     require_listed_mounts(data_directory)
 
 
 def _in_the_way(
-    path: str, kind: str, steps: str, detach: str, move: str
+    path: str, kind: str, program: str, detach: str, move: str
 ) -> DataDirectoryError:
     """
     The refusal, with the commands that replace a mount or link by a copy of its files.
@@ -63,10 +62,11 @@ def _in_the_way(
         commands = (
             [("rm", path)] if detach == "rm" else [(detach, path), ("rmdir", path)]
         )
+    unlist = "" if detach == "rm" else f"remove it from {fstab_path()}, "
+    line = " && ".join(quoted(*command) for command in commands)
     return DataDirectoryError(
         f"{path} is {kind}, so etcd's data cannot be set aside for a restore or a"
-        f" rejoin: {steps}, run `{' && '.join(quoted(*each) for each in commands)}`,"
-        " and start it again"
+        f" rejoin: {unlist}stop {program}, run `{line}`, and start {program} again"
     )
 
 
