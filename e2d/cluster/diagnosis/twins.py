@@ -27,10 +27,11 @@ from e2d.cluster.recovery.fencing import PROVED, fences
 from e2d.cluster.recovery.watching import long_interval
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
+from e2d.cluster.wording import duration_text
 from e2d.model import OrderKind
 
 TWIN_SEEN = "a cluster with these nodes' addresses or disks was alive elsewhere"
-"""The reason in a twin's order to stop. It is stored, and identifies that order."""
+"""The reason in a twin's order to stop. It identifies stored orders: never reword."""
 
 _OVERLAP_INTERVALS = 10.0
 """For how many of `long_interval` a cluster may run beside its replacement."""
@@ -75,9 +76,13 @@ def has_lasting_twin(situation: Situation) -> bool:
     """Whether that cluster has run for too long to be one that these nodes replace."""
     if not has_twin(situation):
         return False
-    interval = long_interval(situation.policy, situation.recovery.stored[-1])
     lasted = situation.observation.lasted(TwinSuspected()) or 0.0
-    return lasted >= _OVERLAP_INTERVALS * interval
+    return lasted >= _overlap_seconds(situation)
+
+
+def _overlap_seconds(situation: Situation) -> float:
+    stored = situation.recovery.stored[-1]
+    return _OVERLAP_INTERVALS * long_interval(situation.policy, stored)
 
 
 def is_stopped_for_twin(situation: Situation) -> bool:
@@ -93,9 +98,15 @@ def twin_halt(situation: Situation) -> Halt:
     state = "was alive in another network, and may only have paused"
     if is_beating(situation, stored):
         state = "is alive in another network, and writes to the same snapshot store"
+    effect = "nothing is restored here"
+    if not is_stopped_for_twin(situation):
+        effect += (
+            " for now, but this halt ends if that cluster's heartbeat stops within the"
+            f" first {duration_text(_overlap_seconds(situation))}"
+        )
     return Halt(
         code=Code.TWIN,
-        reason=f"a cluster with these nodes' {what} {state}; nothing is restored here",
+        reason=f"a cluster with these nodes' {what} {state}; {effect}",
         remedy=Advice(
             "if these nodes are a copy of that cluster, such as for staging, set"
             " snapshot.file to a location of their own and restart e2d on them; if they"

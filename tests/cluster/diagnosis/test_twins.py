@@ -152,11 +152,20 @@ class HaltTests(SynchronousTestCase):
         halt = step(self.halted(lost(BEATING)), POLICY)
         self.assertEqual(halt.code, Code.TWIN)
         self.assertIn("addresses is alive", halt.reason)
+        self.assertNotIn("for now", halt.reason)
+
+    def test_stored_reason(self):
+        """Orders on disks and from other versions are recognized by these words."""
+        self.assertEqual(
+            self.halted(lost(BEATING)).recovery_record.order.problem,
+            "a cluster with these nodes' addresses or disks was alive elsewhere",
+        )
 
     def test_overlap(self):
         """A cluster that ends within minutes was being replaced: it is restored."""
         seen = lasting(lost(BEATING), 599.0, POLICY)
         self.assertEqual(step(seen, POLICY).code, Code.TWIN)
+        self.assertRegex(step(seen, POLICY).reason, "for now.* 10 m")
         self.assertIn("is alive", typed(seen, now=True).reason)
         (old,) = BEATING.clusters
         ended = evolve(BEATING, clusters=(evolve(old, still_for=180.0),))
