@@ -2,15 +2,18 @@
 
 from types import SimpleNamespace
 
+from attrs import evolve
+
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.situation import Situation
 from e2d.etcd.role_check import INTERVAL_SECONDS, MAX_ROLES, RoleCheck
 from e2d.interfaces import EtcdUnavailable
+from e2d.model import DataKind
 from e2d.model.warning_codes import STANDING
 from e2d.rpc import methods
-from tests.cluster.builders import THREE, cluster
+from tests.cluster.builders import THREE, cluster, holder, member_ref, says, with_node
 
 READ, WRITE, READWRITE = range(3)
 
@@ -25,6 +28,7 @@ class RoleCheckTests(SynchronousTestCase):
         self.enabled = True
         self.answers = True
         self.calls = 0
+        self.seen = cluster(3)
         self.clock = Clock()
         self.check = RoleCheck(clock=self.clock, loop=self, client=self)
         self.check.startService()
@@ -32,7 +36,7 @@ class RoleCheckTests(SynchronousTestCase):
 
     def last_situation(self) -> Situation:
         """A cluster with quorum."""
-        return Situation(cluster(3), THREE)
+        return Situation(self.seen, THREE)
 
     async def auth_revision(self) -> int | None:
         """The revision of users and roles."""
@@ -72,6 +76,15 @@ class RoleCheckTests(SynchronousTestCase):
         (warning,) = self.check.warnings()
         self.assertIn(warning.code.value, STANDING)
         self.assertTrue(warning.is_choice)
+
+    def test_old_voter(self) -> None:
+        """Only beside an e2d that confirms no keys can such a role remove voters."""
+        self.roles["app"] = [(WRITE, b"/", b"0")]
+        for upgraded in (2, 3):
+            self.assertIn("remove voters", self.after(0))
+            state = evolve(says(DataKind.HOLDS, member_ref(upgraded)), confirmations=())
+            self.seen = with_node(self.seen, holder(upgraded), state)
+        self.assertNotIn("remove voters", self.after(0))
 
     def test_harmless_roles(self) -> None:
         """Reading is harmless, and so are the ranges just beside e2d's."""

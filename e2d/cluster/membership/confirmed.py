@@ -111,10 +111,7 @@ class ConfirmedKeys:
         stored = _among(keys.size, membership)
         confirmed = self._size(membership)
         # An older e2d takes commands without confirming them, and obeys any key.
-        has_older = any(
-            view.state is not None and view.state.confirmations is None
-            for view in membership.voters
-        )
+        has_older = membership.has_old_voter
         for member_id in membership.member_ids if has_older else ():
             request = keys.removal_requests.get(member_id)
             if _word(request) != self._value(member_id):
