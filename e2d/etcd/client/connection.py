@@ -8,19 +8,6 @@ its Deferred is cancelled, and a member that hangs can't use up the thread pool.
 functions that block run in the pool: loading gRPC, reading credentials, and reading a
 stream. A stream that waits for data uses one thread of the pool.
 
-Note [Reads beside the watch]
------------------------------
-gRPC starts a thread for each future, and the writer of the change log makes several
-small reads a second. So they use the connection that its watches have opened, which
-needs no thread. With TLS, the regular reading of the metrics opens that connection on
-all other nodes, too. After any failure there, the read is repeated through gRPC within
-the same time limit, so errors have one source. Silence may mean a slow etcd or a
-connection that a NAT has dropped. So gRPC is soon asked too, and the first answer wins.
-
-A name or a load balancer may lead the two connections to different members. So a reply
-counts only while gRPC is connected, and if it comes from the member that gRPC has last
-heard from.
-
 Note [New channel after a failure]
 ----------------------------------
 After a failed attempt to connect, gRPC waits at least 100 ms, and longer each time. But
@@ -64,7 +51,6 @@ from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
 from e2d.etcd.client.errors import error_of
-from e2d.etcd.client.head_start import first_answer
 from e2d.etcd.client.session import ClusterSessions, Login, Session, first_accepted
 from e2d.etcd.client.streams import SnapshotStream
 from e2d.etcd.client.tls import ClientTLS
@@ -102,8 +88,6 @@ PROBE_KEY = b"/.e2d/"
 _NO_VALID_TOKEN = (("token", "e2d-asks-whether-authentication-is-on"),)
 _NO_USER = (("grpcgateway-accept", "*/*"),)
 _CHECKS_ALL_TOKENS = re.compile(r"3\.(4\.(1?\d|2[0-7])|5\.\d)\b")
-
-_SMALL_READS = (methods.STATUS, methods.MEMBER_LIST, methods.LEASE_TIME_TO_LIVE)
 
 Redirect = Callable[[], Address | None]
 """
@@ -177,7 +161,6 @@ class Connection:
     _http2_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _session: Session | None = field(default=None, init=False)
     _cluster_id: int | None = field(default=None, init=False)
-    _last_sender: tuple[int, int] | None = field(default=None, init=False)
     _closed: bool = field(default=False, init=False)
     _snapshots: set[SnapshotStream] = field(factory=set, init=False)
     _streams: WeakSet[SnapshotStream] = field(factory=WeakSet, init=False)
@@ -330,6 +313,19 @@ class Connection:
             self._http2.abort(_CLOSED)
         return self._http2
 
+    def watch_channel(self) -> Http2Channel | None:
+        """
+        The connection of the watches, if one of them has just got an answer.
+
+        An idle one may have been dropped by a NAT. Behind a load balancer, it may also
+        lead to a member that has been cut off since.
+        """
+        http2 = self._http2
+        if http2 is None or http2.address != (self._redirect() or self._address):
+            return None
+        age = self._reactor.seconds() - http2.last_message_time
+        return http2 if age < self._timeouts.request else None
+
     async def close(self) -> None:
         """Close the connection to etcd, with all its calls and streams. Idempotent."""
         self._closed = True
@@ -353,41 +349,7 @@ class Connection:
         seconds: float,
         metadata: Metadata,
     ) -> Reply:
-        by_grpc = partial(self._call_by_grpc, method, fields, seconds, metadata)
-        http2 = self.watch_channel() if _is_small_read(method, fields) else None
-        try:
-            # Etcd logs each refusal, so one that is expected is not provoked twice.
-            if http2 is None or metadata in (_NO_VALID_TOKEN, _NO_USER):
-                return await by_grpc()
-            beside = self._call_by_http2(http2, method, fields, metadata)
-            return await first_answer(self._reactor, seconds, beside, by_grpc)
-        except TimedOut:
-            reason = f"no answer within {seconds:g} s"
-            raise EtcdUnavailable(self.current_endpoint, reason) from None
-
-    async def _call_by_http2(
-        self, http2: Http2Channel, method: Method, fields: Fields, metadata: Metadata
-    ) -> Reply | None:
-        reply = await http2.call(method, fields, metadata)
-        if reply is not None and _sender(reply) != self._last_sender:
-            http2.is_proven = False
-            return None
-        return reply
-
-    def watch_channel(self) -> Http2Channel | None:
-        """The connection for Note [Reads beside the watch], if it can be used now."""
-        http2 = self._http2
-        if http2 is None or not http2.is_proven or self._channel is None:
-            return None
-        has_moved = http2.address != (self._redirect() or self._address)
-        return None if has_moved or self._channel.has_lost_connection() else http2
-
-    async def _call_by_grpc(
-        self, method: Method, fields: Fields, seconds: float, metadata: Metadata
-    ) -> Reply:
         channel = await self._open_channel()
-        if self._last_sender is not None and channel.has_lost_connection():
-            self._last_sender = None  # the next connection may lead to another member
 
         def settled(code: str | None, details: str, reply: Reply) -> None:
             self._reactor.callFromThread(
@@ -398,7 +360,11 @@ class Connection:
         cancel = channel.call(
             method, fields, seconds + GRPC_EXTRA_SECONDS, metadata, settled
         )
-        return await within(self._reactor, seconds, answer)
+        try:
+            return await within(self._reactor, seconds, answer)
+        except TimedOut:
+            reason = f"no answer within {seconds:g} s"
+            raise EtcdUnavailable(self.current_endpoint, reason) from None
 
     async def _log_in(self, login: Login) -> str:
         self._check_not_closed()
@@ -429,7 +395,6 @@ class Connection:
             self._channel = None
         if code is None or broken:
             self.tls_error = tls_error_in(details)
-            self._last_sender = _sender(reply)
         if answer.called:
             return  # cancelled meanwhile
         if code is None:
@@ -487,15 +452,3 @@ class Connection:
             raise NoCredentials(
                 self.current_endpoint, f"credentials: {problem}"
             ) from problem
-
-
-def _is_small_read(method: Method, fields: Fields) -> bool:
-    if method == methods.RANGE:
-        return bool(fields.get("key", b"").startswith(PROBE_KEY))
-    return method in _SMALL_READS
-
-
-def _sender(reply: Reply | None) -> tuple[int, int] | None:
-    """The IDs of the cluster and the member that a reply names, if it has a header."""
-    header = getattr(reply, "header", None)
-    return None if header is None else (header.cluster_id, header.member_id)

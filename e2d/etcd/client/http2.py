@@ -10,14 +10,14 @@ Importing this module loads an HTTP client, so it is done late, and in a thread.
 from __future__ import annotations
 
 import struct
-from contextlib import suppress
+from contextlib import closing
 from functools import lru_cache
+from math import inf
 from typing import Any
 from urllib.parse import unquote
 
 import grpc
 from attrs import define, field
-from google.protobuf.message import DecodeError
 from hpack import Decoder, HPACKError
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -30,15 +30,12 @@ from e2d.etcd.client.errors import error_of
 from e2d.etcd.client.frames import FrameReader, InvalidFrame, frame
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import (
-    EtcdDenied,
     EtcdError,
-    EtcdRefused,
     EtcdUnavailable,
     IDaemonReactor,
 )
 from e2d.model import Address
-from e2d.rpc.messages import message_class
-from e2d.rpc.methods import Fields, Metadata, Method, Reply
+from e2d.rpc.methods import Metadata, Method
 from e2d.support.connections import REQUEST_ERRORS, error_text, is_cancellation
 from e2d.support.deadlines import TimedOut, calling_later, within
 
@@ -64,9 +61,8 @@ _PREFIX = struct.Struct(">?I")
 
 _CODES = {b"%d" % code.value[0]: code.name for code in grpc.StatusCode}
 
-_MAX_REQUEST_BYTES = 1024
 _SPARE_STREAMS = 16
-"""The streams that calls leave to watches, which have no other connection."""
+"""The streams that metrics leave to watches, which have no other connection."""
 
 _CACHED_HEADERS = 8
 """How many encoded headers of requests are kept: one for each method in use."""
@@ -80,7 +76,7 @@ class Http2Channel(Protocol):
 
     :param stall: for how many seconds a reader waits. Then the connection ends.
     :ivar error: why the connection has ended; None until then.
-    :ivar is_proven: whether a stream has got a message since the last failed `call`.
+    :ivar last_message_time: when the last gRPC message began, on the reactor's clock.
     """
 
     transport: Any
@@ -106,7 +102,7 @@ class Http2Channel(Protocol):
         self._may_send_bytes = self._may_receive_bytes = frames.FIRST_WINDOW_BYTES
         self._streams: dict[int, Http2Stream] = {}
         self.error: EtcdError | None = None
-        self.is_proven = False
+        self.last_message_time = -inf
 
     async def connect(self) -> None:
         """
@@ -135,26 +131,6 @@ class Http2Channel(Protocol):
         stream = self._request("POST", method.path, headers)
         self.allow(stream.number, WINDOW_BYTES - _FIRST_BYTES)
         return stream
-
-    async def call(
-        self, method: Method, fields: Fields, metadata: Metadata
-    ) -> Reply | None:
-        """Try a call with a small request and a small reply; None if that fails."""
-        request = message_class(method.request)(**fields).SerializeToString()
-        if self._is_crowded() or len(request) > _MAX_REQUEST_BYTES:
-            return None
-        with suppress(EtcdUnavailable, DecodeError):
-            stream = self.open(method, metadata)
-            stream.send(request, frames.END_STREAM)
-            await self._finish(stream, WINDOW_BYTES // 2)
-            if (message := stream.only_message()) is not None:
-                return message_class(method.response).FromString(message)
-            error = stream.error()
-            # Denials tend to last, and etcd would log each of them twice.
-            if isinstance(error, EtcdRefused) and not isinstance(error, EtcdDenied):
-                return None
-        self.is_proven = False
-        return None
 
     async def start_of_metrics(self, seconds: float) -> bytes:
         """Like `metrics`, but get only their first bytes; none if that fails."""
@@ -186,7 +162,8 @@ class Http2Channel(Protocol):
             stream = self._request("GET", "/metrics", (), frames.END_STREAM)
             if limit > _FIRST_BYTES:
                 self.allow(stream.number, limit - _FIRST_BYTES)
-            await within(self._reactor, seconds, self._finish(stream, limit))
+            with closing(stream):
+                await within(self._reactor, seconds, stream.until_received(limit))
         except EtcdUnavailable:
             return None
         except TimedOut:
@@ -195,18 +172,7 @@ class Http2Channel(Protocol):
             raise
         is_found = stream.headers.get(b":status") == b"200"
         self._serves_metrics = is_found and b"grpc-status" not in stream.headers
-        self.is_proven |= self._serves_metrics
         return stream if self._serves_metrics else None
-
-    async def _finish(self, stream: Http2Stream, limit: int) -> None:
-        """Wait for the end of an answer or ``limit`` bytes, and close the stream."""
-        try:
-            await stream.until_received(limit)
-        except CancelledError:
-            self.is_proven = False
-            raise
-        finally:
-            stream.close()
 
     def _is_crowded(self) -> bool:
         return len(self._streams) + _SPARE_STREAMS >= self._max_streams
@@ -267,6 +233,10 @@ class Http2Channel(Protocol):
         stream = self._streams.pop(number, None)
         if stream is not None and (stream.is_sending or stream.is_receiving):
             self._write(frame(frames.RST_STREAM, 0, number, frames.CANCEL))
+
+    def note_message(self) -> None:
+        """Record that a gRPC message has begun."""
+        self.last_message_time = self._reactor.seconds()
 
     async def wait(self, waiter: Deferred[None]) -> None:
         """
@@ -370,19 +340,12 @@ class Http2Stream:
         Wait until the stream's next gRPC message begins, and return its size in bytes.
         """
         _compressed, length = _PREFIX.unpack(await self.read(_PREFIX.size))
-        self.channel.is_proven = True
+        self.channel.note_message()
         return int(length)
 
     def unread(self) -> bytes:
         """The bytes that have arrived, and that `read` has not taken."""
         return bytes(self._received)
-
-    def only_message(self) -> bytes | None:
-        """The reply to a call; None unless the call has succeeded with exactly one."""
-        message = bytes(self._received[_PREFIX.size :])
-        is_whole = self._received.startswith(_PREFIX.pack(False, len(message)))
-        has_succeeded = self.headers.get(b"grpc-status") == b"0"
-        return message if is_whole and has_succeeded else None
 
     async def read(self, size_bytes: int) -> bytes:
         """

@@ -18,11 +18,6 @@ class SilentChannel:
     calls: list[tuple[float, OnReply]] = field(factory=list)
     metadata: list[object] = field(factory=list)
     cancelled: int = 0
-    is_lost: bool = False
-
-    def has_lost_connection(self) -> bool:
-        """As the test says."""
-        return self.is_lost
 
     def call(
         self,
@@ -48,7 +43,6 @@ class Header:
     """Says which cluster answers."""
 
     cluster_id: int
-    member_id: int = 1
 
 
 class AtOnce:

@@ -13,7 +13,6 @@ from hypothesis import strategies as st
 
 from twisted.internet.defer import (
     CancelledError,
-    Deferred,
     ensureDeferred,
     fail,
     succeed,
@@ -23,18 +22,15 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.etcd.client import frames
 from e2d.etcd.client.etcd_client import EtcdClient
-from e2d.etcd.client.head_start import HEAD_START_SECONDS
 from e2d.etcd.client.http2 import WINDOW_BYTES, Http2Channel, Http2Stream
-from e2d.interfaces import EtcdDenied, EtcdRefused, EtcdUnavailable
+from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.model import Address
 from e2d.rpc import methods
-from e2d.rpc.messages import message_class
 from e2d.support.deadlines import TimedOut
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.etcd.client.channels import AtOnce, SilentChannel, SilentConnection
 
 ADDRESS = Address("127.0.0.1", 2379)
-COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 OK = [(":status", "200")]
 
 
@@ -102,6 +98,19 @@ class MetricsTests(ServerCase):
         self.exchange()
         self.assertIsNone(self.successResultOf(reading))
         self.assertIsNone(self.successResultOf(self.channel.metrics(3)))
+
+    def test_few_streams(self) -> None:
+        """Scarce streams are left to watches."""
+        self.server.update_settings({SettingCodes.MAX_CONCURRENT_STREAMS: 10})
+        self.exchange()
+        self.assertIsNone(self.successResultOf(self.channel.metrics(3)))
+
+    def test_cancelled(self) -> None:
+        """The request ends with its caller."""
+        self.exchange()
+        self.reading.cancel()
+        self.failureResultOf(self.reading, CancelledError)
+        self.assertIsInstance(self.exchange()[-1], StreamReset)
 
     def test_silent(self) -> None:
         """The connection ends, so that the next reading makes a new one."""
@@ -200,17 +209,11 @@ class StreamTests(ServerCase):
         self.assertEqual(bool(self.channel.error), self.channel.transport.disconnected)
 
 
-def status_from(member_id: int, version: str) -> methods.Reply:
-    """A member's reply."""
-    header = {"cluster_id": 1, "member_id": member_id}
-    return message_class("StatusResponse")(header=header, version=version)
-
-
-class SmallReadTests(ServerCase):
-    """Note [Reads beside the watch]."""
+class RouteTests(ServerCase):
+    """Which requests use the connection of the watches."""
 
     def setUp(self) -> None:
-        """Given that member 1 has answered a call of gRPC, and a watch."""
+        """Given a watch that has got a message."""
 
         async def connect(channel: Http2Channel) -> None:
             self.serve(channel)
@@ -219,132 +222,25 @@ class SmallReadTests(ServerCase):
         self.reactor = MemoryDaemonReactor()
         self.connection = SilentConnection(self.reactor, cast("Any", AtOnce()), ADDRESS)
         self.connection.channel = self.grpc = SilentChannel()
-        self.assert_uses_grpc(self.ask())
         watch = self.successResultOf(self.connection.open_http2(methods.WATCH))
-        self.answer(stream=1)
+        self.exchange()
+        self.server.send_headers(1, OK)
+        self.server.send_data(1, bytes(5))
+        self.exchange()
         self.successResultOf(watch.next_message())
 
-    def ask(self) -> Deferred[Any]:
-        """Ask for the status."""
-        return ensureDeferred(self.connection.call(methods.STATUS, {}))
-
-    def answer(self, stream: int = 3, member_id: int = 1, status: str = "0") -> None:
-        """Answer on the watch's connection."""
-        message = status_from(member_id, "beside").SerializeToString()
-        self.exchange()
-        self.server.send_headers(stream, OK)
-        self.server.send_data(stream, len(message).to_bytes(5) + message)
-        self.server.send_headers(stream, [("grpc-status", status)], True)
-        self.exchange()
-
-    def assert_uses_grpc(self, call: Deferred[Any]) -> None:
-        """The call returns what gRPC answers."""
-        _, settled = self.grpc.calls.pop()
-        settled(None, "", status_from(1, "grpc"))
-        self.reactor.advance(0)
-        self.assertEqual(self.successResultOf(call).version, "grpc")
-
-    def test_read(self) -> None:
-        """A small read needs no call of gRPC."""
-        call = self.ask()
-        self.answer()
-        self.assertEqual(self.successResultOf(call).version, "beside")
-
-    def test_write(self) -> None:
-        """A write, which must not be repeated, does."""
-        call = self.connection.call(methods.PUT, {"key": b"/.e2d/clock"})
-        self.assert_uses_grpc(ensureDeferred(call))
-
-    def test_other_member(self) -> None:
-        """The reply of another member does not count."""
-        call = self.ask()
-        self.answer(member_id=2)
-        self.assert_uses_grpc(call)
-        self.assert_uses_grpc(self.ask())
-
-    def test_error_after_the_reply(self) -> None:
-        """Nor does the reply of a call that has failed."""
-        call = self.ask()
-        self.answer(status="13")
-        self.assert_uses_grpc(call)
-
-    def test_grpc_is_not_connected(self) -> None:
-        """A read finds out which member gRPC reaches next."""
-        self.grpc.is_lost = True
-        self.assert_uses_grpc(self.ask())
-
-    def test_few_streams(self) -> None:
-        """Scarce streams are left to watches."""
-        self.server.update_settings({SettingCodes.MAX_CONCURRENT_STREAMS: 10})
-        self.exchange()
-        self.assert_uses_grpc(self.ask())
-
-    def test_silence(self) -> None:
-        """If etcd is silent on both connections, the read ends at its time limit."""
-        call = self.ask()
-        self.reactor.pump([HEAD_START_SECONDS, 5 - HEAD_START_SECONDS])
+    def test_call(self) -> None:
+        """A call is sent once, through gRPC, even if etcd is silent."""
+        call = ensureDeferred(self.connection.call(methods.STATUS, {}))
+        self.reactor.advance(5)
         self.failureResultOf(call, EtcdUnavailable)
-        self.assert_uses_grpc(self.ask())
-        self.assertEqual(self.reactor.getDelayedCalls(), [])
+        self.assertEqual((len(self.grpc.calls), self.exchange()), (1, []))
 
-    def test_dropped_connection(self) -> None:
-        """A connection that was silently dropped delays one read, and fails none."""
-        call = self.ask()
-        self.reactor.advance(HEAD_START_SECONDS)
-        self.assert_uses_grpc(call)
-        self.assert_uses_grpc(self.ask())
-
-    def test_slow_etcd(self) -> None:
-        """The first request has the whole time limit."""
-        call = self.ask()
-        self.reactor.pump([HEAD_START_SECONDS, 4.99 - HEAD_START_SECONDS])
-        self.answer()
-        self.assertEqual(self.successResultOf(call).version, "beside")
-        self.assertEqual(self.grpc.cancelled, 1)
-
-    def test_cancelled(self) -> None:
-        """Both requests end with their caller."""
-        call = self.ask()
-        self.reactor.advance(HEAD_START_SECONDS)
-        call.cancel()
-        self.failureResultOf(call, CancelledError)
-        self.assertEqual(self.grpc.cancelled, 1)
-        self.assertIsInstance(self.exchange()[-1], StreamReset)
-
-    def refuse(self, call: Deferred[Any]) -> None:
-        """Let gRPC refuse a call."""
-        self.grpc.calls.pop()[1]("OUT_OF_RANGE", COMPACTED, None)
-        self.failureResultOf(call, EtcdRefused)
-
-    def test_refusal(self) -> None:
-        """The read after a refusal needs no call of gRPC."""
-        call = self.ask()
-        self.exchange()
-        status = [("grpc-status", "11"), ("grpc-message", COMPACTED)]
-        self.server.send_headers(3, OK + status, True)
-        self.exchange()
-        self.refuse(call)
-        call = self.ask()
-        self.answer(stream=5)
-        self.assertEqual(self.successResultOf(call).version, "beside")
-
-    def test_refusal_on_a_new_connection(self) -> None:
-        """A refusal does not tell which member gRPC has reached."""
-        self.grpc.is_lost = True
-        self.refuse(self.ask())
-        self.grpc.is_lost = False
-        call = self.ask()
-        self.answer()
-        self.assert_uses_grpc(call)
-
-    def test_probe(self) -> None:
-        """The read that authentication would refuse is sent only through gRPC."""
-        call = ensureDeferred(self.connection.auth_enabled())
-        self.answer()
-        invalid = "etcdserver: invalid auth token"
-        self.grpc.calls.pop()[1]("UNAUTHENTICATED", invalid, None)
-        self.assertTrue(self.successResultOf(call))
-        self.assertEqual(self.server.highest_inbound_stream_id, 3)
+    def test_idle(self) -> None:
+        """An idle connection is not trusted with the revision of users."""
+        self.assertIs(self.connection.watch_channel(), self.channel)
+        self.reactor.advance(5)
+        self.assertIsNone(self.connection.watch_channel())
 
     def test_users_on_a_new_connection(self) -> None:
         """After invalid metrics or silence, the revision of users is read anew."""
@@ -355,13 +251,3 @@ class SmallReadTests(ServerCase):
         self.patch(client, "gauge", lambda _name: succeed(7))
         revisions = [self.successResultOf(client.auth_revision()) for _ in range(2)]
         self.assertEqual((revisions, starts), ([7, 7], []))
-
-    def test_one_time_limit(self) -> None:
-        """A read that is repeated gets no more time."""
-        call = self.ask()
-        self.reactor.advance(4)
-        self.server.close_connection()
-        self.channel.dataReceived(self.server.data_to_send())
-        self.assertEqual(len(self.grpc.calls), 1)
-        self.reactor.advance(1)
-        self.failureResultOf(call, EtcdUnavailable)

@@ -157,17 +157,10 @@ class PlainContract(ClientTestCase, EtcdClientContract):
         self.assertEqual([part.leases for part in parts], [{leases[0]}])
 
     @driven
-    async def test_reads_beside_the_watch(self) -> None:
-        """After a watch, small reads need no call of gRPC, however many they are."""
-        revision = await self.client.put(b"beside", b"", None)
-        await self.client.changes(revision, revision, succeed)
-        patch = self.patch(GrpcChannel, "call", lambda *_: self.fail("gRPC was called"))
-        for _ in range(80):  # more than the first window of a connection
-            self.assertIsNone(await self.client.get(b"/.e2d/" + bytes(1000)))
-        self.assertGreaterEqual((await self.client.status()).revision, revision)
-        self.assertEqual(len(await self.client.members()), 1)
+    async def test_unknown_lease_and_revision(self) -> None:
+        """An unknown lease has no TTL, and a future revision is refused."""
+        revision = await self.client.revision()
         self.assertEqual(await self.client.granted_ttl(12345), 0)
-        patch.restore()
         code, _ = await self.refusal_of(self.client.has_history(revision + 1000))
         self.assertEqual(code, "OUT_OF_RANGE")
 
@@ -227,14 +220,13 @@ class AuthContract(PlainContract):
 
     @driven
     async def test_metrics_keep_their_connection(self) -> None:
-        """All of them are read on one connection, which then serves small reads."""
+        """All of them are read on one connection."""
         self.patch(EtcdClient, "_read_metrics", lambda *_: self.fail("a handshake"))
         name = "process_start_time_seconds"  # near the end
-        before = await self.client.status()
+        channel = await self.client._connection.http2_channel()
         for _ in range(2):
             self.assertIn(name, await self.client.metrics([name]))
-        self.assertEqual((await self.client.status()).member_id, before.member_id)
-        self.assertIsNotNone(self.client._connection.watch_channel())
+        self.assertIs(await self.client._connection.http2_channel(), channel)
 
     @driven
     async def test_expired_token_is_renewed(self) -> None:
