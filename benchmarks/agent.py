@@ -53,7 +53,7 @@ EARLY_DRILL = {"drill": {"delay": "5s"}}
 
 BACKUP_FLOOR = FLOOR.replace(
     'sys.modules["OpenSSL"] = None',
-    "import hpack, twisted.internet.endpoints, zstandard\n"
+    "import h2.connection, twisted.internet.endpoints, zstandard\n"
     "import cryptography.hazmat.primitives.ciphers.aead",
 )
 

@@ -52,11 +52,11 @@ class ClusterTests(DebianTestCase):
         self.upgrade_from("254e059", "1.1.0")
 
     def test_from_1_2_0(self) -> None:
-        """The package of 1.2.0 is upgraded. Its pages stay, and h2 can go."""
+        """The package of 1.2.0 is upgraded. Its pages stay."""
         self.upgrade_from(RELEASE_1_2, "1.2.0")
         host = self.hosts[0]
         assert_pages_of_1_2(host)
-        host.sh(f"{APT} purge python3-h2; {APT} autopurge; systemctl restart e2d")
+        host.sh(f"{APT} autopurge; systemctl restart e2d")
         self.wait_whole()
         host.sh("e2d snapshot save; e2d snapshot verify --drill")
 

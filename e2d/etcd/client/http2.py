@@ -1,8 +1,8 @@
 """
 gRPC streams whose messages are read piece by piece, however large they are.
 
-The gRPC library holds a whole message in memory, several times. So this speaks the
-protocol itself: https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
+The gRPC library holds a whole message in memory, several times. So this speaks gRPC
+on top of h2: https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
 
 Importing this module loads an HTTP client, so it is done late, and in a thread.
 """
@@ -10,24 +10,25 @@ Importing this module loads an HTTP client, so it is done late, and in a thread.
 from __future__ import annotations
 
 import struct
-from contextlib import closing
-from functools import lru_cache
+from contextlib import closing, suppress
 from math import inf
 from typing import Any
 from urllib.parse import unquote
 
 import grpc
 from attrs import define, field
-from hpack import Decoder, HPACKError
+from h2 import events
+from h2.connection import H2Connection
+from h2.errors import ErrorCodes
+from h2.exceptions import ProtocolError, StreamClosedError
+from h2.settings import SettingCodes, Settings
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
 
-from e2d.etcd.client import frames
 from e2d.etcd.client.endpoints import endpoint_of, tls_options
 from e2d.etcd.client.errors import error_of
-from e2d.etcd.client.frames import FrameReader, InvalidFrame, frame
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import (
     EtcdError,
@@ -64,8 +65,13 @@ _CODES = {b"%d" % code.value[0]: code.name for code in grpc.StatusCode}
 _SPARE_STREAMS = 16
 """The streams that metrics leave to watches, which have no other connection."""
 
-_CACHED_HEADERS = 8
-"""How many encoded headers of requests are kept: one for each method in use."""
+_GONE_AWAY = "etcd has closed the connection"
+
+
+class _State(H2Connection):
+    """The state of an HTTP/2 connection that lasts for millions of streams."""
+
+    MAX_CLOSED_STREAMS = 1000  # h2 would remember 65,536
 
 
 class Http2Channel(Protocol):
@@ -92,14 +98,10 @@ class Http2Channel(Protocol):
         self._reactor = reactor
         self._stall = stall
         self._options = None if tls is None else tls_options(address.host, tls, [b"h2"])
-        self._reader = FrameReader()
-        self._decoder = Decoder()
-        self._headers = lru_cache(_CACHED_HEADERS)(frames.header_block)
+        self._state = _State()
+        self._has_received = False
         self._serves_metrics = tls is not None
         self._has_long_metrics = False
-        self._next_number = 1
-        self._max_streams = frames.MAX_STREAM
-        self._may_send_bytes = self._may_receive_bytes = frames.FIRST_WINDOW_BYTES
         self._streams: dict[int, Http2Stream] = {}
         self.error: EtcdError | None = None
         self.last_message_time = -inf
@@ -128,9 +130,7 @@ class Http2Channel(Protocol):
         :raises EtcdUnavailable: the connection takes no further stream.
         """
         headers = ("content-type", "application/grpc"), ("te", "trailers"), *metadata
-        stream = self._request("POST", method.path, headers)
-        self.allow(stream.number, WINDOW_BYTES - _FIRST_BYTES)
-        return stream
+        return self._request("POST", method.path, headers, WINDOW_BYTES)
 
     async def start_of_metrics(self, seconds: float) -> bytes:
         """Like `metrics`, but get only their first bytes; none if that fails."""
@@ -159,10 +159,7 @@ class Http2Channel(Protocol):
         if not self._serves_metrics or self._is_crowded():
             return None
         try:
-            stream = self._request("GET", "/metrics", (), frames.END_STREAM)
-            if limit > _FIRST_BYTES:
-                self.allow(stream.number, limit - _FIRST_BYTES)
-            with closing(stream):
+            with closing(self._request("GET", "/metrics", (), limit)) as stream:
                 await within(self._reactor, seconds, stream.until_received(limit))
         except EtcdUnavailable:
             return None
@@ -175,10 +172,13 @@ class Http2Channel(Protocol):
         return stream if self._serves_metrics else None
 
     def _is_crowded(self) -> bool:
-        return len(self._streams) + _SPARE_STREAMS >= self._max_streams
+        return self._free_streams() <= _SPARE_STREAMS
+
+    def _free_streams(self) -> int:
+        return self._state.remote_settings.max_concurrent_streams - len(self._streams)
 
     def _request(
-        self, verb: str, path: str, more: Metadata, flags: int = 0
+        self, verb: str, path: str, more: Metadata, window_bytes: int
     ) -> Http2Stream:
         headers = (
             (":method", verb),
@@ -187,20 +187,24 @@ class Http2Channel(Protocol):
             (":path", path),
             *more,
         )
-        number = self._next_number
-        if number > frames.MAX_STREAM or self.is_full():
-            self.abort("HTTP/2: the connection takes no further stream")
         if self.error is not None:
             raise self.error
-        self._next_number += 2
-        self._write(frames.header_frames(flags, number, self._headers(headers)))
+        try:
+            number = self._state.get_next_available_stream_id()
+            self._state.send_headers(number, headers, end_stream=verb == "GET")
+            if more_bytes := window_bytes - _FIRST_BYTES:
+                self._state.increment_flow_control_window(more_bytes, number)
+        except ProtocolError:
+            self.abort("HTTP/2: the connection takes no further stream")
+            assert self.error is not None
+            raise self.error from None
+        self._flush()
         stream = self._streams[number] = Http2Stream(self, number)
-        stream.is_sending = not flags & frames.END_STREAM
         return stream
 
     def is_full(self) -> bool:
         """Whether the connection has reached etcd's ``--max-concurrent-streams``."""
-        return len(self._streams) >= self._max_streams
+        return self._free_streams() <= 0
 
     def abort(self, reason: str) -> None:
         """End the HTTP/2 connection and its streams. Idempotent."""
@@ -211,28 +215,30 @@ class Http2Channel(Protocol):
 
     # -- called by streams, which etcd may have ended ---------------------------
 
-    def send(self, number: int, data: bytes, flags: int) -> None:
+    def send(self, number: int, data: bytes) -> None:
         """
         Send a few bytes on the HTTP/2 stream with this number.
 
         They never wait for a window: a server that works renews it long before its end.
         """
-        self._may_send_bytes -= len(data)
-        if self._may_send_bytes < 0:
+        try:
+            with suppress(StreamClosedError):
+                self._state.send_data(number, data)
+        except ProtocolError:
             self.abort("HTTP/2: etcd does not read the requests")
-        self._write(frame(frames.DATA, flags, number, data))
+        self._flush()
 
-    def allow(self, number: int, size_bytes: int) -> None:
-        """
-        Let etcd send ``size_bytes`` more bytes on the HTTP/2 stream with this number.
-        """
-        self._write(frame(frames.WINDOW_UPDATE, 0, number, size_bytes.to_bytes(4)))
+    def acknowledge(self, number: int, size_bytes: int) -> None:
+        """Let etcd send more, because so many bytes of this stream were consumed."""
+        self._state.acknowledge_received_data(size_bytes, number)
+        self._flush()
 
-    def reset(self, number: int) -> None:
+    def reset(self, number: int, unread_bytes: int) -> None:
         """Cancel the HTTP/2 stream with this number, unless it has ended."""
-        stream = self._streams.pop(number, None)
-        if stream is not None and (stream.is_sending or stream.is_receiving):
-            self._write(frame(frames.RST_STREAM, 0, number, frames.CANCEL))
+        if self._streams.pop(number, None) is not None:
+            with suppress(ProtocolError):
+                self._state.reset_stream(number, ErrorCodes.CANCEL)
+            self.acknowledge(number, unread_bytes)  # for the connection's window
 
     def note_message(self) -> None:
         """Record that a gRPC message has begun."""
@@ -251,25 +257,36 @@ class Http2Channel(Protocol):
 
     def connectionMade(self) -> None:
         """Start HTTP/2."""
-        settings = frames.SETTING.pack(frames.ENABLE_PUSH, 0)
-        settings += frames.SETTING.pack(frames.INITIAL_WINDOW_SIZE, _FIRST_BYTES)
-        self._write(frames.PREFACE + frame(frames.SETTINGS, 0, 0, settings))
+        # Unlike update_settings(), this also holds before etcd has acknowledged it.
+        self._state.local_settings = Settings(
+            initial_values={
+                SettingCodes.ENABLE_PUSH: 0,
+                SettingCodes.INITIAL_WINDOW_SIZE: _FIRST_BYTES,
+            }
+        )
+        self._state.initiate_connection()
+        self._state.increment_flow_control_window(_CONNECTION_WINDOW_BYTES)
+        self._flush()
 
     def dataReceived(self, data: bytes) -> None:
         """Decode HTTP/2 frames, and pass each stream its data and its status."""
+        if not self._has_received and data.startswith(b"HTTP/"):
+            # h2 would take that for the start of a frame of 4 MB, and wait.
+            self.abort("the server does not speak HTTP/2")
+        self._has_received = True
         if self.error is not None:
             return
         try:
-            for kind, flags, number, body in self._reader.feed(data):
-                if number:
-                    self._take_for_stream(kind, flags, number, body)
-                else:
-                    self._take_for_connection(kind, flags, body)
-        except (InvalidFrame, HPACKError, struct.error) as error:
-            self.abort(f"HTTP/2: {error}")
-        if self._may_receive_bytes < _CONNECTION_WINDOW_BYTES // 2:
-            self.allow(0, _CONNECTION_WINDOW_BYTES - self._may_receive_bytes)
-            self._may_receive_bytes = _CONNECTION_WINDOW_BYTES
+            for event in self._state.receive_data(data):
+                if isinstance(event, events.ConnectionTerminated):
+                    self.abort(_GONE_AWAY)
+                elif stream := self._streams.get(getattr(event, "stream_id", 0)):
+                    stream.take(event)
+        except ProtocolError as error:
+            # h2 refuses any frame after a GOAWAY, such as a stopping server's ping.
+            has_gone = "ConnectionState.CLOSED" in str(error)
+            self.abort(_GONE_AWAY if has_gone else f"HTTP/2: {error}")
+        self._flush()
         self._wake_readers()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
@@ -277,35 +294,8 @@ class Http2Channel(Protocol):
         assert reason.value is not None
         self.abort(error_text(reason.value))
 
-    def _take_for_connection(self, kind: int, flags: int, body: bytes) -> None:
-        if kind == frames.WINDOW_UPDATE:
-            self._may_send_bytes += int.from_bytes(body)
-        elif kind == frames.PING and not flags & frames.ACK:
-            self._write(frame(kind, frames.ACK, 0, body))
-        elif kind == frames.SETTINGS and not flags & frames.ACK:
-            settings = dict(frames.SETTING.iter_unpack(body))
-            limit = settings.get(frames.MAX_CONCURRENT_STREAMS, self._max_streams)
-            self._max_streams = limit
-            self._write(frame(kind, frames.ACK, 0, b""))
-        elif kind == frames.GOAWAY:
-            self.abort("etcd has closed the connection")
-
-    def _take_for_stream(self, kind: int, flags: int, number: int, body: bytes) -> None:
-        # The frames of a cancelled stream still change the state of the connection.
-        stream = self._streams.get(number)
-        if kind == frames.DATA:
-            self._may_receive_bytes -= len(body)
-            if stream is not None:
-                stream.take_data(flags, body)
-        elif kind == frames.HEADERS:
-            headers = self._decoder.decode(body, raw=True)
-            if stream is not None:
-                stream.take_headers(flags, dict(headers))
-        elif kind == frames.RST_STREAM and stream is not None:
-            stream.is_sending = stream.is_receiving = False
-
-    def _write(self, data: bytes) -> None:
-        if self.error is None:
+    def _flush(self) -> None:
+        if (data := self._state.data_to_send()) and self.error is None:
             self.transport.write(data)
 
     def _wake_readers(self) -> None:
@@ -320,20 +310,16 @@ class Http2Stream:
     channel: Http2Channel
     number: int
     _received: bytearray = field(factory=bytearray, init=False)
-    _read_bytes: int = field(default=0, init=False)
-    is_sending: bool = field(default=True, init=False)
     is_receiving: bool = field(default=True, init=False)
     headers: dict[bytes, bytes] = field(factory=dict, init=False)
     is_whole: bool = field(default=False, init=False)
     _wanted_bytes: int = field(default=0, init=False)
     _waiter: Deferred[None] | None = field(default=None, init=False)
 
-    def send(self, message: bytes, flags: int = 0) -> None:
-        """Send a small gRPC message on this stream, unless etcd has reset it."""
-        if self.is_sending:
-            self.is_sending = not flags & frames.END_STREAM
-            data = _PREFIX.pack(False, len(message)) + message
-            self.channel.send(self.number, data, flags)
+    def send(self, message: bytes) -> None:
+        """Send a small gRPC message on this stream, unless etcd has ended it."""
+        if self.is_receiving:
+            self.channel.send(self.number, _PREFIX.pack(False, len(message)) + message)
 
     async def next_message(self) -> int:
         """
@@ -357,12 +343,12 @@ class Http2Stream:
             await self.channel.wait(self.until_received(size_bytes))
         piece = bytes(self._received[:size_bytes])
         del self._received[:size_bytes]
-        self._renew_window(size_bytes)
+        self.channel.acknowledge(self.number, size_bytes)
         return piece
 
     def close(self) -> None:
         """End this stream's gRPC call. Idempotent."""
-        self.channel.reset(self.number)
+        self.channel.reset(self.number, len(self._received))
 
     def until_received(self, size_bytes: int) -> Deferred[None]:
         """Wait until so many bytes are unread, or until no more can arrive."""
@@ -371,20 +357,20 @@ class Http2Stream:
         self.wake()
         return self._waiter
 
-    def take_data(self, flags: int, body: bytes) -> None:
-        """Keep the content of a frame for the reader. Raises `InvalidFrame`."""
-        data = frames.without_padding(flags, body)
-        if not self.is_receiving or len(self._received) + len(data) > WINDOW_BYTES:
-            raise InvalidFrame("more data has arrived than was allowed")
-        self._received += data
-        self._renew_window(len(body) - len(data))
-        self.is_whole = bool(flags & frames.END_STREAM)
-        self.is_receiving = not self.is_whole
-
-    def take_headers(self, flags: int, headers: dict[bytes, bytes]) -> None:
-        """Keep the latest headers: the last ones have the gRPC status."""
-        self.headers = headers
-        self.is_receiving &= not flags & frames.END_STREAM
+    def take(self, event: events.Event) -> None:
+        """Keep this stream's data for the reader, or its headers, or note its end."""
+        match event:
+            case events.DataReceived():
+                self._received += event.data
+                if padding := event.flow_controlled_length - len(event.data):
+                    self.channel.acknowledge(self.number, padding)
+                self.is_whole = event.stream_ended is not None
+            case events.ResponseReceived() | events.TrailersReceived():
+                self.headers = dict(event.headers)  # the last ones have the gRPC status
+            case events.StreamEnded() | events.StreamReset():
+                self.is_receiving = False
+            case _:
+                pass
 
     def wake(self) -> None:
         """Wake this stream's reader, if its wait is over."""
@@ -392,12 +378,6 @@ class Http2Stream:
         is_over = has_ended or len(self._received) >= self._wanted_bytes
         if is_over and self._waiter is not None and not self._waiter.called:
             self._waiter.callback(None)
-
-    def _renew_window(self, size_bytes: int) -> None:
-        self._read_bytes += size_bytes
-        if self._read_bytes >= WINDOW_BYTES // 2 and self.is_receiving:
-            self.channel.allow(self.number, self._read_bytes)
-            self._read_bytes = 0
 
     def error(self) -> EtcdError | None:
         """Why no more data can arrive; None if it can."""

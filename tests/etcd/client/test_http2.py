@@ -20,7 +20,7 @@ from twisted.internet.defer import (
 from twisted.internet.testing import StringTransport
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.etcd.client import frames
+from e2d.etcd.client import http2
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.http2 import WINDOW_BYTES, Http2Channel, Http2Stream
 from e2d.interfaces import EtcdDenied, EtcdUnavailable
@@ -32,6 +32,13 @@ from tests.etcd.client.channels import AtOnce, SilentChannel, SilentConnection
 
 ADDRESS = Address("127.0.0.1", 2379)
 OK = [(":status", "200")]
+DATA = 0
+PING = 6
+
+
+def frame(kind: int, flags: int, stream: int, body: bytes) -> bytes:
+    """A frame that h2 may refuse to send (RFC 9113, section 4.1)."""
+    return len(body).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + body
 
 
 class ServerCase(SynchronousTestCase):
@@ -88,7 +95,13 @@ class MetricsTests(ServerCase):
         self.assertIsNone(self.successResultOf(self.reading))
         self.assertIsNone(self.successResultOf(self.channel.metrics(3)))
         self.assertEqual(self.exchange(), [])
-        self.assertNoResult(ensureDeferred(self.channel.start_of_metrics(3)))
+        start = ensureDeferred(self.channel.start_of_metrics(3))
+        self.exchange()
+        self.assertEqual(self.server.local_flow_control_window(3), 2048)
+        self.server.send_headers(3, OK)
+        self.server.send_data(3, bytes(2048))
+        self.exchange()
+        self.assertEqual(self.successResultOf(start), bytes(2048))
 
     def test_only_grpc(self) -> None:
         """An error of gRPC has the status 200, too."""
@@ -173,8 +186,9 @@ class StreamTests(ServerCase):
 
     def test_window_is_enforced(self) -> None:
         """A server that sends more loses the connection."""
-        self.channel.dataReceived(frames.frame(frames.DATA, 0, 1, bytes(16384)) * 33)
-        self.assertIn("allowed", str(self.channel.error))
+        self.exchange()
+        self.channel.dataReceived(frame(DATA, 0, 1, bytes(16384)) * 33)
+        self.assertIn("window", str(self.channel.error))
 
     def test_ping(self) -> None:
         """A ping is answered."""
@@ -191,8 +205,42 @@ class StreamTests(ServerCase):
 
     def test_other_protocol(self) -> None:
         """An answer in HTTP/1.1 is an error at once."""
-        self.channel.dataReceived(b"HTTP/1.1 400 Bad Request\r\n\r\n")
-        self.failureResultOf(self.stream.read(1), EtcdUnavailable)
+        channel = Http2Channel(MemoryDaemonReactor(), ADDRESS, None, 60)
+        channel.makeConnection(StringTransport())
+        stream = channel.open(methods.WATCH, ())
+        channel.dataReceived(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+        self.failureResultOf(stream.read(1), EtcdUnavailable)
+
+    def assert_goes_away(self, following: bytes) -> None:
+        """A GOAWAY ends the reader and the connection, and later calls do no harm."""
+        reading = ensureDeferred(self.stream.read(1))
+        self.server.close_connection()
+        self.channel.dataReceived(self.server.data_to_send() + following)
+        error = self.failureResultOf(reading, EtcdUnavailable).value
+        self.assertIn("has closed", error.reason)
+        self.stream.send(b"late")
+        self.stream.close()
+        self.assertRaises(EtcdUnavailable, self.open)
+
+    def test_goaway(self) -> None:
+        """The server may end the connection."""
+        self.assert_goes_away(b"")
+
+    def test_goaway_and_ping(self) -> None:
+        """A ping may follow that."""
+        self.assert_goes_away(frame(PING, 0, 0, bytes(8)))
+
+    def test_unread_data(self) -> None:
+        """Streams that are closed unread do not use up the connection's window."""
+        self.patch(http2, "_CONNECTION_WINDOW_BYTES", 1)
+        self.setUp()
+        for _ in range(10):
+            stream = self.open()
+            self.server.send_headers(stream.number, OK)
+            self.server.send_data(stream.number, bytes(16384))
+            self.exchange()
+            stream.close()
+        self.assertGreater(self.server.outbound_flow_control_window, 0)
 
     @given(
         st.lists(
@@ -205,7 +253,7 @@ class StreamTests(ServerCase):
         """No frame raises an exception, or leaves a broken connection open."""
         self.setUp()
         for parts in received:
-            self.channel.dataReceived(frames.frame(*parts))
+            self.channel.dataReceived(frame(*parts))
         self.assertEqual(bool(self.channel.error), self.channel.transport.disconnected)
 
 
