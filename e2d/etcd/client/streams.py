@@ -56,13 +56,6 @@ class SnapshotStream:
     _pieces: DeferredQueue[bytes | EtcdError] = field(factory=DeferredQueue, init=False)
     _error: EtcdError | None = field(default=None, init=False)
 
-    def __attrs_post_init__(self) -> None:
-        # Without this, glibc returns the memory of each piece to the system and gets it
-        # again for the next one, which takes a third of a snapshot's processor time. It
-        # keeps up to twice the size of the largest block that was ever freed (man 3
-        # mallopt, M_MMAP_THRESHOLD), so this frees a large one.
-        bytes(_PIECE_BYTES * 3 // 2)
-
     async def read(self) -> bytes:
         """Read about 1 MiB of etcd's snapshot stream; return no bytes at its end."""
         if self._ended:
