@@ -22,6 +22,7 @@ class WarningCode(Enum):
     DISCOVERY = "E2D-W41"
     CERTIFICATE = "E2D-W42"
     API = "E2D-W43"
+    LOG_STALLED = "E2D-W76"
     KEYS_DIFFER = "E2D-W44"
     DEFRAG = "E2D-W46"
     NEARLY_FULL = "E2D-W47"

@@ -77,8 +77,13 @@ def makeService(
     :param reactor: None: the global one.
     """
     from e2d.tap.daemon import Daemon
+    from e2d.tap.log_stream import queued
 
-    daemon = Daemon(reactor, options["config"])
+    twistd = getattr(options, "parent", None) or {}
+    log = queued(sys.stdout) if twistd.get("nodaemon") else None
+    if log is not None:
+        sys.stdout = log  # twistd is about to send its log there
+    daemon = Daemon(reactor, options["config"], log=log)
     # twistd adds its own observer later.
     globalLogPublisher.addObserver(cast("ILogObserver", daemon.complete_advice))
     return daemon

@@ -46,6 +46,7 @@ from e2d.tap.loading import (
     load,
 )
 from e2d.tap.log_format import json_line, line_observer, text_line
+from e2d.tap.log_stream import LogCheck, LogStream, queued
 from e2d.tap.process import CannotBuild, Process
 from e2d.tap.reexec import Reexec, own_program, own_trial
 from e2d.tap.reloading import Reloader
@@ -65,6 +66,7 @@ class Daemon(Feature):
     :param path: the configuration, as for `load`. It is read now, and again on SIGHUP.
     :param flags: flags of Go e2d, by name.
     :param execute: replaces this process with the installed e2d; see `Reexec`.
+    :param log: the queue that the log is written to, if any.
     :raises SystemExit: the configuration has errors, which are on standard error.
     """
 
@@ -74,6 +76,7 @@ class Daemon(Feature):
         path: str | None,
         flags: Mapping[str, str] = NO_FLAGS.flags,
         execute: Callable[[], None] | None = None,
+        log: LogStream | None = None,
     ) -> None:
         super().__init__()
         self.setName("e2d")
@@ -96,6 +99,7 @@ class Daemon(Feature):
             self._reloader.reexec_obstacle,
             own_trial(reactor),
         )
+        self._log_stream = log
         self._failed = False
         self._replacing = DeferredLock()
         self._own_children: Children = {}
@@ -122,7 +126,8 @@ class Daemon(Feature):
                 "clock": ResourceService(
                     partial(clock.start, self._reactor), clock.stop
                 ),
-                "log": ResourceService(self._log_start, lambda: None),
+                "log": LogCheck(stream=log) if (log := self._log_stream) else None,
+                "greeting": ResourceService(self._log_start, lambda: None),
                 "address": address,
             },
             skipped_seconds=lambda: clock.skipped_seconds,
@@ -232,8 +237,18 @@ class Daemon(Feature):
         _log.error("{reason}", reason=reason)
         if not self._failed:
             self._failed = True
-            atexit.register(_exit_failed)
+            atexit.register(self._exit_failed)
             _stop_once(self._reactor)
+
+    def _exit_failed(self) -> None:
+        sys.stdout.flush()
+        sys.stderr.flush()
+        self._drain_log()
+        os._exit(EXIT_FAILED)
+
+    def _drain_log(self) -> None:
+        if self._log_stream is not None:
+            self._log_stream.drain()
 
     def _execute(self, execute: Callable[[], None]) -> None:
         """
@@ -244,6 +259,7 @@ class Daemon(Feature):
         configuration = self._process.configuration
         hooks = self.namedServices.get("hooks", Feature())
         hooks.reload(evolve(configuration, hooks=()))
+        self._drain_log()
         try:
             execute()
         finally:
@@ -304,12 +320,6 @@ def _handle_signals(reactor: IDaemonReactor, reload: Callable[[], None]) -> None
     signal.signal(signal.SIGHUP, lambda *_: reactor.callFromThread(reload))
 
 
-def _exit_failed() -> None:
-    sys.stdout.flush()
-    sys.stderr.flush()
-    os._exit(EXIT_FAILED)
-
-
 def _stop_once(reactor: IDaemonReactor) -> None:
     try:
         reactor.stop()
@@ -330,7 +340,9 @@ def run_foreground(
     :return: the exit code.
     """
     reactor = _global_reactor()
-    daemon = Daemon(reactor, config, flags, own_program())
+    if log := queued(sys.stderr):
+        sys.stderr = log
+    daemon = Daemon(reactor, config, flags, own_program(), log)
     line = json_line if log_format == "json" else text_line
     observers = [
         cast("ILogObserver", daemon.complete_advice),

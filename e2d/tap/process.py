@@ -164,7 +164,7 @@ class _ProcessService(Feature):
         return evolve(report, node=evolve(report.node, pid=os.getpid()))
 
     def warnings(self) -> Sequence[StatusWarning]:
-        return self._settings.warnings()
+        return (*self._settings.warnings(), *super().warnings())
 
 
 def _check_data_directory(node: Configuration) -> None:
