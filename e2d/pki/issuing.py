@@ -44,6 +44,12 @@ _EXTENSIONS_OF_0_1 = (
 )
 """Extensions of e2d 0.1's member certificates, in order, and which are critical."""
 
+_COMMENT = x509.ObjectIdentifier("2.16.840.1.113730.1.13")
+"""OpenSSL's ``nsComment``: an IA5String that is displayed, and has no effect on TLS."""
+
+_DETECTED = b"e2d: detected addresses at the end of the names: "
+_IA5_STRING = 0x16
+
 _DNS_NAME = re.compile(r"(\*\.)?([a-z0-9_-]{1,63}\.)*(?![0-9]+$)[a-z0-9_-]{1,63}")
 _MAX_DNS_LENGTH = 253  # RFC 1035, 2.3.4
 
@@ -114,11 +120,13 @@ class LeafRequest:
     The contents of a leaf certificate that is to be issued.
 
     :param subject: its common name is a user of etcd, where authentication is on.
+    :param detected: further names, which a later certificate may leave out.
     """
 
     subject: x509.Name
     usages: tuple[x509.ObjectIdentifier, ...]
     names: tuple[x509.GeneralName, ...]
+    detected: tuple[x509.GeneralName, ...] = ()
     lifetime: timedelta
 
 
@@ -184,6 +192,16 @@ def looks_own(certificate: x509.Certificate) -> bool:
     )
 
 
+def detected_in(certificate: x509.Certificate) -> tuple[x509.GeneralName, ...]:
+    """The names that a certificate got from `LeafRequest.detected`."""
+    for extension in certificate.extensions:
+        if extension.oid == _COMMENT and is_own(certificate):
+            text = extension.value.public_bytes()[2:]
+            if count := re.fullmatch(_DETECTED + rb"([1-9]\d{0,3})", text):
+                return tuple(alt_names_of(certificate))[-int(count[1]) :]
+    return ()
+
+
 def make_authority(key: PrivateKey, lifetime: timedelta, now: datetime) -> Authority:
     """Make a self-signed CA. Its name is unique, so messages can tell two CAs apart."""
     key_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
@@ -231,9 +249,14 @@ def issue(
         .add_extension(x509.ExtendedKeyUsage(request.usages), critical=False)
         .add_extension(_key_id(authority), critical=False)
     )
-    if request.names:
-        names = x509.SubjectAlternativeName(request.names)
+    if request.names or request.detected:
+        names = x509.SubjectAlternativeName((*request.names, *request.detected))
         builder = builder.add_extension(names, critical=not request.subject)
+    if request.detected:
+        text = b"%s%d" % (_DETECTED, len(request.detected))
+        encoded = bytes([_IA5_STRING, len(text)]) + text
+        comment = x509.UnrecognizedExtension(_COMMENT, encoded)
+        builder = builder.add_extension(comment, critical=False)
     return _sign(builder, authority.key)
 
 

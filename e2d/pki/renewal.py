@@ -17,6 +17,7 @@ from e2d.pki.issuing import (
     Authority,
     LeafKind,
     LeafRequest,
+    detected_in,
     looks_own,
 )
 
@@ -32,9 +33,10 @@ A JSON request with neither a token nor an ``Accept`` header gets the rights of 
 gateway's common name: see ``AuthInfoFromTLS`` in etcd's ``server/auth/store.go``.
 """
 
-MAX_NAMES = 100
+MAX_DETECTED = 100
 """
-The number of names in a certificate beyond which no optional name is added.
+The number of the host's addresses in a certificate beyond which only configured ones
+are added.
 
 A host may have hundreds of addresses that come and go, and each connection carries the
 certificate.
@@ -62,8 +64,12 @@ class LeafNeeds:
         default.
     :param more_usages: extended key usages besides those that ``kind`` implies.
     :param names: the subject alternative names that the configuration asks for.
-    :param optional_names: further names and addresses that the host has now. A
+    :param optional_names: further names of the host, and those it listens on. A
         certificate that another tool issued is not replaced just because it lacks them.
+    :param addresses: the addresses that the host has now, which are optional too; None
+        if they are not known.
+    :param lasting_names: those of ``names`` that later certificates keep, even if the
+        host has them now and loses them.
     :param for_gateway: whether the JSON gateway is the only client on this node that
         uses the certificate.
     """
@@ -73,6 +79,8 @@ class LeafNeeds:
     more_usages: tuple[x509.ObjectIdentifier, ...] = ()
     names: tuple[x509.GeneralName, ...] = ()
     optional_names: tuple[x509.GeneralName, ...] = ()
+    addresses: tuple[x509.GeneralName, ...] | None = None
+    lasting_names: tuple[x509.GeneralName, ...] = ()
     for_gateway: bool = False
     lifetime: timedelta
     renew_before: timedelta
@@ -177,17 +185,25 @@ def request_for(
     Describe a certificate to issue: with the usages and names of ``old``, if there is
     one, and of ``needs``. Names that the CA may not certify are left out.
 
-    Clients may rely on a name that only the old certificate knows.
+    Clients may rely on a name that only the old certificate knows. So a name is
+    dropped only if it was detected as an address of the host, the host has lost it, and
+    the configuration does not have it.
     """
     subject = needs.kind.subject if old is None else old.subject
     if _drops_user(old, needs):
         subject = _GATEWAY_SUBJECT
     usages = (*needs.usages, *(usages_of(old) if old else ()))
-    kept = filter(authority.may_certify, alt_names_of(old) if old else ())
+    kept = filter(authority.may_certify, _kept_names(old, needs))
+    added = tuple(_missing_names(old, needs, authority))
+    names = (*kept, *added)
+    detected = set(added).intersection(needs.addresses or ())
+    detected.update(detected_in(old) if old else ())
+    detected.difference_update(needs.lasting_names)
     return LeafRequest(
         subject=needs.subject or subject,
         usages=tuple(dict.fromkeys(usages)),
-        names=(*kept, *_missing_names(old, needs, authority)),
+        names=tuple(name for name in names if name not in detected),
+        detected=tuple(name for name in names if name in detected),
         lifetime=needs.lifetime,
     )
 
@@ -200,13 +216,27 @@ def usages_of(certificate: x509.Certificate) -> tuple[x509.ObjectIdentifier, ...
     return (SERVER_AUTH, CLIENT_AUTH)
 
 
+def _kept_names(
+    old: x509.Certificate | None, needs: LeafNeeds
+) -> list[x509.GeneralName]:
+    """The old certificate's names, without the detected addresses that are lost."""
+    if old is None:
+        return []
+    lost = set(() if needs.addresses is None else detected_in(old))
+    lost.difference_update(needs.names, needs.optional_names, needs.addresses or ())
+    return [name for name in alt_names_of(old) if name not in lost]
+
+
 def _missing_names(
     old: x509.Certificate | None, needs: LeafNeeds, authority: Authority
 ) -> Iterator[x509.GeneralName]:
     named = () if old is None else names_of(old)
-    optional = filter(authority.root_accepts, needs.optional_names)
+    addresses = needs.addresses or ()
+    room = MAX_DETECTED - len(set(addresses).intersection(_kept_names(old, needs)))
+    optional = filter(authority.root_accepts, (*needs.optional_names, *addresses))
     for name in filter(authority.may_certify, (*needs.names, *optional)):
-        has_room = name in needs.names or len(named) < MAX_NAMES
+        has_room = room > 0 or name in needs.names or name in needs.optional_names
         if has_room and not names_host(named, str(name.value)):
             named = (*named, str(name.value))
+            room -= name in addresses
             yield name

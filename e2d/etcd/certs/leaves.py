@@ -192,7 +192,8 @@ def leaves_of(
         LeafKind.PEER: certs.peer,
     }
     configured = _alt_names(_configured_hosts(configuration))
-    detected = () if addresses is None else tuple(_detected_names(addresses))
+    own_names = () if addresses is None else tuple(_host_names())
+    detected = routed_addresses(addresses) if addresses else None
     files = [os.path.realpath(pair.cert) for pair in pairs.values() if pair]
     leaves = []
     for kind, pair in pairs.items():
@@ -210,7 +211,9 @@ def leaves_of(
             else None,
             more_usages=tuple(usages),
             names=_alt_names(hosts),
-            optional_names=(*configured, *detected) if hosts else (),
+            optional_names=(*configured, *own_names) if hosts else (),
+            addresses=detected if hosts else None,
+            lasting_names=_alt_names(certs.alt_names) if hosts else (),
             for_gateway=certs.serves_json and kind is LeafKind.SERVER and not is_shared,
             lifetime=timedelta(seconds=certs.lifetime),
             renew_before=timedelta(seconds=certs.renew_before),
@@ -270,8 +273,16 @@ def _configured_hosts(configuration: Configuration) -> list[str]:
     return [*hosts, "127.0.0.1"]
 
 
-def _detected_names(addresses: Iterable[str]) -> Iterator[x509.GeneralName]:
-    routed = (address for address in addresses if not ip_address(address).is_link_local)
-    for host in (socket.gethostname(), "localhost", "::1", *routed):
+def routed_addresses(addresses: Iterable[str]) -> tuple[x509.GeneralName, ...]:
+    """The host's addresses that a certificate names only while the host has them."""
+    return tuple(
+        alt_name(address)
+        for address in dict.fromkeys(addresses)
+        if address not in {"127.0.0.1", "::1"} and not ip_address(address).is_link_local
+    )
+
+
+def _host_names() -> Iterator[x509.GeneralName]:
+    for host in (socket.gethostname(), "localhost", "::1"):
         with suppress(ValueError):  # the name of a host may be any text
             yield alt_name(host)

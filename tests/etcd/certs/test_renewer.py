@@ -11,13 +11,14 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config import HostFacts, load
-from e2d.etcd.certs.pem_files import read_certificates
+from e2d.etcd.certs.leaves import leaves_of
+from e2d.etcd.certs.pem_files import load_authority, read_certificates
 from e2d.etcd.certs.renewer import CertificateRenewer
 from e2d.etcd.client.certificates import certificate_expiries, examine_certificates
 from e2d.pki.certificates import names_of
 from e2d.pki.issuing import certificate_pem, make_authority
 from e2d.pki.keys import KEY_TYPES, key_pem
-from e2d.pki.renewal import MAX_NAMES, renews_at
+from e2d.pki.renewal import MAX_DETECTED, renews_at
 from tests.etcd.on_disk import at_once
 from tests.options import slow
 
@@ -163,7 +164,60 @@ class RenewerTests(SynchronousTestCase):
         self.assertEqual(
             (self.written(), self.written()), ({"peer.crt", "server.crt"}, set())
         )
-        self.assertEqual(len(names_of(self.certificate("peer"))), MAX_NAMES)
+        self.assertEqual(len(self.named("10.1.")), MAX_DETECTED)
+
+    def named(self, prefix: str) -> set[str]:
+        """The names in the peer certificate that begin with a prefix."""
+        return {n for n in names_of(self.certificate("peer")) if n.startswith(prefix)}
+
+    def move(self, *addresses: str) -> set[str]:
+        """Give the host other addresses, and return the files that are written."""
+        self.addresses = list(addresses)
+        return self.written()
+
+    def test_lost_address(self) -> None:
+        """A lost address causes no renewal, and the next certificate lacks it."""
+        self.move("fd00::1", "fd00::2")
+        self.assertEqual(self.move("fd00::2"), set())
+        self.move("fd00::2", "fd00::3")
+        self.assertEqual(self.named("fd00"), {"fd00::2", "fd00::3"})
+
+    def test_lost_but_advertised(self) -> None:
+        """A lost address stays for as long as it is advertised."""
+        self.move("10.0.0.8")
+        self.assertEqual(self.named("10."), {"10.0.0.8", "10.0.0.9"})
+        self.configure("peerAddr: 10.0.0.7:2380\nclientAddr: 10.0.0.7:2379")
+        self.move("10.0.0.7")
+        self.assertEqual(self.named("10."), {"10.0.0.7"})
+
+    def test_lost_but_asked_for(self) -> None:
+        """An address that was once given as an alternative name stays."""
+        self.move("fd00::1")
+        self.configure("certs: {altNames: ['fd00::1']}")
+        self.written(360)
+        self.configure("")
+        self.move("fd00::2")
+        self.assertEqual(self.named("fd00"), {"fd00::1", "fd00::2"})
+
+    def test_addresses_not_known(self) -> None:
+        """A certificate issued without a look at the host keeps them as detected."""
+        self.move("fd00::1")
+        ca = load_authority(f"{self.pki}/ca.crt", f"{self.pki}/ca.key", NOW)
+        leaves_of(self.configuration, None)[-1].issue(ca, NOW)
+        self.assertEqual(self.named("fd00"), {"fd00::1"})
+        self.move("fd00::2")
+        self.assertEqual(self.named("fd00"), {"fd00::2"})
+
+    @slow
+    def test_full_of_old_names(self) -> None:
+        """A hundred names of unknown origin stay, and keep no new address out."""
+        self.configure(f"certs: {{altNames: {[f'10.1.0.{n}' for n in range(100)]}}}")
+        self.written()
+        self.configure("")
+        self.move("fd00::1")
+        self.assertEqual(
+            (len(self.named("10.1.")), self.named("fd")), (100, {"fd00::1"})
+        )
 
     def test_nothing_else(self) -> None:
         """Not a link, a file that is no certificate, or one whose key is unreadable."""
