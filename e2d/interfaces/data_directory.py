@@ -187,7 +187,7 @@ class IEtcdDataDirectory(Interface):
         another member may join from it.
 
         :return: the new path.
-        :raises DataDirectoryError: also if too many directories are aside already.
+        :raises DataDirectoryError: also if older copies leave no room on the disk.
         """
 
     async def check_layout() -> None:
@@ -201,7 +201,7 @@ class IEtcdDataDirectory(Interface):
         """
         Check, while etcd runs, that `set_aside` would not be refused.
 
-        :raises DataDirectoryError: too many directories are aside, or a mount or link
+        :raises DataDirectoryError: older copies leave no room, or a mount or link
             is in the way. Etcd must then not be stopped for it.
         """
 

@@ -235,14 +235,13 @@ class EtcdDataDirectoryContract(_TestCase):
         """Without ``member/`` nothing can be set aside."""
         self.refused(self.directory.set_aside("superseded"))
 
-    def test_limit_of_things_aside(self) -> None:
-        """At the limit nothing more is set aside, and nothing is deleted."""
-        for _ in range(8):
+    def test_many_copies(self) -> None:
+        """The number of copies is not limited, and each has its own place."""
+        places = set()
+        for _ in range(10):
             self.etcd_lives()
-            self.done(self.directory.set_aside("flapping"))
-        holds = self.etcd_lives()
-        self.refused(self.directory.set_aside("flapping"))
-        self.assertEqual(self.state(), holds)
+            places.add(self.done(self.directory.set_aside("flapping")))
+        self.assertEqual(len(places), 10)
 
     def test_no_swap_to_finish(self) -> None:
         """Finishing a swap changes nothing if none was interrupted."""

@@ -130,16 +130,13 @@ class RestoredDataContract(EtcdStartsContract):
         self.assertFalse(self.done(self.directory.install_restored(PROPOSAL)))
         self.assertEqual(self.state(), lost(RESTORED))
 
-    def test_install_at_the_limit(self) -> None:
-        """With eight directories aside the old data stays, as the check foretells."""
+    def test_install_beside_many_copies(self) -> None:
+        """The number of copies that were set aside does not prevent a restore."""
         for _ in range(8):
             self.etcd_lives()
             self.done(self.directory.check_can_set_aside())
             self.done(self.directory.set_aside("test"))
-        held = self.etcd_lives()
+        self.etcd_lives()
         self.restore()
-        foretold = self.refused(self.directory.check_can_set_aside())
-        self.assertEqual(
-            self.refused(self.directory.install_restored(PROPOSAL)), foretold
-        )
-        self.assertEqual(self.state(), held)
+        self.done(self.directory.check_can_set_aside())
+        self.assertTrue(self.done(self.directory.install_restored(PROPOSAL)))

@@ -52,8 +52,6 @@ __all__ = [
     "copy_disk",
 ]
 
-_MAXIMUM_ASIDE = 8
-
 
 @define(eq=False)
 class EtcdData:
@@ -440,8 +438,8 @@ class FakeDataDirectory:
             self._refuse("it was withdrawn")
 
     def _check_room_aside(self, disk: FakeDisk) -> None:
-        if len(disk.aside) >= _MAXIMUM_ASIDE:
-            self._refuse("too many lie aside already")
+        if disk.aside and disk.full:
+            self._refuse("no room for another copy")
 
     def _move_aside(self, disk: FakeDisk, reason: str) -> str:
         self._check_room_aside(disk)

@@ -113,6 +113,12 @@ class OnDisk(SynchronousTestCase):
         write_database(self.path, original.database())
         return ORIGINAL
 
+    def fill_with_copy(self) -> None:
+        """Let a copy that was set aside leave no room on the disk."""
+        (self.path / "e2d/aside/x-1").mkdir(parents=True)
+        full = shutil.disk_usage(self.path)._replace(free=0)
+        self.patch(shutil, "disk_usage", lambda _path: full)
+
     def lose_member(self) -> None:
         """Remove ``member/``."""
         shutil.rmtree(self.path / "member")

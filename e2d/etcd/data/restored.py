@@ -78,7 +78,7 @@ def install_restored(
     :param path: the data directory.
     :param now_at: an aware datetime, for the name of the directory that is set aside.
     :return: the member in ``member/``; None if there is no data of the new cluster.
-    :raises DataDirectoryError: too many directories are aside, or the disk fails.
+    :raises DataDirectoryError: a mount or link is in the way, or the disk fails.
     """
     finish_swap(path)
     member = os.path.join(path, "member")

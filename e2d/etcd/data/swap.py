@@ -26,15 +26,13 @@ from e2d.etcd.data.record_store import (
 )
 from e2d.fields import typed
 from e2d.interfaces import DataDirectoryError
-from e2d.support.files import make_directory, sync_directory
-
-MAXIMUM_ASIDE = 8
-"""
-How many old copies of ``member/`` may be kept in ``e2d/aside/``.
-
-E2d deletes none of them. A node that keeps losing its place in the cluster must stop
-before they fill its disk, until an operator has looked.
-"""
+from e2d.support.files import (
+    NoRoom,
+    database_in,
+    make_directory,
+    require_room,
+    sync_directory,
+)
 
 _INTENT = "swap"
 _ASIDE = "aside"
@@ -62,8 +60,8 @@ def set_aside(data_directory: str, reason: str, now_at: datetime) -> str:
             f"{data_directory}: there is no member/ directory to set aside"
         )
     aside = os.path.join(e2d_directory, _ASIDE)
-    require_plain_tree(data_directory)
-    count = _count_below_limit(aside)
+    check_can_set_aside(data_directory)
+    count = count_set_aside(data_directory)
     words = re.sub(r"[^a-z0-9]+", "-", reason.lower()).strip("-")[:40] or "unknown"
     name = f"{now_at:%Y%m%dT%H%M%SZ}-{words}-{count + 1}"
     write_record(e2d_directory, _INTENT, {"aside": name})
@@ -73,27 +71,45 @@ def set_aside(data_directory: str, reason: str, now_at: datetime) -> str:
 
 def check_can_set_aside(data_directory: str) -> None:
     """
-    Check that one more ``member/`` may be set aside; their number is limited. Blocks.
+    Check that one more ``member/`` may be set aside. Blocks.
 
-    :raises DataDirectoryError: a mount or link is in the way, `MAXIMUM_ASIDE` is
-        reached, or the disk fails.
+    The move takes no space, but the database that replaces the old one does. E2d
+    deletes no copy, so a node that keeps losing its place in the cluster must stop
+    before the copies fill its disk.
+
+    :raises DataDirectoryError: a mount or link is in the way, older copies take the
+        room that is needed, or the disk fails.
     """
     require_plain_tree(data_directory)  # first: `rm -r` would delete through a mount
-    _count_below_limit(os.path.join(data_directory, "e2d", _ASIDE))
+    own = os.path.join(data_directory, "e2d")
+    count = count_set_aside(data_directory)
+    is_replacement_built = os.path.isdir(os.path.join(own, "restoring", "member"))
+    if not count or is_replacement_built:
+        return
+    database = database_in(data_directory)
+    with disk_errors(data_directory, "measure the free space"):
+        size_bytes = os.path.getsize(database) if os.path.isfile(database) else 0
+        try:
+            require_room(data_directory, size_bytes)
+        except NoRoom as error:
+            raise DataDirectoryError(
+                Advice(
+                    f"{own}/{_ASIDE}: no room for another copy of etcd's data beside"
+                    f" the {count} already set aside: {error.strerror}; enlarge the"
+                    " disk, or remove the copies that you do not need: ",
+                    Command("rm -r", f"{own}/{_ASIDE}/NAME"),
+                )
+            ) from error
 
 
-def _count_below_limit(aside: str) -> int:
-    count = len(list_names(aside, "list the data that was set aside"))
-    if count >= MAXIMUM_ASIDE:
-        raise DataDirectoryError(
-            Advice(
-                f"{aside}: {count} old copies of etcd's data are already set aside,"
-                " which is the limit; find out in e2d's log why, then remove the copies"
-                " that you do not need: ",
-                Command("rm -r", f"{aside}/NAME"),
-            )
-        )
-    return count
+def count_set_aside(data_directory: str) -> int:
+    """
+    Count the copies in ``e2d/aside/``. Blocks.
+
+    :raises DataDirectoryError: the disk fails.
+    """
+    aside = os.path.join(data_directory, "e2d", _ASIDE)
+    return len(list_names(aside, "list the data that was set aside"))
 
 
 def last_set_aside(data_directory: str) -> str | None:

@@ -233,13 +233,12 @@ class JoinTests(FirstStartCase):
         self.assertEqual(self.seen(), NeverWritten(start=OWN_JOINING))
 
     def test_no_room_for_leftovers(self) -> None:
-        """If too many directories are aside, nothing joins and nothing changes."""
+        """If old copies fill the disk, nothing joins and nothing changes."""
         self.now(self.directory.record_joining(JOINING))
         (self.path / "member/snap").mkdir()
-        for number in range(8):
-            (self.path / f"e2d/aside/x-{number}").mkdir(parents=True)
+        self.fill_with_copy()
         why = self.refused(self.directory.record_joining(OWN_JOINING))
-        self.assertIn("8 old copies", why)
+        self.assertIn("no room", why)
         self.assertEqual(self.seen(), NeverWritten(start=JOINING))
 
     def test_leftovers_of_a_founding(self) -> None:

@@ -101,12 +101,11 @@ class AbandonTests(FirstStartCase):
 
     def test_no_room(self) -> None:
         """
-        If too many directories are aside, nothing changes, and the bootstrap stays.
+        If old copies fill the disk, nothing changes, and the bootstrap stays.
         """
-        for number in range(8):
-            (self.path / f"e2d/aside/x-{number}").mkdir(parents=True)
+        self.fill_with_copy()
         why = self.refused(self.directory.abandon_bootstrap())
-        self.assertIn("8 old copies", why)
+        self.assertIn("no room", why)
         self.assertEqual(self.seen(), ORIGINAL)
         self.assertEqual(self.now(self.directory.bootstrap_record()), STARTED)
 

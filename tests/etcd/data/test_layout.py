@@ -15,7 +15,6 @@ from twisted.internet.defer import Deferred
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.etcd.data.record_store import write_record
 from e2d.etcd.data.swap import (
-    MAXIMUM_ASIDE,
     check_can_set_aside,
     finish_swap,
     set_aside,
@@ -186,8 +185,7 @@ class MovedMountTests(LayoutCase):
 
     def test_before_the_boot(self) -> None:
         """The member starts. Neither mounting again nor ``rm -r`` is advised."""
-        for number in range(MAXIMUM_ASIDE):
-            (self.path / f"e2d/aside/{number}").mkdir()
+        self.fill_with_copy()
         self.table("fstab", "member/wal")
         self.table("mounts", f"{OLD}/wal")
         self.assertRegex(self.refusal(), f"has moved .*`umount .*/{OLD}/wal`")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -61,17 +62,43 @@ class SetAsideTests(Disk):
         self.assertTrue(where.startswith(str(self.own / "aside" / "20260301T")))
         self.assertTrue(os.path.isdir(where))
 
-    def test_limit(self) -> None:
-        """
-        At the limit the message says which directories to look at, and nothing moves.
-        """
-        for number in range(8):
+    def crowd(self, copies: int) -> None:
+        """Make old copies, and a sparse database that is as large as the disk."""
+        for number in range(copies):
             (self.own / "aside" / f"x-{number}").mkdir(parents=True)
+        (self.member / "snap").mkdir()
+        with (self.member / "snap/db").open("wb") as file:
+            file.truncate(shutil.disk_usage(self.path).total)
+        self.addCleanup(shutil.rmtree, self.path)
+
+    def test_no_room(self) -> None:
+        """Without room nothing moves, and one short line says where the copies are."""
+        self.crowd(300)
         error = self.assertRaises(DataDirectoryError, self.set_aside)
-        self.assertIn("8 old copies", str(error))
-        self.assertIn(f"rm -r {self.own}/aside/", str(error))
+        self.assertRegex(str(error), "the 300 already set aside: only .* MiB are free")
+        self.assertIn(f"rm -r {self.own}/aside/NAME", str(error))
+        self.assertNotIn("x-1", str(error))
         self.assertTrue((self.member / "data").exists())
-        self.assertEqual(len(os.listdir(self.own / "aside")), 8)
+        self.assertEqual(len(os.listdir(self.own / "aside")), 300)
+
+    def test_hundreds(self) -> None:
+        """With room, any number of copies is kept."""
+        self.crowd(300)
+        os.truncate(self.member / "snap/db", 4096)
+        self.set_aside()
+        self.assertEqual(len(os.listdir(self.own / "aside")), 301)
+
+    def test_first_copy(self) -> None:
+        """The first copy is never refused: there is no other to remove."""
+        self.crowd(0)
+        self.set_aside()
+        self.assert_set_aside()
+
+    def test_replacement_built(self) -> None:
+        """Restored data that is already on the disk needs no more room."""
+        self.crowd(1)
+        (self.own / "restoring/member").mkdir(parents=True)
+        self.assertTrue(os.path.isdir(self.set_aside()))
 
     def test_unfinished(self) -> None:
         """While a swap is unfinished, no other can start."""

@@ -96,7 +96,7 @@ class KillTests(RestoreTestCase):
                 cluster.await_voters(*cluster.nodes)
                 cluster.check(*nodes)
                 self.assertEqual(nodes[0].identity(), identity)
-            for each in nodes:  # e2d sets only eight aside
+            for each in nodes:  # the copies would fill the disk
                 shutil.rmtree(each.data / "e2d/aside", ignore_errors=True)
         print(f"killed at: {dict(self.kills)}")  # noqa: T201 - what the run has covered
 
