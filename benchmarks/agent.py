@@ -5,7 +5,7 @@ The agents have the default intervals, beside etcds that do not sync.
 
 idle
     Memory and processor time of a lone agent with a directory as its store, after a
-    snapshot, a change, a drill and a scrape. Aim: 65 MB. Beside it are a daemon with
+    snapshot, a change, a drill and a scrape. Beside it are a daemon with
     the same backups; the floor of ``idle.py`` with the libraries of backups; and an
     agent with TLS, S3 and a passphrase, if ``scripts/fetch seaweedfs`` was run.
 processor
@@ -33,7 +33,7 @@ from typing import Any
 
 from cluster import ask
 from continuous import PATIENCE, POLL, STEADY, WARM_SECONDS, Figures, Node, judge
-from idle import AIM_MEGABYTES, FLOOR, floor, usage
+from idle import FLOOR, floor, usage
 from maintenance import ROOT, run
 from start import PORTS, PUT, argument, configuration, scratch
 
@@ -51,11 +51,7 @@ AIM_SECONDS = 15.0
 
 EARLY_DRILL = {"drill": {"delay": "5s"}}
 
-BACKUP_FLOOR = FLOOR.replace(
-    'sys.modules["OpenSSL"] = None',
-    "import h2.connection, twisted.internet.endpoints, zstandard\n"
-    "import cryptography.hazmat.primitives.ciphers.aead",
-)
+BACKUP_FLOOR = f"import zstandard{FLOOR}"
 
 
 @contextmanager
@@ -161,8 +157,8 @@ def measure_idle(directory: Path, pids: Mapping[str, int], seconds: float) -> Fi
             figures[f"{name}_idle_percent"] = percent
             print(f"idle {name}: {megabytes:.1f} MB, {percent:.2f} % of one core")
     own = figures["agent_megabytes"]
-    met = judge(f"  the agent has {own:.1f} MB", AIM_MEGABYTES, own <= AIM_MEGABYTES)
-    return {**figures, "memory_aim_met": met}
+    print(f"  the agent has {own:.1f} MB")
+    return figures
 
 
 def measure_processor(

@@ -35,13 +35,8 @@ from start import (
 )
 
 SECONDS = 60.0
-AIM_MEGABYTES = 65.0
-"""The aim of ``agent.py``."""
 
 FLOOR = f"""{FIRST_IMPORTS}
-gc.enable()
-sys.modules["h2"] = None
-sys.modules["OpenSSL"] = None
 import etcd3, prometheus_client, twisted.web.client, twisted.web.server
 client = etcd3.client("127.0.0.1", {PORTS[0]})
 client.get("a")

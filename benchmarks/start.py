@@ -56,14 +56,11 @@ PORTS = (27801, 27802, 27803)
 PUT = json.dumps({"key": "YQ==", "value": "MQ=="})
 
 FIRST_IMPORTS = """
-import gc, os, sys
-gc.disable()
-sys.modules["OpenSSL"] = None
+import os, sys
 import attrs, automat, click, ifaddr, yaml
-import twisted.application.service, twisted.internet.reactor
-del sys.modules["OpenSSL"]
+import twisted.application.service, twisted.internet.reactor, twisted.web.server
 """
-"""The libraries that ``e2d run`` loads before it starts etcd, in the way it does."""
+"""The libraries that ``e2d run`` loads before it starts etcd."""
 
 FLOOR = (sys.executable, "-c", FIRST_IMPORTS + "os.execv(sys.argv[1], sys.argv[1:])")
 """Put before a command, it executes that once it has loaded them."""

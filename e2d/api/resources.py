@@ -17,7 +17,7 @@ import re
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property
 from http import HTTPStatus
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 from urllib.parse import unquote_to_bytes
 
 from attrs import define, evolve, frozen
@@ -35,8 +35,6 @@ from e2d.advice.target import Target
 from e2d.api.answers import TEXT, Answer, error_answer, json_answer
 from e2d.api.documents import decisions_document, readiness_document, status_document
 from e2d.api.http_server import peer_of
-from e2d.api.metrics import ReportCollector
-from e2d.api.page.serving import StatusPage
 from e2d.api.request_parsing import BadRequest
 from e2d.config.endpoints import is_loopback
 from e2d.interfaces import (
@@ -53,6 +51,9 @@ from e2d.status.document import target_of
 from e2d.status.events import event_document
 from e2d.status.json_form import Document
 from e2d.status.report import Report
+
+if TYPE_CHECKING:
+    from e2d.api.page.serving import StatusPage
 
 ReadHandler = Callable[[str], Answer]
 """A function that answers a GET request, given its ``Accept`` header."""
@@ -162,6 +163,9 @@ class ReadHandlers:
 
     @cached_property
     def _metrics(self) -> Callable[[str], tuple[str, bytes]]:
+        # Loading Prometheus' library takes 50 ms, which must not delay etcd's start.
+        from e2d.api.metrics import ReportCollector  # noqa: PLC0415
+
         return ReportCollector(self._view).exposition
 
 
@@ -323,6 +327,8 @@ class FrontPage:
 
     @cached_property
     def _status_page(self) -> StatusPage:
+        from e2d.api.page.serving import StatusPage  # noqa: PLC0415 - after etcd starts
+
         return StatusPage(self._clock, self._view)
 
 

@@ -24,7 +24,6 @@ from e2d.config.sections.hooks import MAX_HOOKS, Hook
 from e2d.hooks.command import CommandHook
 from e2d.hooks.delivery import Send
 from e2d.hooks.service import HookService
-from e2d.hooks.url import UrlHook
 from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.model.events import EventKind
 from e2d.status.document import status_of
@@ -168,4 +167,6 @@ def sender_for(reactor: IDaemonReactor, run_in_pool: RunInPool, hook: Hook) -> S
     run_in_pool = _OneThread(run_in_pool)
     if hook.command:
         return CommandHook(reactor, run_in_pool, os.environ, hook.command).send
+    from e2d.hooks.url import UrlHook  # treq need not delay etcd's start
+
     return UrlHook(reactor, run_in_pool, os.environ, hook).send

@@ -38,7 +38,7 @@ from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.services import ResourceService, start_logged
 from e2d.support.tree import Children, Feature
 from e2d.tap.address import AddressWatch, waiting_tree
-from e2d.tap.imports import check_installation, import_needed
+from e2d.tap.imports import check_installation
 from e2d.tap.loading import (
     EXIT_CONFIGURATION,
     EXIT_FAILED,
@@ -109,7 +109,6 @@ class Daemon(Feature):
 
     def _build(self, loaded: Loaded) -> None:
         """Add the children for a configuration. If the daemon runs, they start."""
-        import_needed(loaded.configuration)
         clock = self._clock
         address = AddressWatch(
             clock=self._reactor,

@@ -35,6 +35,7 @@ from e2d.support.machine.heap import HeapTrimmer
 from e2d.support.machine.threads import ShrinkingThreadPool
 from e2d.support.services import ResourceService
 from e2d.support.tree import Children, Feature
+from e2d.tap.imports import Imports
 from e2d.tap.reexec import Reexec
 from e2d.tap.settings import Settings
 
@@ -190,6 +191,11 @@ def process_service(process: Process) -> Feature:
         "lock": ResourceService(process.lock.acquire, process.lock.release),
         "disk-threads": ResourceService(process.disk.start, process.disk.stop),
         "etcd-threads": ResourceService(process.network.start, process.network.stop),
+        "imports": Imports(
+            clock=process.reactor,
+            configuration=process.configuration,
+            loop=process.state,
+        ),
         "heap": HeapTrimmer(clock=process.reactor),
         **process.own_services,
     }

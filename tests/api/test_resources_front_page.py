@@ -15,6 +15,8 @@ from e2d.api.resources import FrontPage, PathResource, ReadHandlers, read_pages
 from e2d.status.timeline import Timeline
 from simulation.fake_daemon import FakeDaemon
 from tests.api.exchange import Connection, parse
+from tests.harness.watching import loads
+from tests.options import slow
 
 BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
 
@@ -147,3 +149,8 @@ class FrontPageTests(SynchronousTestCase):
         self.daemon.stored = Timeline()
         self.clock.advance(0.05)
         self.assertEqual(parse(connection.transport.value()).code, 200)
+
+    @slow
+    def test_loaded_late(self):
+        """Loading the page does not delay the start of etcd."""
+        self.assertFalse(loads("e2d.api.service", "e2d.api.page.serving"))

@@ -11,8 +11,10 @@ from functools import cache
 from importlib import import_module
 from pkgutil import iter_modules
 
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.support.loop_state import LoopState
 from e2d.tap import imports as daemon_imports
 from tests.options import slow
 from tests.packaging.tree import ROOT
@@ -31,7 +33,7 @@ SOURCES = {
 PROGRAM = """
 import sys, e2d.tap.daemon, twisted.internet.reactor
 from tests.tap.samples import configured
-e2d.tap.imports.import_needed(configured(sys.argv[1]))
+e2d.tap.imports.check_installation(configured(sys.argv[1]))
 print(*sys.modules)
 """
 
@@ -60,8 +62,10 @@ FOR_GOSSIP = {
 FOR_STORES = {
     "e2d.etcd.client.changes",
     "e2d.etcd.client.http2",
-    "e2d.snapshots.stores.s3.client",
-    "e2d.snapshots.stores.s3.store",
+    "e2d.snapshots.opening",
+    "e2d.snapshots.reading.encryption_keys",
+    "e2d.snapshots.restoring.from_store",
+    "e2d.snapshots.stores.wrappers",
     "e2d.tap.backups.building",
 }
 
@@ -151,7 +155,13 @@ class UpgradeTests(SynchronousTestCase):
     def test_broken_library(self) -> None:
         """A daemon starts without its store's library, but is not replaced by one."""
         self.patch(daemon_imports, "_adaptors", lambda _configuration: ["e2d.broken"])
-        daemon_imports.import_needed(configured("{}"))
+        clock = Clock()
+        service = daemon_imports.Imports(
+            clock=clock, configuration=configured("{}"), loop=LoopState(clock, None)
+        )
+        service.startService()
+        service.stopService()
+        self.assertEqual(clock.getDelayedCalls(), [])
         self.assertRaises(
             ImportError, daemon_imports.check_installation, configured("{}")
         )

@@ -1,4 +1,4 @@
-"""Which modules a daemon loads, and that it loads them before it starts etcd."""
+"""Which modules a daemon loads, and that it loads them at its start."""
 
 from __future__ import annotations
 
@@ -21,11 +21,8 @@ def list_modules(path):
         with open(path, "w") as file:
             print(*sys.modules, file=file)
 
-def audit(event, arguments):
-    if event == "os.rename" and str(arguments[1]).endswith("launch.json"):
-        list_modules("early")
-
-sys.addaudithook(audit)
+from e2d.tap import imports
+imports.clean_up_after_imports = lambda: list_modules("early")
 atexit.register(list_modules, "all")
 import e2d.__main__
 """
@@ -55,6 +52,7 @@ NOT_CONFIGURED = {
 RING_AND_BACKUPS = {
     "e2d.snapshots.writing.scheduler",
     "e2d.swim",
+    "zstandard",
 }
 
 NOT_IN_AN_AGENT = {
@@ -74,7 +72,7 @@ NOT_IN_AN_AGENT = {
 
 
 def modules_of(node: Daemon, metric: str = "") -> tuple[set[str], set[str]]:
-    """Run a daemon until it has a metric: its modules at etcd's start, and then."""
+    """Run a daemon until it has a metric: its modules at its start, and then."""
     node.start(program=(sys.executable, "-c", PROGRAM, "run"))
     node.wait_ready()
     until(metric, lambda: metric in node.get("/metrics")[1], scaled(120), 1)
@@ -88,7 +86,7 @@ class LoadingTests(DaemonTestCase):
     """Each module costs time at the start, and memory for good."""
 
     def test_defaults(self, etcd: EtcdLine) -> None:
-        """All is loaded before etcd starts; features that are off never load."""
+        """Nothing is loaded later; features that are off never load."""
         early, loaded = modules_of(self.daemon(etcd), "e2d_etcd_recent_leader_changes")
         self.assertEqual(loaded - early, set())
         self.assertEqual(loaded & {*NOT_CONFIGURED, *RING_AND_BACKUPS}, set())
