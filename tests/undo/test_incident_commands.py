@@ -277,6 +277,31 @@ class ControllerTests(ShopCase):
         self.lose_disk("pods/shop/a")
         self.assertEqual(self.found(), [])
 
+    def test_plugins(self) -> None:
+        """Their records of pods are neither listed nor restored, unlike a policy."""
+        policy = "cilium.io/ciliumnetworkpolicies/shop/web"
+        records = (
+            "cilium.io/ciliumendpoints/shop/",
+            "cilium.io/ciliumendpointslices/",
+            "cilium.io/ciliumidentities/",
+            "crd.projectcalico.org/ipamhandles/",
+            "projectcalico.org/ipamhandles/",
+            "whereabouts.cni.cncf.io/overlappingrangeipreservations/kube-system/",
+            "secrets-store.csi.x-k8s.io/secretproviderclasspodstatuses/shop/",
+            "trident.netapp.io/tridentvolumepublications/trident/",
+        )
+        self.cluster.create(1, policy)
+        self.delete(99, policy)
+        for name, second in (("during", 100), ("later", 500)):
+            self.cluster.create(1, f"pods/shop/{name}", WEB, uid=name)
+            pod = {"kind": "Pod", "name": name, "uid": name}
+            for record in records:
+                owners = [pod] if "/shop/" in record else []
+                self.cluster.create(1, record + name, ownerReferences=owners)
+                self.delete(second, record + name)
+        self.delete(101, PRICES)
+        self.assertEqual(self.restored().keys(), {policy, PRICES})
+
     def test_renewal(self) -> None:
         """That of a certificate is routine, unlike other objects with such names."""
         cluster = self.cluster = Cluster()

@@ -52,7 +52,27 @@ _TRANSIENT = (
     b"masterleases/",
     b"peerserverleases/",
     b"ranges/",
+    # Cilium: pkg/endpointmanager/endpointsynchronizer.go, reconcileCESDelete, and
+    # operator/identitygc/crd_gc.go.
+    b"cilium.io/ciliumendpoints/",
+    b"cilium.io/ciliumendpointslices/",
+    b"cilium.io/ciliumidentities/",
+    # Calico, in both of its API groups: ipamClient.decrementHandle.
+    b"crd.projectcalico.org/ipamhandles/",
+    b"projectcalico.org/ipamhandles/",
+    # Whereabouts: pkg/storage/kubernetes/ipam.go.
+    b"whereabouts.cni.cncf.io/overlappingrangeipreservations/",
+    # The Secrets Store CSI driver: createOrUpdateSecretProviderClassPodStatus.
+    b"secrets-store.csi.x-k8s.io/secretproviderclasspodstatuses/",
+    # Trident's counterpart of a VolumeAttachment: the type TridentVolumePublication.
+    b"trident.netapp.io/tridentvolumepublications/",
 )
+"""
+The resources that only describe what runs now, so that an old object is stale.
+
+Plugins delete theirs when pods end, and give them no controlling owner.
+"""
+
 IN_EVERY_NAMESPACE = {
     (b"serviceaccounts", b"default"),
     (b"configmaps", b"kube-root-ca.crt"),
@@ -127,8 +147,8 @@ class Kubernetes(Selection):
 
     def is_transient(self, key: bytes) -> bool:
         """
-        Whether a key holds a Kubernetes Event, a Lease, or a table of allocated
-        addresses.
+        Whether a key holds a Kubernetes Event, a Lease, a table of allocated addresses,
+        or a plugin's record of running pods.
         """
         return key.startswith(_TRANSIENT, len(self.key))
 

@@ -23,7 +23,6 @@ See its packages ``keymanager`` and ``acme/http``.
 _GENERATED = (
     b"acme.cert-manager.io/",
     b"cert-manager.io/certificaterequests/",
-    b"cilium.io/ciliumendpoints/",
     b"controllerrevisions/",
     b"endpointslices/",
     b"jobs/",
@@ -69,8 +68,8 @@ class Deletes:
 
     def is_routine(self, key: bytes, envelope: Envelope | None) -> bool:
         """
-        Whether a deleted Kubernetes object is an Event, a Lease, a Job at the end of
-        its time to live, or something that a live controller generates.
+        Whether a deleted Kubernetes object is transient, a Job at the end of its
+        time to live, or something that a live controller generates.
         """
         if self._cluster.is_transient(key):
             return True
