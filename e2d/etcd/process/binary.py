@@ -26,6 +26,10 @@ _TIMEOUT_SECONDS = 10.0
 _VALIDATE_ONLY = ("--log-level=warn", "--log-outputs=stdout", "--data-dir=/dev/null")
 _INVALID = re.compile(rb'"failed to verify flags","error":("(?:\\.|[^"\\])*")')
 
+# A restore raises the Raft index above 2^32, and etcd parses the index in a token as a
+# machine word (isValidSimpleToken in server/auth/simple_token.go).
+_32_BIT = re.compile(rb"^Go OS/Arch: \w+/(386|arm|mips|mipsle)$", re.MULTILINE)
+
 
 class LaunchFailed(Exception):
     """Etcd can't be started, or the etcd that runs is not ours."""
@@ -64,7 +68,7 @@ class BinaryFinder:
         Find an etcd binary and its version. If cancelled, this leaves no process.
 
         :param name: a path, or a name that is searched on PATH.
-        :raises LaunchFailed: it is missing, can't be executed, or is not etcd.
+        :raises LaunchFailed: it is missing, can't be executed, or is no 64-bit etcd.
         """
         path = shutil.which(name, path=self._environment.get("PATH", os.defpath))
         if path is None:
@@ -116,8 +120,14 @@ class BinaryFinder:
         return protocol
 
     async def _ask_version(self, path: str) -> EtcdVersion:
+        output = bytes((await self._run(path, "--version")).output)
+        if _32_BIT.search(output):
+            reason = "it is a 32-bit build, on which logins fail after a restore"
+            remedy = f"install a 64-bit etcd {GOOD_ETCD}, or correct etcd.binary"
+            problem = self._unusable_problem(path, reason)
+            raise LaunchFailed(evolve(problem, remedy=remedy))
         try:
-            return parse_version(bytes((await self._run(path, "--version")).output))
+            return parse_version(output)
         except NotEtcd as error:
             reason = f"'{path} --version' does not print an etcd version"
             raise LaunchFailed(self._unusable_problem(path, reason)) from error
