@@ -39,6 +39,7 @@ from e2d.gossip.sender_verifier import SenderVerifier
 from e2d.gossip.streams import StreamClient, StreamFailed, StreamOptions
 from e2d.gossip.traffic import Traffic
 from e2d.gossip.udp import UDPProtocol
+from e2d.gossip.without_udp import BLOCKED_PROBES, answering_by_tcp, needing_exchange
 from e2d.interfaces import IDaemonReactor, MessageUndelivered
 from e2d.model import NodeID, NodeMeta, NodeName, RingView
 from e2d.swim.effects import (
@@ -199,10 +200,13 @@ class RingSession:
         """
         swim = self.driver.swim
         table = self._member_table
+        peers = swim.peers()
+        tcp_only = map(address_of, answering_by_tcp(peers, BLOCKED_PROBES))
         return evolve(
             view,
             local=self.local_node.announcement.name,
-            members=table.members(swim.peers()),
+            members=table.members(peers),
+            tcp_only=tuple(sorted(tcp_only, key=str)),
             reports=table.reports.all(),
             clashes=table.clashes(self._now()),
             health_score=swim.health_score,
@@ -283,6 +287,7 @@ class RingSession:
         left.addTimeout(LEAVE_SECONDS, self._context.reactor)  # type: ignore[unused-awaitable]
         self._leave_broadcast = left
         self.driver.leave()
+        self.driver.push_pull(answering_by_tcp(self.driver.swim.peers()))
         try:
             await left
         except defer.TimeoutError:
@@ -333,6 +338,8 @@ class RingSession:
             event.peer.name for event in events if isinstance(event, _PEER_EVENTS)
         ):
             self._report_sync.set_target(name, self._report_target(name))
+        if addresses := needing_exchange(events):
+            self.driver.push_pull(addresses)
         if any(changed):
             self._context.on_change()
 

@@ -78,6 +78,7 @@ class RingView:
     :param encrypted: whether gossip is encrypted.
     :param health_score: 0 is healthy; more means that this node or its network is slow.
     :param queue_length: how many updates wait to be gossiped.
+    :param tcp_only: the addresses of live nodes that keep answering only by TCP.
     """
 
     problem: str | None
@@ -93,3 +94,4 @@ class RingView:
     local: NodeName | None = None
     unreached_seeds: tuple[Address, ...] = ()
     failed_discovery: tuple[str, ...] = ()
+    tcp_only: tuple[Address, ...] = ()

@@ -15,6 +15,7 @@ class WarningCode(Enum):
     ETCD = "E2D-W34"
     NOT_RECORDED = "E2D-W35"
     GOSSIP = "E2D-W36"
+    UDP_BLOCKED = "E2D-W74"
     SIZE = "E2D-W37"
     BACKUP = "E2D-W38"
     RETENTION = "E2D-W39"

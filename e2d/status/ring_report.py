@@ -79,6 +79,7 @@ class RingReport:
     :param encrypted: whether gossip is encrypted.
     :param health_score: 0 is healthy; more means that this node or its network is slow.
     :param queue_length: how many updates wait to be gossiped.
+    :param tcp_only: the addresses of live nodes that keep answering only by TCP.
     """
 
     problem: str | None
@@ -92,3 +93,4 @@ class RingReport:
     health_score: int
     queue_length: int
     traffic: RingTraffic
+    tcp_only: tuple[str, ...] = ()

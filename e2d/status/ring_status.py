@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
+from e2d.cluster.wording import list_names
 from e2d.model import (
     ClusterMark,
     GossipMember,
@@ -61,6 +62,7 @@ def ring_report(view: RingView, now: float, local: NodeName | None) -> RingRepor
         health_score=view.health_score,
         queue_length=view.queue_length,
         traffic=view.traffic,
+        tcp_only=tuple(map(str, view.tcp_only[:MEMBERS_REPORTED])),
     )
 
 
@@ -69,6 +71,14 @@ def ring_warnings(report: RingReport | None) -> Iterator[StatusWarning]:
     if report is None:
         return
     yield from coded(WarningCode.GOSSIP, report.problem)
+    if report.tcp_only:
+        yield StatusWarning(
+            WarningCode.UDP_BLOCKED,
+            f"gossip with {list_names(report.tcp_only)} works over TCP but not over"
+            " UDP, probably because of a firewall",
+            remedy="open the gossip port for UDP in both directions, there and on this"
+            " node",
+        )
     for clash in (clash for clash in report.clashes if clash.ours):
         yield StatusWarning(
             WarningCode.GOSSIP,

@@ -20,6 +20,7 @@ class Peer:
 
     :ivar since: when it got its current state here, in seconds on the driver's clock.
         The time of pauses is not counted.
+    :ivar stream_only_probes: see `e2d.swim.members.MemberRecord`.
     """
 
     name: bytes
@@ -29,6 +30,7 @@ class Peer:
     state: MemberState
     versions: Versions
     since: float
+    stream_only_probes: int = 0
 
 
 @frozen(kw_only=True)

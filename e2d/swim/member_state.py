@@ -81,6 +81,7 @@ class StateUpdates:
             state=entry.state,
             versions=record.versions,
             since=self._timers.to_driver_clock(record.since),
+            stream_only_probes=record.stream_only_probes,
         )
 
     def start(self, now: float) -> None:

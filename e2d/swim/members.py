@@ -36,11 +36,14 @@ class MemberRecord:
     :ivar entry: what we tell others about it in a push/pull. Ours always has versions.
     :ivar since: when it got its current state, on the core's clock.
     :ivar suspicion: set while it is a suspect.
+    :ivar stream_only_probes: how many probes it has answered only by TCP since its last
+        ack by UDP.
     """
 
     entry: PushPullEntry
     since: float
     suspicion: Suspicion | None = None
+    stream_only_probes: int = 0
 
     @property
     def name(self) -> bytes:

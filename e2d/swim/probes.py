@@ -146,6 +146,7 @@ class Prober:
         probe = self._current_probe(sequence)
         if probe is None:
             return False
+        probe.record.stream_only_probes = 0
         if probe.expected_nacks is None:
             self._emit(
                 PingCompleted(
@@ -198,6 +199,7 @@ class Prober:
         if probe is None:
             return
         if probe.reached_by_stream:
+            probe.record.stream_only_probes += 1
             self._awareness.apply_delta(-1)
             self._emit(ReachedByStream(self._states.peer_view(probe.record)))
         else:

@@ -228,7 +228,7 @@ class PushPullSync:
         return peer if address is peer.address else evolve(peer, address=address)
 
     def _has_disputed_member(self, remote: PushPull) -> bool:
-        return any(record.gone for record in self._records_alive_in(remote))
+        return not all(map(_is_alive, self._records_alive_in(remote)))
 
     def _records_alive_in(self, remote: PushPull) -> Iterator[MemberRecord]:
         for peer in remote.peers:

@@ -205,6 +205,7 @@ class MemoryNetwork:
     :param seed: of all random choices.
     :ivar quality: of all links. Only datagrams are lost or arrive twice.
     :ivar unreachable: hosts without a route.
+    :ivar no_udp: links that drop datagrams, each from the first host to the second.
     :ivar second: the second addresses of hosts that have one. Connections leave from
         there unless they are bound.
     :ivar translated: for hosts behind a router that translates addresses: the address
@@ -216,6 +217,7 @@ class MemoryNetwork:
     unreachable: set[str] = field(factory=set)
     second: dict[str, str] = field(factory=dict)
     translated: dict[str, str] = field(factory=dict)
+    no_udp: set[tuple[str, str]] = field(factory=set)
     clock: Clock = field(factory=Clock, init=False)
     datagram_ports: Listeners = field(factory=dict, init=False)
     stream_ports: Listeners = field(factory=dict, init=False)
@@ -292,7 +294,8 @@ class MemoryNetwork:
     ) -> None:
         """Send a datagram."""
         lost = self._random.random() < self.quality.loss
-        if lost or self.is_cut(source[0], target[0]):
+        link = (source[0], target[0])
+        if lost or self.is_cut(*link) or link in self.no_udp:
             return
         duplication = self.quality.duplication
         twice = duplication and self._random.random() < duplication

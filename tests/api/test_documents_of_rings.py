@@ -119,6 +119,7 @@ class RingReadsTests(SynchronousTestCase):
                 ],
                 "health_score": 0,
                 "queue_length": 0,
+                "tcp_only": [],
                 "traffic": {
                     "packets_in": 120,
                     "packets_out": 130,

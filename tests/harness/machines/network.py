@@ -248,6 +248,16 @@ class Network:
         """Carry all again."""
         self._ip(self._switch, f"link set {_port(machine.host)} master br0")
 
+    def firewall(self, machine: Machine, **rules: str) -> None:
+        """Replace a machine's rules of nft, given by hook: ``input`` or ``output``."""
+        assert machine.namespace is not None
+        chains = "".join(
+            f"chain {hook} {{ type filter hook {hook} priority 0; {rule}; }}\n"
+            for hook, rule in rules.items()
+        )
+        script = f"flush ruleset\ntable inet firewall {{\n{chains}}}\n"
+        _run(*machine.command(*(_nft() or ()), "-f", "-"), stdin=script)
+
     def unplug(self, machine: Machine) -> None:
         """Take its link away, and with it every route."""
         assert machine.namespace is not None
