@@ -166,9 +166,11 @@ class NoRouteTests(RingTestCase):
         error = OSError(ENETUNREACH, "Network is unreachable")
         (port,) = one.reactor.datagram_ports
         port.write_error = one.reactor.connect_error = error
+        self.network.unreachable.add(one.host)  # it cannot answer a connection either
         gone = {"n2": GossipState.DEAD, "n3": GossipState.DEAD}
         self.eventually(lambda: gone.items() <= one.ranks().items(), 60.0)
         port.write_error = one.reactor.connect_error = None
+        self.network.unreachable.clear()
         one.service.join([two.address, three.address])
         self.eventually(lambda: one.alive() == three.alive() == ["n1", "n2", "n3"])
 
