@@ -50,7 +50,7 @@ _NODE = (
     "e2d.snapshots.restoring.restorer",  # also without a store, for ``e2d recover``
     "e2d.tap.tree",
 )
-_TLS = ("e2d.etcd.client.certificates", "e2d.etcd.client.endpoints")
+_TLS = ("e2d.etcd.client.certificates", "e2d.etcd.client.http2")
 _NODE_WITH_TLS = (
     "e2d.etcd.certs.building",
     "e2d.etcd.certs.gateway_user",

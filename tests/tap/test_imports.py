@@ -130,6 +130,12 @@ class CoverageTests(SynchronousTestCase):
         self.assertEqual(not_loaded("{}"), {"e2d.tap.agent", *off})
 
     @slow
+    def test_tls_without_store(self) -> None:
+        """With TLS, a node reads etcd's metrics over HTTP/2, even without backups."""
+        needed = {"e2d.etcd.client.http2", *FOR_TLS}
+        self.assertEqual(not_loaded(TLS + "caKey: ca.key") & needed, set())
+
+    @slow
     def test_agent(self) -> None:
         """An agent lacks only the modules of a node."""
         agent = "apiVersion: e2d.crit.sh/v1beta1\nkind: BackupAgent\n"
