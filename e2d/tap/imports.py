@@ -14,6 +14,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from importlib import import_module
+from itertools import chain
 
 from attrs import define, field
 
@@ -113,10 +114,9 @@ def check_installation(configuration: Configuration) -> None:
 
 def can_import(configuration: Configuration) -> bool:
     """Whether the modules for a configuration are loaded, or can still be loaded."""
-    is_loaded = sys.modules.keys() >= {
-        *_needed(configuration),
-        *_adaptors(configuration),
-    }
+    # One by one: listing the adaptors imports a module that backups need.
+    names = chain(_needed(configuration), _adaptors(configuration))
+    is_loaded = all(name in sys.modules for name in names)
     return is_loaded or _installation() == _FIRST_INSTALLATION
 
 

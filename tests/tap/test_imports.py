@@ -182,3 +182,13 @@ class UpgradeTests(SynchronousTestCase):
         self.assertFalse(daemon_imports.can_import(configuration))
         self.patch(daemon_imports, "_NODE", ("e2d.tap",))
         self.assertTrue(daemon_imports.can_import(configuration))
+
+    def test_first_store(self) -> None:
+        """The refusal of a first store does not itself import the stores' code."""
+        configuration = configured(STORES)
+        self.patch(daemon_imports, "_BACKUPS", ("e2d.not_loaded",))
+        self.patch(daemon_imports, "_FIRST_INSTALLATION", (0, 0))
+        name = "e2d.snapshots.opening"
+        self.addCleanup(sys.modules.__setitem__, name, import_module(name))
+        sys.modules[name] = None  # importing it fails
+        self.assertFalse(daemon_imports.can_import(configuration))
