@@ -137,6 +137,14 @@ groups:
         annotations:
           summary: "The disk on {{ $labels.instance }} has no room for a defragmentation."
           manual: runbook/E2D-W46
+      - alert: E2dResourceRunningOut
+        # e2d_limit_used_ratio says which. It also has resources with alerts of their own.
+        expr: e2d_warning_code{code="E2D-W75"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A resource on {{ $labels.instance }} is near its limit."
+          manual: runbook/E2D-W75
       - alert: E2dDiskSlow
         expr: e2d_warning_code{code="E2D-W50"} > 0
         for: 5m

@@ -42,7 +42,8 @@ class Checks(Feature):
         backups = report.snapshots
         assert backups is not None
         backups = evolve(backups, failure=backups.failure or self._keys.problem)
-        report = evolve(report, samples=tuple(self.disk.samples))
+        limits = (*report.limits, *self.disk.usage())
+        report = evolve(report, samples=tuple(self.disk.samples), limits=limits)
         return evolve(
             report, snapshots=backups, certificates=self._certificates.expiries
         )

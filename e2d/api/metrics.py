@@ -115,6 +115,12 @@ class ReportCollector(Collector):
                 for certificate in report.certificates
             ],
         )
+        yield _labelled(
+            "e2d_limit_used_ratio",
+            "The used fraction of each resource that can run out.",
+            "resource",
+            [(usage.name, usage.ratio) for usage in report.limits],
+        )
         if report.discovery is not None:
             failing = report.discovery.problem is not None
             yield _gauge(

@@ -79,8 +79,9 @@ class Etcd(Feature):
     _gateway_user: GatewayUser | None
 
     def report(self, report: Report) -> Report:
-        """Add the certificates' expiry dates to the status report."""
-        return evolve(report, certificates=self.certificates.expiries)
+        """Add the certificates' expiry dates and room to the status report."""
+        limits = report.limits + (self.renewer.usage if self.renewer else ())
+        return evolve(report, certificates=self.certificates.expiries, limits=limits)
 
     def warnings(self) -> Iterator[StatusWarning]:
         """

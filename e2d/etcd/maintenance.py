@@ -141,7 +141,8 @@ class Diagnosis(Feature):
 
     def report(self, report: Report) -> Report:
         """Add etcd's recent metrics to the status report."""
-        return evolve(report, samples=tuple(self._performance.samples))
+        limits = (*report.limits, *self._performance.usage())
+        return evolve(report, samples=tuple(self._performance.samples), limits=limits)
 
     def warnings(self) -> list[StatusWarning]:
         """The warnings of all three checks."""

@@ -40,3 +40,4 @@ class CertificateExpiry:
     kind: str
     path: str
     expires_at: datetime
+    lifetime_seconds: int | None = None

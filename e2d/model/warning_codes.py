@@ -43,6 +43,7 @@ class WarningCode(Enum):
     REFUSED_CLIENTS = "E2D-W64"
     CANNOT_SET_ASIDE = "E2D-W69"
     WIDE_ROLE = "E2D-W71"
+    RUNNING_OUT = "E2D-W75"
 
 
 STANDING = {
@@ -55,8 +56,9 @@ STANDING = {
     WarningCode.PUBLIC_KEYS.value,
     WarningCode.APPEND_ONLY.value,
     WarningCode.WIDE_ROLE.value,
+    WarningCode.RUNNING_OUT.value,
 }
-"""Warnings about settings and versions, which may stand for months."""
+"""Warnings about settings, versions and capacity, which may stand for months."""
 
 
 def is_acknowledged(code: str, text: str, acknowledged: Iterable[str]) -> bool:

@@ -228,7 +228,8 @@ class Backups(Feature):
             if (observation := situation.observation).keys and observation.status:
                 report = evolve(report, last_snapshot=own_snapshot(observation))
                 report = evolve(report, recorded_snapshot=observation.keys.snapshot)
-        return evolve(report, snapshots=own)
+        listed = self.taker.inventory.usage() if self.taker.inventory else ()
+        return evolve(report, snapshots=own, limits=report.limits + listed)
 
     def _with_cluster(
         self, own: SnapshotReport, situation: Situation, now_at: datetime

@@ -21,6 +21,7 @@ from attrs import asdict, evolve, field, fields_dict, frozen
 
 from e2d.advice.target import Target
 from e2d.model import EtcdStatus, format_id
+from e2d.model.limits import Usage
 from e2d.model.summary import NodeSummary, NodeWarning, Paused
 from e2d.status.json_form import Document
 from e2d.status.report import (
@@ -218,6 +219,7 @@ class Status:
     space: SpaceReport | None = None
     discovery: DiscoveryReport | None = None
     certificates: tuple[Certificate, ...] = ()
+    limits: tuple[Usage, ...] = ()
     jobs: tuple[JobReport, ...] = ()
     other_nodes: tuple[OtherNode, ...] = ()
     agent: AgentReport | None = None
@@ -336,6 +338,7 @@ def status_of(report: Report) -> Status:
             )
             for certificate in report.certificates
         ),
+        limits=report.limits,
         jobs=report.jobs,
         other_nodes=report.other_nodes,
         agent=report.agent,

@@ -22,6 +22,7 @@ from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer
 from e2d.cluster.wording import list_names
 from e2d.model import MemberID
+from e2d.model.limits import Usage
 from e2d.model.warning_codes import WarningCode
 from e2d.status.histograms import Histogram, Metrics
 from e2d.status.warnings import StatusWarning
@@ -33,8 +34,17 @@ _LEADERS = "etcd_server_leader_changes_seen_total"
 _REVISION = "etcd_debugging_mvcc_current_revision"
 _SIZE = "etcd_mvcc_db_total_size_in_bytes"
 _STARTED = "process_start_time_seconds"
-METRICS = (_SYNCS, _COMMITS, _ROUND_TRIPS, _LEADERS, _REVISION, _SIZE, _STARTED)
+_DESCRIPTORS = ("process_open_fds", "process_max_fds")
+_QUOTA = ("etcd_mvcc_db_total_size_in_use_in_bytes", "etcd_server_quota_backend_bytes")
+METRICS = (
+    *(_SYNCS, _COMMITS, _ROUND_TRIPS, _LEADERS, _REVISION, _SIZE, _STARTED),
+    *_DESCRIPTORS,
+    *_QUOTA,
+)
 """The names of the etcd metrics that are scraped. etcd 3.4 to 3.7 have them all."""
+
+_RESERVED_DESCRIPTORS = 150
+"""Etcd keeps these from clients: ``reservedInternalFDNum`` in its embed/etcd.go."""
 
 SAMPLE_SECONDS = 15
 STALE_SECONDS = 60
@@ -148,6 +158,16 @@ class Performance:
             self._syncs.insert(0, syncs)
             del self._syncs[_SCRAPES_PER_MINUTE:]
         self.samples.append(self._sample(syncs, seconds, at))
+
+    def usage(self) -> Iterator[Usage]:
+        """Yield etcd's use of its descriptors and its quota, at the last scrape."""
+        metrics = self._scrapes[-1] if self._scrapes else {}
+        for name, used, most, reserved in (
+            ("etcd_descriptors", *_DESCRIPTORS, _RESERVED_DESCRIPTORS),
+            ("quota_bytes", *_QUOTA, 0),
+        ):
+            if used in metrics and (limit := int(metrics.get(most, 0)) - reserved) > 0:
+                yield Usage(name, int(metrics[used]), limit)
 
     def judge(
         self, observation: Observation, nodes: Sequence[Peer], election: float

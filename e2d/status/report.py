@@ -20,6 +20,7 @@ from attrs import field, frozen
 
 from e2d.advice.target import Target
 from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID
+from e2d.model.limits import Usage
 from e2d.model.summary import LossCost, NodeSummary
 from e2d.status.ring_report import RingReport
 from e2d.status.warnings import StatusWarning
@@ -542,6 +543,7 @@ class Report:
     other_nodes: tuple[OtherNode, ...] = ()
     agent: AgentReport | None = None
     samples: tuple[Sample, ...] = ()
+    limits: tuple[Usage, ...] = ()
 
     @property
     def ready(self) -> bool:

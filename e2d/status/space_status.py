@@ -18,7 +18,7 @@ from e2d.model.warning_codes import WarningCode
 from e2d.status.report import MemberSpace, SpaceReport
 from e2d.status.warnings import StatusWarning
 
-_LOW_DISK_BYTES = 256 * 1024 * 1024
+LOW_DISK_BYTES = 256 * 1024 * 1024
 """
 The free disk space below which the status warns.
 
@@ -97,7 +97,7 @@ def room_warnings(situation: Situation) -> Iterator[StatusWarning]:
     """Warn if this member's disk is nearly full, or its quota is below another's."""
     space = situation.observation.space
     membership = situation.membership
-    if (disk := space.fullest) and disk.free_bytes < _LOW_DISK_BYTES:
+    if (disk := space.fullest) and disk.free_bytes < LOW_DISK_BYTES:
         yield StatusWarning(
             WarningCode.NEARLY_FULL,
             f"the disk of {disk.directory} has only {mebibytes(disk.free_bytes)} free,"

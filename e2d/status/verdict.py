@@ -48,7 +48,8 @@ _SETTINGS = {
 }
 _BACKUP = WarningCode.BACKUP.value
 _DRILL_QUOTATION = ": the key /.e2d/drill says "  # see `e2d.cluster.key_text`
-_NOT_RELAYED = STANDING - {WarningCode.APPEND_ONLY.value}  # only the writer knows that
+# Only the node concerned knows of these two.
+_NOT_RELAYED = STANDING - {WarningCode.APPEND_ONLY.value, WarningCode.RUNNING_OUT.value}
 _ABOUT_BACKUPS = {
     _BACKUP,
     WarningCode.VANISHED.value,

@@ -11,6 +11,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import BinaryIO, Protocol, TypeVar
 
+from e2d.model.limits import INODES_REMEDY, NO_INODES
+
 _T = TypeVar("_T")
 
 _NOT_A_DIRECTORY = (
@@ -34,7 +36,12 @@ _REMEDIES = {
     errno.ESTALE: "the network file system has lost the file: mount the file system"
     " again",
     errno.EMFILE: "too many open files: raise LimitNOFILE",
+    errno.ENFILE: "the whole machine is out of file descriptors: raise fs.file-max",
 }
+
+
+_FEW_INODES = 8
+"""Fewer free inodes count as none: the failed program may have deleted its files."""
 
 _OPEN_FLAGS = os.O_CLOEXEC | os.O_NOFOLLOW
 
@@ -85,8 +92,27 @@ def explain_error(error: OSError, path: str, action: str) -> str:
     remedy = _REMEDIES.get(error.errno or 0)
     if error.errno in (errno.ENOENT, errno.EEXIST) and _is_dangling(filename):
         remedy = "this symbolic link leads to nothing: mount its disk, or remove it"
+    if lacks_inodes_for(error, filename):
+        remedy = f"{NO_INODES}: {INODES_REMEDY}"
     line = f"{filename}: could not {action}: {reason}"
     return f"{line}; {remedy}" if remedy else line
+
+
+def lacks_inodes(path: str) -> bool:
+    """Whether the file system of a path, which need not exist, is out of inodes."""
+    for place in (path, os.path.dirname(path)):
+        with suppress(OSError, AttributeError):  # Windows has no statvfs
+            disk = os.statvfs(place)
+            # XFS and ZFS make inodes from free blocks, and run out of both at once.
+            has_bytes = disk.f_bavail * disk.f_frsize >= _MIB
+            return has_bytes and disk.f_favail < _FEW_INODES <= disk.f_files
+    return False
+
+
+def lacks_inodes_for(error: OSError, path: str) -> bool:
+    """Whether an error that says "no space left" is about inodes rather than bytes."""
+    is_kernels = error.errno == errno.ENOSPC and not isinstance(error, NoRoom)
+    return is_kernels and lacks_inodes(path)
 
 
 def _is_dangling(path: str) -> bool:

@@ -12,7 +12,8 @@ from twisted.internet.interfaces import IReactorTime
 
 from e2d.interfaces import IFeature
 from e2d.model import Job, JobKind
-from e2d.model.warning_codes import STANDING
+from e2d.model.warning_codes import STANDING, WarningCode
+from e2d.status.limits import LimitRule, certificate_usage
 from e2d.status.node_status import job_reports
 from e2d.status.report import ChildReport, ClusterReport, Decision, NodeReport, Report
 from e2d.status.warnings import StatusWarning
@@ -42,6 +43,7 @@ class BaseReporter:
     _features: Sequence[IFeature] = ()
     _timeline: Callable[[], Timeline | None] = lambda: None
     _shows: Callable[[StatusWarning], bool] = lambda _warning: True
+    _limit_rule: LimitRule = field(factory=LimitRule, init=False)
     _warned_at: dict[tuple[str, str], datetime] = field(factory=dict, init=False)
 
     def decisions(self) -> Sequence[Decision]:
@@ -80,6 +82,8 @@ class BaseReporter:
         for feature in self._features:
             report = feature.report(report)
             warnings += feature.warnings()
+        report = evolve(report, limits=(*report.limits, *certificate_usage(report)))
+        warnings += self._limit_rule.warnings(report, warnings)
         shown = list(filter(self._shows, warnings))
         return evolve(report, warnings=tuple(self._dated(shown, report)))
 
@@ -99,7 +103,8 @@ class BaseReporter:
             # A failure that replaces another with the same code is the same problem
             # in other words, and keeps its start time.
             code = warning.code.value
-            earlier = None if code in STANDING else ended.get(code)
+            is_setting = code in STANDING and code != WarningCode.RUNNING_OUT.value
+            earlier = None if is_setting else ended.get(code)
             since = before.get(key) or earlier or report.at.replace(microsecond=0)
             self._warned_at[key] = since
             yield evolve(warning, since=since)

@@ -32,6 +32,7 @@ from e2d.support.jobs import JobRunner
 from e2d.support.loop_state import LoopState
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.heap import HeapTrimmer
+from e2d.support.machine.limits import make_limits
 from e2d.support.machine.threads import ShrinkingThreadPool
 from e2d.support.services import ResourceService
 from e2d.support.tree import Children, Feature
@@ -161,6 +162,7 @@ class _ProcessService(Feature):
         super().startService()
 
     def report(self, report: Report) -> Report:
+        report = super().report(report)
         # twistd forks after the tree was built.
         return evolve(report, node=evolve(report.node, pid=os.getpid()))
 
@@ -197,6 +199,7 @@ def process_service(process: Process) -> Feature:
             loop=process.state,
         ),
         "heap": HeapTrimmer(clock=process.reactor),
+        "limits": make_limits(process.reactor, process.configuration),
         **process.own_services,
     }
     return _ProcessService(children, settings=process.settings)

@@ -11,6 +11,7 @@ from e2d.api.metrics import ReportCollector
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.membership.members import MemberReport
 from e2d.model import CertificateExpiry, Pause
+from e2d.model.limits import Usage
 from e2d.model.summary import JobSummary, NodeSummary
 from e2d.model.warning_codes import WarningCode
 from e2d.status.performance import Sample
@@ -79,6 +80,7 @@ def complete_report() -> Report:
             ),
         ),
         hook_failures=(0,),
+        limits=(Usage("tasks", 1, 2),),
         space=SpaceReport(quota_bytes=9, disk_free_bytes=9, members=(sizes,)),
         certificates=(
             CertificateExpiry(kind="ca", path="ca.crt", expires_at=report.at),

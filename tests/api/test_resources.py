@@ -107,6 +107,7 @@ class ReadsTests(ReadsCase):
                     "quota_bytes",
                 ],
                 "certificates": [],
+                "limits": [],
                 "discovery": None,
                 "restart": None,
                 "reserved_by": None,

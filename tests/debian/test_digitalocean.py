@@ -9,6 +9,7 @@ from tests.debian.hosts import Host
 from tests.harness.clouds.digitalocean import SECRET, SPACES, Account
 from tests.harness.clouds.discovery_sources import TOKEN
 from tests.harness.clouds.opentofu import TofuFailed
+from tests.harness.nodes.warnings import own_warnings
 from tests.harness.packaging.bundle import dist_file
 from tests.harness.watching import until
 from tests.options import long, scaled
@@ -101,7 +102,7 @@ class DropletTests(CloudTestCase):
         """The cluster has backups and no warning, and is closed after a reboot too."""
         for host in list(self.hosts.values())[:2]:
             host.wait("e2d status | grep 'snapshots newest'")
-            self.assertEqual(host.status()["warnings"], [])
+            self.assertEqual(own_warnings(host.status()), [])
             balancer = urlsplit(self.outputs["endpoint"]).hostname
             host.sh(
                 "cd /etc/e2d/pki\n"

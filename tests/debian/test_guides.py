@@ -14,6 +14,7 @@ from tests.debian.hosts import SHARED, DebianTestCase, Host, package
 from tests.docs.pages import blocks
 from tests.harness.clouds.discovery_sources import serve
 from tests.harness.manual.pages import Reader, Shell
+from tests.harness.nodes.warnings import own_warnings
 from tests.harness.packaging.bundle import HOST, dist_file
 from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, start_s3
 from tests.options import long
@@ -183,4 +184,4 @@ class CloudTests(CloudTestCase):
             host.sh(f"echo {archive} | base64 -d | tar -xz")
         reader.type_next(*map(shell, hosts))
         reader.type_next(*map(shell, hosts))
-        self.assertEqual(hosts[0].status()["warnings"], [])
+        self.assertEqual(own_warnings(hosts[0].status()), [])

@@ -22,7 +22,7 @@ def parts(log=None, situation=None, copy=None, **own):
         timeline=None,
         clean_up=None,
         reconnect=None,
-        taker=None,
+        taker=SimpleNamespace(inventory=None),
         loop=SimpleNamespace(last_situation=lambda: situation),
         snapshots=SimpleNamespace(report=lambda: report),
         log_wait=None,

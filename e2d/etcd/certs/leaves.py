@@ -193,7 +193,7 @@ def leaves_of(
     }
     configured = _alt_names(_configured_hosts(configuration))
     own_names = () if addresses is None else tuple(_host_names())
-    detected = routed_addresses(addresses) if addresses else None
+    detected = _routed_addresses(addresses) if addresses else None
     files = [os.path.realpath(pair.cert) for pair in pairs.values() if pair]
     leaves = []
     for kind, pair in pairs.items():
@@ -273,7 +273,7 @@ def _configured_hosts(configuration: Configuration) -> list[str]:
     return [*hosts, "127.0.0.1"]
 
 
-def routed_addresses(addresses: Iterable[str]) -> tuple[x509.GeneralName, ...]:
+def _routed_addresses(addresses: Iterable[str]) -> tuple[x509.GeneralName, ...]:
     """The host's addresses that a certificate names only while the host has them."""
     return tuple(
         alt_name(address)

@@ -18,7 +18,9 @@ from e2d.etcd.certs.pem_files import (
     locked,
     read_certificates,
 )
+from e2d.model.limits import Usage
 from e2d.pki.issuing import Authority
+from e2d.pki.renewal import MAX_DETECTED
 from e2d.support.files import RunInPool
 from e2d.support.services import PeriodicService
 
@@ -36,6 +38,7 @@ class CertificateRenewer(PeriodicService):
 
     :param addresses: lists the addresses of the host's interfaces; blocks.
     :ivar warnings: why certificates can't be issued, a line each.
+    :ivar usage: how many addresses the host has, of those that a certificate takes.
     """
 
     _configuration: Configuration
@@ -44,6 +47,7 @@ class CertificateRenewer(PeriodicService):
     _addresses: Callable[[], Sequence[str]]
     _log: Logger = field(factory=Logger)
     warnings: tuple[str, ...] = field(default=(), init=False)
+    usage: tuple[Usage, ...] = field(default=(), init=False)
 
     async def _turn(self) -> float:
         """
@@ -77,6 +81,8 @@ class CertificateRenewer(PeriodicService):
         with locked(ca_cert):
             authority = load_authority(ca_cert, ca_key, self._utc_now())
             leaves = leaves_of(self._configuration, self._addresses())
+            count = max(len(leaf.needs.addresses or ()) for leaf in leaves)
+            self.usage = (Usage("certificate_addresses", count, MAX_DETECTED),)
             return list(filter(None, (self._renew(leaf, authority) for leaf in leaves)))
 
     def _renew(self, leaf: Leaf, authority: Authority) -> str | None:

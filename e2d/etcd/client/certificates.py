@@ -143,15 +143,17 @@ def certificate_expiries(configuration: Configuration) -> tuple[CertificateExpir
     ]
     if needed:
         files["ca"] = tuple(needed)
-    return tuple(
-        CertificateExpiry(
-            kind=kind,
-            path=paths[kind],
-            expires_at=min(
-                certificate.not_valid_after_utc for certificate in certificates
-            ),
-        )
-        for kind, certificates in files.items()
+    return tuple(_expiry(kind, paths[kind], chain) for kind, chain in files.items())
+
+
+def _expiry(kind: str, path: str, chain: Chain) -> CertificateExpiry:
+    first = min(chain, key=lambda certificate: certificate.not_valid_after_utc)
+    lifetime = first.not_valid_after_utc - first.not_valid_before_utc
+    return CertificateExpiry(
+        kind=kind,
+        path=path,
+        expires_at=first.not_valid_after_utc,
+        lifetime_seconds=int(lifetime.total_seconds()),
     )
 
 

@@ -19,6 +19,7 @@ from e2d.advice import Advice, Command, converted
 from e2d.etcd.process.log_lines import LogLevel, LogLine
 from e2d.etcd.process.versions import GOOD_ETCD
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
+from e2d.model.limits import INODES_REMEDY, NO_INODES
 
 
 @frozen(kw_only=True)
@@ -35,6 +36,8 @@ class Exit:
 
 
 _QUOTE_LIMIT = 300
+
+_NO_DESCRIPTORS = "too many open files"
 
 _DATA_DIR = "{data_dir}"
 """The placeholder for the data directory's path in the text of a remedy."""
@@ -193,6 +196,18 @@ _RULES = (
         _FULL_REMEDY,
     ),
     _Rule(
+        _NO_DESCRIPTORS,
+        ProblemKind.EXITED,
+        "etcd ran out of file descriptors: {line}",
+        "look for a client that leaks connections, or raise LimitNOFILE",
+    ),
+    _Rule(
+        r"failed to create new OS thread",
+        ProblemKind.EXITED,
+        "etcd could not start a thread: {line}",
+        "raise TasksMax or the container's limit of PIDs",
+    ),
+    _Rule(
         r"input/output error|read-only file system|structure needs cleaning",
         ProblemKind.DISK_FAILED,
         "the disk failed or is read-only: {line}",
@@ -257,6 +272,7 @@ def diagnose(
     certificate_files: Collection[str] = (),
     *,
     disk_full: bool = False,
+    no_inodes: bool = False,
     version: EtcdVersion | None = None,
 ) -> ChildProblem:
     """
@@ -267,9 +283,13 @@ def diagnose(
     :param certificate_files: certificates and keys. Some errors about them have only
         the path in common.
     :param disk_full: the disk of the log is full, so the last lines may be missing.
+    :param no_inodes: one of etcd's disks has free bytes, but no inodes.
     :param version: the version of etcd, None if it is not known.
     """
     problem = _diagnose(ended, lines, certificate_files, disk_full=disk_full)
+    if no_inodes and problem.kind is ProblemKind.DISK_FULL:
+        message = problem.message.replace("the disk is full", NO_INODES, 1)
+        problem = evolve(problem, message=message, remedy=INODES_REMEDY)
     etcd = "this etcd" if version is None else f"etcd {version}"
     return evolve(
         problem,
@@ -307,7 +327,8 @@ def _recognise(
     lines: Sequence[LogLine], certificate_files: Collection[str]
 ) -> ChildProblem | None:
     for line in lines:
-        if any(path in line.text for path in certificate_files):
+        is_about_file = any(path in line.text for path in certificate_files)
+        if is_about_file and _NO_DESCRIPTORS not in line.text:
             return _CERTIFICATE.problem(line=line.text)
     return _first_match(_RULES, lines)
 

@@ -21,7 +21,8 @@ from e2d.etcd.process.diagnosis import LISTEN_RULES
 from e2d.etcd.process.procfs import Processes, RunningProcess
 from e2d.interfaces import DataDirectoryError
 from e2d.model import Address, ChildProblem, ProblemKind
-from e2d.support.files import explain_error, require_room
+from e2d.model.limits import NO_INODES
+from e2d.support.files import explain_error, lacks_inodes_for, require_room
 
 _PROBLEM_KINDS = {
     errno.EACCES: ProblemKind.PERMISSION_DENIED,
@@ -37,6 +38,8 @@ def disk_problem(error: DataDirectoryError | OSError, what: str) -> ChildProblem
     """Describe a failed write that keeps etcd from starting."""
     cause = error.__cause__ if isinstance(error, DataDirectoryError) else error
     number = cause.errno if isinstance(cause, OSError) else None
+    if isinstance(error, OSError) and lacks_inodes_for(error, str(error.filename)):
+        what += f", because {NO_INODES}"
     return ChildProblem(
         kind=_PROBLEM_KINDS.get(number or 0, ProblemKind.EXITED),
         message=f"{what}: {error}",

@@ -71,7 +71,7 @@ from e2d.model import (
 from e2d.model.etcd import MinorVersion
 from e2d.model.trust import TrustedCAs
 from e2d.support.deadlines import finishes_within
-from e2d.support.files import RunInPool
+from e2d.support.files import RunInPool, etcd_directories, lacks_inodes
 from e2d.support.services import Backoff, shielded
 
 _LINES_KEPT = 200
@@ -445,23 +445,29 @@ class EtcdSupervisor:
     def _start_diagnosis(self, ended: Exit) -> None:
         self._cancel_comparison()
         # The timeout ends only the waiting. The reading itself goes on until it ends.
-        read: Deferred[bool | None] = Deferred()
+        read: Deferred[tuple[bool, bool] | None] = Deferred()
         reading = Deferred.fromCoroutine(self._read_log_to_end())
         reading.addErrback(self._on_log_unreadable).addCallback(read.callback)  # type: ignore[unused-awaitable]
         read.addTimeout(_LOG_READ_SECONDS, self._clock)  # type: ignore[unused-awaitable]
         read.addBoth(self._finish_diagnosis, ended)  # type: ignore[unused-awaitable]
 
-    async def _read_log_to_end(self) -> bool:
-        """Read the rest of etcd's log file; return whether the file's disk is full."""
+    async def _read_log_to_end(self) -> tuple[bool, bool]:
+        """Read the rest of etcd's log; return whether bytes, and inodes, ran out."""
         await self._log_follower.stop()
         directory = os.path.dirname(log_path(self._settings.data_dir))
-        return await self._run_in_pool(lambda: is_disk_full(directory))
+        disks = etcd_directories(self._settings.data_dir)
+        return await self._run_in_pool(
+            lambda: (is_disk_full(directory), any(map(lacks_inodes, disks)))
+        )
 
     def _on_log_unreadable(self, failure: Failure) -> None:
         # The diagnosis then uses the lines that were read before.
         self._log.failure("etcd's log could not be read", failure=failure)
 
-    def _finish_diagnosis(self, disk_full: bool | Failure | None, ended: Exit) -> None:
+    def _finish_diagnosis(
+        self, disk: tuple[bool, bool] | Failure | None, ended: Exit
+    ) -> None:
+        disk_full, no_inodes = disk if isinstance(disk, tuple) else (False, False)
         files = [self._settings.client_tls, self._settings.peer_tls]
         paths = [path for tls in files if tls for path in (tls.cert, tls.key)]
         problem = diagnose(
@@ -469,7 +475,8 @@ class EtcdSupervisor:
             tuple(self._last_lines),
             self._settings.data_dir,
             paths,
-            disk_full=disk_full is True,
+            disk_full=disk_full,
+            no_inodes=no_inodes,
             version=self._launcher.version,
         )
         self._lifecycle.diagnosed(problem)

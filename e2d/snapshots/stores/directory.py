@@ -33,6 +33,7 @@ from e2d.support.files import (
     RunInPool,
     chown_to_data_owner,
     explain_error,
+    lacks_inodes_for,
     remove_file,
     require_room_beside,
     sync_directory,
@@ -248,7 +249,8 @@ class DirectoryStore:
                         f"{self._existing_directory}: there is no such directory for"
                         " snapshots: mount its file system, or create the directory"
                     ) from None
-                if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                is_full = error.errno in {errno.ENOSPC, errno.EDQUOT}
+                if is_full and not lacks_inodes_for(error, self._existing_directory):
                     raise StoreError(
                         f"{self._root}: could not {action}: {error.strerror};"
                         f" {NO_ROOM_ADVICE}"

@@ -165,6 +165,7 @@ class RenewerTests(SynchronousTestCase):
             (self.written(), self.written()), ({"peer.crt", "server.crt"}, set())
         )
         self.assertEqual(len(self.named("10.1.")), MAX_DETECTED)
+        self.assertEqual([usage.ratio for usage in self.renewer.usage], [2])
 
     def named(self, prefix: str) -> set[str]:
         """The names in the peer certificate that begin with a prefix."""

@@ -121,6 +121,24 @@ class RealWordsTests(SynchronousTestCase):
         self.assertRegex(problem.message, "disk is full.*code 1")
         self.assertRegex(problem.remedy, f"{_DATA}/e2d.*spool")
 
+    def test_no_inodes(self) -> None:
+        """The kernel's "no space left" is not called a full disk if inodes ran out."""
+        line = parse_line(b"open wal/0.tmp: no space left on device")
+        problem = diagnose(Exit(code=1), [line], _DATA, no_inodes=True)
+        self.assertRegex(problem.message, "^the file system has no inodes.*0.tmp")
+
+    def test_no_descriptors(self) -> None:
+        """A lack of descriptors is blamed on neither the data nor a certificate."""
+        for text in (b"failed to open WAL", b"open /peer.crt"):
+            line = parse_line(text + b": too many open files")
+            problem = diagnose(Exit(code=1), [line], _DATA, ["/peer.crt"])
+            self.assertIn("LimitNOFILE", problem.remedy)
+
+    def test_no_threads(self) -> None:
+        """Go's failure to start a thread names the limit of tasks."""
+        line = parse_line(b"runtime: failed to create new OS thread (have 5 already)")
+        self.assertIn("TasksMax", diagnose(Exit(code=2), [line], _DATA).remedy)
+
     def test_words_on_a_full_disk(self) -> None:
         """On a full disk, log lines still count first."""
         line = parse_line(b"listen tcp 127.0.0.1:1: bind: address already in use")

@@ -122,6 +122,7 @@ class Cluster:
         os.fsync = os.fdatasync = lambda _descriptor: None
         half_full = (4096, 4096, *2 * (2**26, 2**25, 2**25), 0, 255)
         os.statvfs = lambda _path: os.statvfs_result(half_full)
+        replace("e2d.support.machine.limits.process_usage", tuple)
         sys.addaudithook(_stay_inside)
 
     def _start(self, host: str, text: str, directory: Path) -> None:

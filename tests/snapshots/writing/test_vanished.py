@@ -125,6 +125,18 @@ class LossTests(Case):
         self.patch(check, "_MAX_LOG_OBJECTS", 1)
         self.assertIn("has too many objects to list", self.log_of(self.restart))
 
+    def test_listing_is_measured(self) -> None:
+        """The counts of a listing are reported until another node has taken over."""
+        self.patch(check, "_MAX_LOG_OBJECTS", 1)
+        self.restart()
+        inventory = self.saving.taker.inventory
+        snapshots, log = inventory.usage()
+        self.assertEqual((snapshots.used, log.name), (4, "checked_log_objects"))
+        self.assertGreaterEqual(log.ratio, 1)
+        self.saving.appointed = False
+        self.saving.clock.advance(HOUR)
+        self.assertEqual(inventory.usage(), ())
+
     def test_missing_mount(self) -> None:
         """Backups go on, and the real store gets all of them when it is back."""
         real = self.remove("")

@@ -14,6 +14,7 @@ from tests.harness.etcd.lines import line_at_hand
 from tests.harness.kubernetes.kubeadm import KUBEADM, LEAVES, MANIFESTS, PKI
 from tests.harness.machines.isolated import HOST, IsolatedTestCase
 from tests.harness.nodes.agents import SECONDS
+from tests.harness.nodes.warnings import own_warnings
 from tests.harness.watching import until
 from tests.options import long
 
@@ -63,7 +64,7 @@ class InitAgentTests(IsolatedTestCase):
         put = json.loads(machine.sh(f"{etcdctl} put fruit pineapple -w json"))
         revision = put["header"]["revision"]
         until("the write is stored", lambda: stored() >= revision, SECONDS, 0.5)
-        self.assertEqual(machine.status()["warnings"], [])
+        self.assertEqual(own_warnings(machine.status()), [])
 
     def assert_restorable(self, lost, line=None, login="") -> None:
         """Another machine needs only ``keep/`` and the store."""

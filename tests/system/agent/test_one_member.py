@@ -34,6 +34,15 @@ class LineTests(StoreCase):
         self.stored(1, agent)
         self.stored(self.put("second", "2"), agent)
         agent.wait_status("it names the role", lambda s: "'app'" in str(s["warnings"]))
+        rows = {
+            "disk_bytes",
+            "quota_bytes",
+            "etcd_descriptors",
+            "ca_certificate_seconds",
+        }
+        agent.wait_status(
+            "it measures", lambda s: rows <= {row["name"] for row in s["limits"]}
+        )
 
         member.kill()
         agent.await_code("E2D-W49")

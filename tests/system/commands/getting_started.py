@@ -14,6 +14,7 @@ from tests.harness.etcd.lines import newest
 from tests.harness.machines.network import Network, namespaces_missing
 from tests.harness.manual.pages import Reader, shell_at
 from tests.harness.nodes.clusters import RESEATING
+from tests.harness.nodes.warnings import own_warnings
 from tests.harness.snapshots.restores import age_heartbeats
 from tests.harness.watching import is_running, until
 from tests.packaging.tree import ROOT
@@ -101,7 +102,7 @@ class GettingStartedCase(SynchronousTestCase):
         self.wait(f"e2d snapshot verify -c keep/node/e2d.yaml --revision {revision}")
         for number, shell in zip(NUMBERS, self.shells, strict=True):
             status = json.loads(self.sh("e2d status --json", shell))
-            found = [w for w in status["warnings"] if not OF_THE_MACHINE.search(w)]
+            found = [w for w in own_warnings(status) if not OF_THE_MACHINE.search(w)]
             self.assertEqual(found, [])
             url = f"https://10.77.0.{number}:2379"
             self.assertEqual(status["etcd"]["client_url"], url)

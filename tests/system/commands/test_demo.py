@@ -17,6 +17,7 @@ from typing import Any
 
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.nodes.clusters import FORMING
+from tests.harness.nodes.warnings import own_warnings
 from tests.harness.watching import PATIENCE, get, is_running, processes_of, until
 from tests.options import long, scaled
 from tests.packaging.tree import ROOT
@@ -126,7 +127,7 @@ class DemoTests(SynchronousTestCase):
             lambda: demo.status()["snapshots"]["drill"]["verified"],
             FORMING,
         )
-        warnings = demo.status()["warnings"]
+        warnings = own_warnings(demo.status())
         self.assertEqual([each for each in warnings if "known bugs" not in each], [])
         self.assertEqual(bool(warnings), "known bugs" in screen)
         revision = demo.status()["cluster"]["member"]["revision"]

@@ -9,6 +9,7 @@ from tests.docs.pages import blocks
 from tests.harness.kubernetes.kubeadm import LEAVES, PKI, KubeadmTestCase
 from tests.harness.manual.pages import Reader
 from tests.harness.nodes.agents import SECONDS, swap_in
+from tests.harness.nodes.warnings import own_warnings
 from tests.harness.watching import until
 from tests.options import long, scaled
 
@@ -232,7 +233,7 @@ class RoutineTests(Case):
             scaled(90),
             1,
         )
-        self.assertEqual(node.status()["warnings"], [])
+        self.assertEqual(own_warnings(node.status()), [])
         node.sh("e2d snapshot save")
 
         self.kube.stop("kube-apiserver")
@@ -262,4 +263,4 @@ class RoutineTests(Case):
         self.assertEqual(self.uid("prices"), prices["uid"])
         self.assert_drill_passes()
         self.assert_no_gap()
-        self.assertEqual(self.first.status()["warnings"], [])
+        self.assertEqual(own_warnings(self.first.status()), [])

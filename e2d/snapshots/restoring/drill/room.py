@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
 import shutil
-from collections.abc import Iterator
 from pathlib import Path
 
 from attrs import evolve, frozen
@@ -12,6 +10,7 @@ from attrs import evolve, frozen
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.snapshots.restoring.work_directory import LOG_BYTES
 from e2d.support.files import ETCD_RESERVE_BYTES
+from e2d.support.machine.usage import memory_usage
 
 _MIB = 1024 * 1024
 
@@ -23,26 +22,6 @@ _BYTES_PER_KEY = 400
 The bytes of memory that etcd needs for each key in its index: see
 docs/guide/backups/drill.rst.
 """
-
-
-@frozen
-class _CgroupFiles:
-    """
-    The places in which one version of cgroups reports its memory limit and usage.
-
-    :param line: the pattern of the group's line in ``/proc/self/cgroup``.
-    :param mount: the mount point, below ``/sys/fs/cgroup``.
-    :param used_line: the line of ``memory.stat`` for memory without the page cache.
-    """
-
-    line: str
-    mount: str
-    limit_file: str
-    used_line: str
-
-
-_CGROUP_V2 = _CgroupFiles("0:", "", "memory.max", "anon")
-_CGROUP_V1 = _CgroupFiles(r"\d+:memory", "memory", "memory.limit_in_bytes", "total_rss")
 
 
 class DrillSkipped(Exception):
@@ -127,26 +106,7 @@ def free_room(directory: str, root: Path = Path("/")) -> Room:
     """
     return Room(
         disk_bytes=shutil.disk_usage(directory).free,
-        memory_bytes=min(_free_memory(root), default=None),
+        memory_bytes=min(
+            (usage.limit - usage.used for usage in memory_usage(root)), default=None
+        ),
     )
-
-
-def _free_memory(root: Path) -> Iterator[int]:
-    if available := _find(root / "proc/meminfo", r"MemAvailable: +(\d+) kB"):
-        yield int(available) * 1024
-    for files in (_CGROUP_V2, _CGROUP_V1):
-        own = Path(_find(root / "proc/self/cgroup", f"{files.line}:/(.*)") or "")
-        for group in (own, *own.parents):
-            directory = root / "sys/fs/cgroup" / files.mount / group
-            limit = _find(directory / files.limit_file, r"(\d+)")
-            used = _find(directory / "memory.stat", rf"{files.used_line} (\d+)")
-            if limit and used:
-                yield int(limit) - int(used)
-
-
-def _find(path: Path, line: str) -> str | None:
-    try:
-        match = re.search(f"^{line}$", path.read_text(errors="replace"), re.MULTILINE)
-    except OSError:
-        return None
-    return None if match is None else match[1]

@@ -30,6 +30,7 @@ from e2d.interfaces import (
     Put,
     StoreError,
 )
+from e2d.model.limits import Usage
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.cluster_state import ClusterState
 from e2d.snapshots.stores.listing import backups_after
@@ -44,11 +45,14 @@ A listing may miss an object during a merge.
 """
 
 _MAX_SNAPSHOTS = 900
-_MAX_LOG_OBJECTS = 5000
+_MAX_LOG_OBJECTS = 25_000
 """
-The maximum number of change log objects to list. A snapshot store that denies deletions
-may have millions.
+The maximum number of change log objects to list: nearly three years of merged hours. A
+snapshot store that denies deletions may have millions.
 """
+
+_USAGE_SECONDS = 1800.0
+"""The age at which a listing's counts are dropped: another node checks by then."""
 
 
 class _Hole(NamedTuple):
@@ -92,6 +96,13 @@ class InventoryCheck:
     hole: _Hole | None = field(default=None, init=False)
     _last_look: _Comparison | None = field(default=None, init=False)
     _unchecked: str | None = field(default=None, init=False)
+    _usage: tuple[Usage, ...] = field(default=(), init=False)
+    _listed_at: float = field(default=0.0, init=False)
+
+    def usage(self) -> tuple[Usage, ...]:
+        """How many objects a recent check has listed, of those that it may list."""
+        is_recent = self._clock.seconds() - self._listed_at < _USAGE_SECONDS
+        return self._usage if is_recent else ()
 
     def value_with(self, state: ClusterState, taken: SnapshotName) -> bytes | None:
         """
@@ -235,6 +246,11 @@ class InventoryCheck:
             page, after = await backups_after(self._store, folder, after)
             names += [snapshot.name for snapshot in page.snapshots]
         log = await BackupStore(self._store).log(folder, 0, _is_too_long)
+        self._listed_at = self._clock.seconds()
+        self._usage = (
+            Usage("checked_snapshots", len(names), _MAX_SNAPSHOTS),
+            Usage("checked_log_objects", len(log), _MAX_LOG_OBJECTS),
+        )
         if after is not None or _is_too_long(log):
             self._log_unchecked(f"{self._store.url} has too many objects to list")
         return Listing(

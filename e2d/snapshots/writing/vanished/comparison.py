@@ -17,6 +17,7 @@ that the retention keeps is missing.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 
 from attrs import evolve, frozen
 
@@ -37,7 +38,7 @@ class Listing:
     snapshots: set[SnapshotName] | None
     log: Sequence[LogObject] | None
 
-    @property
+    @cached_property
     def spans(self) -> tuple[Revisions, ...]:
         """The ranges of revisions that the listed change log covers without a gap."""
         spans = spans_of(self.log or ())

@@ -22,13 +22,16 @@ class FreeMemoryTests(SynchronousTestCase):
 
     def test_host(self) -> None:
         """Without a limit the host's memory counts, if that is known."""
-        self.assertEqual(self.memory({"proc/meminfo": "MemAvailable:  2 kB\n"}), 2048)
+        self.assertEqual(
+            self.memory({"proc/meminfo": "MemTotal:  9 kB\nMemAvailable:  2 kB\n"}),
+            2048,
+        )
         self.assertIsNone(self.memory({}))
 
     def test_cgroup(self) -> None:
         """The limit of a cgroup above e2d's counts, and its page cache is free."""
         files = {
-            "proc/meminfo": "MemAvailable:  2 kB\n",
+            "proc/meminfo": "MemTotal:  9 kB\nMemAvailable:  2 kB\n",
             "proc/self/cgroup": "0::/a/b\n",
             "sys/fs/cgroup/a/b/memory.max": "max\n",
             "sys/fs/cgroup/a/memory.max": "1000\n",

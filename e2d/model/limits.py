@@ -1,0 +1,27 @@
+"""The use of a resource that can run out."""
+
+from attrs import frozen
+
+NO_INODES = "the file system has no inodes left"
+INODES_REMEDY = "delete files, however small, or enlarge the file system"
+
+
+@frozen
+class Usage:
+    """
+    How much of a resource is in use.
+
+    :param name: a row of `e2d.status.limits.RESOURCES`.
+    :param limit: above 0, in the unit of ``used``.
+    :param path: the directory or file that was measured, if any.
+    """
+
+    name: str
+    used: int
+    limit: int
+    path: str | None = None
+
+    @property
+    def ratio(self) -> float:
+        """The used fraction of the limit."""
+        return self.used / self.limit

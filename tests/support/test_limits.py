@@ -1,0 +1,69 @@
+"""Tests of `e2d.support.machine.limits`, and of its measurements."""
+
+from functools import partial
+from pathlib import Path
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.support.machine.limits import UsageWatch, store_usage
+from e2d.support.machine.usage import disk_usage, process_usage
+from tests.etcd.on_disk import at_once
+
+
+class UsageTests(SynchronousTestCase):
+    """The machine is measured."""
+
+    def measured(self, files):
+        """The used fractions on a machine with these files."""
+        root = Path(self.mktemp())
+        for name, text in files.items():
+            (root / name).parent.mkdir(parents=True, exist_ok=True)
+            (root / name).write_text(text)
+        watch = UsageWatch(
+            clock=Clock(), run_in_pool=at_once, measure=partial(process_usage, root)
+        )
+        watch.startService()
+        watch._clock.advance(0)
+        self.successResultOf(watch.stopService())
+        return {usage.name: usage.ratio for usage in watch.usage}
+
+    def test_tightest(self) -> None:
+        """The tightest limit counts, also a parent's; the page cache does not."""
+        files = {
+            "proc/meminfo": "MemTotal: 10 kB\nMemAvailable: 9 kB\n",
+            "proc/self/cgroup": "0::/a/b\n",
+            "sys/fs/cgroup/a/b/memory.max": "100\n",
+            "sys/fs/cgroup/a/b/memory.stat": "anon 50\nfile 50\n",
+            "sys/fs/cgroup/a/b/pids.max": "max\n",
+            "sys/fs/cgroup/a/pids.max": "10\n",
+            "sys/fs/cgroup/a/pids.current": "9\n",
+        }
+        self.assertEqual(self.measured(files), {"memory_bytes": 0.5, "tasks": 0.9})
+
+    def test_not_known(self) -> None:
+        """What has no limit, or can't be read, has no row."""
+        self.assertEqual(self.measured({}), {})
+        self.assertEqual(list(disk_usage("disk", "/proc")), [])
+        self.assertEqual(list(disk_usage("disk", self.mktemp())), [])
+
+    def test_each_disk_once(self) -> None:
+        """A store has rows only if its disk has none yet."""
+        stores = {"store": "./snapshot.db", "copy": "./"}
+        self.assertEqual(store_usage(str(Path.cwd()), stores), [])
+        names = {usage.name for usage in store_usage("/proc", stores)}
+        self.assertEqual(names - {"store_inodes"}, {"store_bytes"})
+
+    def test_hanging_disk(self) -> None:
+        """A measurement that hangs is not repeated, and does not delay a stop."""
+        clock, calls = Clock(), []
+        watch = UsageWatch(
+            clock=clock,
+            run_in_pool=lambda call: calls.append(call) or Deferred(),
+            measure=tuple,
+        )
+        watch.startService()
+        clock.pump([60] * 5)
+        self.successResultOf(watch.stopService())
+        self.assertEqual((len(calls), clock.getDelayedCalls()), (1, []))
