@@ -16,6 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.config import load
 from e2d.cli.program import program
+from e2d.discovery import host
 from e2d.etcd.certs.pem_files import may_be_client, read_certificates
 from e2d.etcd.certs.renewer import CertificateRenewer
 from e2d.etcd.client.certificates import (
@@ -222,6 +223,8 @@ class ReplacementTests(NodeTestCase):
 
     def test_of_the_first_version(self) -> None:
         """Those of e2d 0.1, whose serial numbers have no mark, follow the host."""
+        # Version 0.1 wrote no comment about detected addresses.
+        self.patch(host, "available_addresses", tuple)
         with_other_mark = self.patch(issuing, "_SERIAL_MARK", 2**22)
         self.e2d("certs", "generate", "all")
         with_other_mark.restore()
