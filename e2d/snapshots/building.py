@@ -52,7 +52,7 @@ from e2d.support.files import database_in
 from e2d.support.jobs import JobRunner
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import SnapshotThreads, StoreThreads
-from e2d.support.services import ResourceService
+from e2d.support.services import ResourceService, released
 from e2d.support.tree import OrderedServices
 
 if TYPE_CHECKING:
@@ -176,10 +176,10 @@ class BackupBuilder:
         return OrderedServices(
             {
                 "copy-threads": copy and threads(self._stores.copy_pool),
-                "last-copy": copy and ResourceService(lambda: None, copy.finish),
+                "last-copy": copy and released(copy.finish),
                 "threads": threads(self._pool),
                 "store-threads": threads(self._stores.pool),
-                "last-upload": ResourceService(lambda: None, last_writes.finish),
+                "last-upload": released(last_writes.finish),
             }
         )
 

@@ -20,6 +20,7 @@ from attrs import define, field
 
 from twisted.application.service import Service
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.logger import Logger
 
 from e2d.cluster.situation import Situation
 from e2d.config.configuration import Configuration
@@ -74,6 +75,7 @@ _BACKUPS = (
 class Imports(Service):
     """Imports the remaining modules once etcd's process runs, or after a second."""
 
+    _log = Logger()
     _clock: IReactorTime
     _configuration: Configuration
     _loop: ILoop
@@ -102,7 +104,10 @@ class Imports(Service):
 
     def _import_rest(self) -> None:
         for name in _needed(self._configuration):
-            import_module(name)
+            with self._log.failuresHandled(
+                "Cannot load {name}; reinstall e2d", name=name
+            ):
+                import_module(name)
         clean_up_after_imports()
 
 
