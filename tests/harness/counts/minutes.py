@@ -17,6 +17,8 @@ from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import grpc
+
 from twisted.internet.defer import Deferred
 from twisted.logger import LogLevel, eventAsText, globalLogPublisher
 from twisted.python.failure import Failure
@@ -75,6 +77,11 @@ def _stay_inside(event: str, _arguments: object) -> None:
     assert event not in {"socket.connect", "socket.sendto"}, "a fake is missing"
 
 
+def _no_channel(*_arguments, **_named) -> None:
+    """Stand in for gRPC, whose connections no audit hook sees."""
+    raise AssertionError("a fake is missing")
+
+
 class Cluster:
     """The nodes of ``e2d init`` under systemd, with a copy of their backups."""
 
@@ -124,6 +131,7 @@ class Cluster:
         os.statvfs = lambda _path: os.statvfs_result(half_full)
         replace("e2d.support.machine.limits.process_usage", tuple)
         sys.addaudithook(_stay_inside)
+        grpc.secure_channel = grpc.insecure_channel = _no_channel
 
     def _start(self, host: str, text: str, directory: Path) -> None:
         machine = self.world.add(host)
@@ -134,7 +142,7 @@ class Cluster:
         data_dir = loaded.configuration.data_dir
         peers = fakes.Peers(self.world, machine, self.requests)
         builder = import_module("e2d.etcd.building")
-        builder.EtcdPeers = lambda *_, **__: peers
+        builder.peers_of = lambda _configuration: lambda *_, **__: peers
         builder.EtcdClient = lambda *_, **__: peers.client([machine.client_url])
         builder.EtcdSupervisor = lambda *_, **__: fakes.Server(self.world, machine)
         builder.DataDirectory = lambda **_: fakes.Directory(machine.mount, data_dir)
