@@ -7,6 +7,7 @@ Plugins need Twisted, so they are imported only for a name that is not built in.
 from __future__ import annotations
 
 import os
+import socket
 from collections.abc import Iterable
 from functools import partial
 from math import inf
@@ -38,6 +39,7 @@ def host_facts(host_ip: str | None) -> HostFacts:
     """
     return HostFacts(
         host_ip=host_ip,
+        host_name=socket.gethostname(),
         has_store=_has_store,
         store_problem=_store_problem,
         discovery_types=_discovery_types,
@@ -86,7 +88,9 @@ def choose_address(
     if settings.unnamed and not (network.member and network.is_running):
         present = [address.ip for address in network.addresses]
         is_missing = network.member and network.member.ip not in present
-        follows_names = settings.portable or settings.network or is_missing
+        follows_names = (
+            settings.portable or settings.network or settings.advertise or is_missing
+        )
         peers = [peer for peer in settings.peers if follows_names or is_ip(peer)]
         resolved = host.resolve(peers, lookup_seconds)
         sources = {
@@ -109,13 +113,18 @@ def _with_member(network: HostNetwork, settings: AddressSettings) -> HostNetwork
     is_running = recorded_etcd_runs(settings.data_dir)
     if member is not None and member.ip.is_loopback and not is_running:
         member = None  # only a configuration chooses loopback, and it may have changed
+    if member is not None and settings.advertise is None:
+        member = evolve(member, name=None)
     return evolve(network, member=member, is_running=is_running)
 
 
-def remember_address(data_dir: str, decision: ChosenAddress | None) -> None:
+def remember_address(
+    data_dir: str, decision: ChosenAddress | None, name: str | None = None
+) -> None:
     """
     Record the node's address for its next start. Blocks.
 
+    :param name: as for `MemberAddress`.
     :raises DataDirectoryError: the disk fails.
     """
     from e2d.discovery.host import interface_addresses
@@ -128,7 +137,9 @@ def remember_address(data_dir: str, decision: ChosenAddress | None) -> None:
     ips = (address.ip for address in usable_addresses(addresses)[:_MAX_OTHERS])
     others = tuple(ip for ip in ips if ip != decision.ip)
     if own := next((own for own in addresses if own.ip == decision.ip), None):
-        member = MemberAddress(ip=own.ip, interface=own.interface, others=others)
+        member = MemberAddress(
+            ip=own.ip, interface=own.interface, others=others, name=name
+        )
         record_address(data_dir, member)
 
 

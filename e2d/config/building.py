@@ -19,6 +19,7 @@ from e2d.config.endpoints import (
     GOSSIP_PORT,
     Endpoint,
     WrittenEndpoint,
+    is_ip,
     is_loopback,
     is_unspecified,
 )
@@ -31,6 +32,7 @@ from e2d.config.host_addresses import (
 )
 from e2d.config.keys import ALPHA, keys_of, sections_of
 from e2d.config.own_address import NO_ADDRESS, AddressSettings
+from e2d.config.own_name import LISTED, expand_name, peer_named
 from e2d.config.problems import Findings, quoted, suggestion_for
 from e2d.config.sections.certificates import Certificates
 from e2d.config.sections.discovery import DISCOVERY_TYPES, Discovery
@@ -58,6 +60,7 @@ class HostFacts:
     The facts about this host that a configuration depends on, besides its text.
 
     :param host_ip: the only address of an imagined host; None if it has none.
+    :param host_name: the host's name, with or without its domain.
     :param choose_address: decides on the address of a real host instead.
     :param discovery_types: lists the names that plugins add to ``discovery.type``.
     :param has_store: whether a plugin brings a store of snapshots for a URL's scheme.
@@ -66,6 +69,7 @@ class HostFacts:
     """
 
     host_ip: str | None
+    host_name: str = "localhost"
     discovery_types: Callable[[], Iterable[str]] = tuple
     has_store: Callable[[str], bool] = lambda _scheme: False
     choose_address: Callable[[AddressSettings], AddressDecision] | None = None
@@ -102,7 +106,49 @@ def build(settings: Settings, host: HostFacts, findings: Findings) -> Configurat
     elif address is None and settings.given("network"):
         message = "`network` has no effect, since every address names its host"
         findings.warn(settings.place("network"), "network", message)
-    return _Builder(settings, host, findings, address).configuration()
+    if settings.get("advertise") == LISTED:
+        name = _listed_name(settings, host, address, findings)
+    else:
+        name = _written_name(settings, host, findings)
+    return _Builder(settings, host, findings, address, name).configuration()
+
+
+def _listed_name(
+    settings: Settings, host: HostFacts, address: AddressDecision, findings: Findings
+) -> str | None:
+    place = settings.place("advertise")
+    peers = address_settings(settings).peers
+    if all(map(is_ip, peers)):
+        if not settings.broken("discovery.initialPeers"):
+            message = "`advertise: listed` needs names in `discovery.initialPeers`"
+            findings.error(place, "advertise", message, "list names, or remove the key")
+        return None
+    name = peer_named(host.host_name, peers)
+    if name is None and isinstance(address, ChosenAddress):
+        name = address.listed_name
+    if name is None and not isinstance(address, MissingAddress):
+        findings.warn(
+            place,
+            "advertise",
+            f"this host, {quoted(host.host_name)}, is not in `discovery.initialPeers`,"
+            " so it advertises its address instead of a name",
+            "list it, or give it a listed host name, and restart e2d",
+        )
+    return name
+
+
+def _written_name(
+    settings: Settings, host: HostFacts, findings: Findings
+) -> str | None:
+    template = settings.get("advertise")
+    if not isinstance(template, str):
+        return None
+    place = settings.place("advertise")
+    name = expand_name(template, host.host_name)
+    if name is None:
+        message = f"`advertise` is not a DNS name on the host {quoted(host.host_name)}"
+        findings.error(place, "advertise", message, "rename the host")
+    return name
 
 
 def _decision(settings: Settings, host: HostFacts) -> AddressDecision:
@@ -144,6 +190,7 @@ def address_settings(settings: Settings) -> AddressSettings:
         peers=tuple(seed.host for seed in seeds if not is_unspecified(seed.host)),
         has_provider=settings.given("discovery.type"),
         data_dir=str(settings.get("dataDir")),
+        advertise=cast("str | None", settings.get("advertise")),
     )
 
 
@@ -165,6 +212,7 @@ class _Builder:
     host: HostFacts
     findings: Findings
     address: AddressDecision
+    own_name: str | None
 
     def configuration(self) -> Configuration:
         discovery = self.discovery()
@@ -225,7 +273,8 @@ class _Builder:
         """
         Resolve an address key to the addresses to listen on and to advertise.
 
-        ``0.0.0.0`` and ``::`` become this host's address, unless another is advertised.
+        ``0.0.0.0`` and ``::`` become this host's address, unless the endpoint has its
+        own ``advertise``. Gossip's messages have no room for a name.
         """
         written = self.written_endpoint(path)
         listen = Address(written.host, written.port)
@@ -235,6 +284,8 @@ class _Builder:
             return Endpoint(listen=listen, advertise=advertise)
         if is_unspecified(written.host):
             listen = Address(self.host_ip, written.port)
+        if self.own_name is not None and path != "gossipAddr":
+            return Endpoint(listen=listen, advertise=evolve(listen, host=self.own_name))
         return Endpoint(listen=listen, advertise=listen)
 
     def gossip_endpoint(self, ring: Gossip) -> Endpoint:

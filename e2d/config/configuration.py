@@ -24,6 +24,7 @@ from e2d.config.host_addresses import AddressDecision, Subnet
 from e2d.config.keys import ALPHA, Key, derived_key, key, keys_of, sections_of
 from e2d.config.kinds import PATH, Boolean, Integer, Level, ListOf, Text
 from e2d.config.network import NetworkKind
+from e2d.config.own_name import AdvertiseKind
 from e2d.config.quantities import Duration
 from e2d.config.sections.certificates import Certificates
 from e2d.config.sections.discovery import Discovery
@@ -112,6 +113,15 @@ class Configuration:
         default=None,
         about="The node uses its address in this subnet or on this interface, wherever "
         "the configuration names no host. It waits until it has one.",
+    )
+    advertise: str | None = key(
+        "advertise",
+        AdvertiseKind(),
+        default=None,
+        about="The name at which others reach this node's etcd, so that its address "
+        "may change. `{host}` is the host's short name. `listed` is this node's name "
+        "in `discovery.initialPeers`; `e2d init` sets it if the peers are names. An "
+        "endpoint's own `advertise` takes precedence, and gossip uses the address.",
     )
     acknowledged: tuple[str, ...] = key(
         "acknowledged",

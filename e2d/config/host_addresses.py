@@ -42,11 +42,13 @@ class MemberAddress:
 
     :param interface: None if not known.
     :param others: the host's other addresses at that time; None if not known.
+    :param name: the name that it advertised instead, if ``advertise`` was set.
     """
 
     ip: IP
     interface: str | None = None
     others: tuple[IP, ...] | None = None
+    name: str | None = None
 
 
 @frozen(kw_only=True)
@@ -59,6 +61,8 @@ class ChosenAddress:
     :param beside_peers: another address, if only that is in the peers' subnet.
     :param is_provisional: whether the node's real address may still appear.
     :param is_unlisted: whether a list of all nodes does not have this address.
+    :param listed_name: for ``advertise: listed``, the name that the member had, or
+        else the one that resolves to this address.
     """
 
     ip: IP
@@ -67,6 +71,7 @@ class ChosenAddress:
     beside_peers: IP | None = None
     is_provisional: bool = False
     is_unlisted: bool = False
+    listed_name: str | None = None
 
 
 @frozen

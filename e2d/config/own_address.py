@@ -18,6 +18,7 @@ from e2d.config.host_addresses import (
     MissingAddress,
     Subnet,
 )
+from e2d.config.own_name import LISTED
 
 PATIENCE_SECONDS = 60.0
 """
@@ -58,6 +59,7 @@ class AddressSettings:
     :param network: a subnet, or an interface's name.
     :param peers: the hosts in ``discovery.initialPeers``.
     :param has_provider: whether discovery can find nodes that are not listed.
+    :param advertise: the top-level key, as written.
     """
 
     named: Mapping[str, IP] = field(factory=dict)
@@ -67,6 +69,7 @@ class AddressSettings:
     peers: tuple[str, ...] = ()
     has_provider: bool = False
     data_dir: str = ""
+    advertise: str | None = None
 
 
 @frozen(kw_only=True)
@@ -111,7 +114,24 @@ def decide_address(
                 stand_in=ip if decision is None else decision.ip,
                 is_named=True,
             )
+    if decision is not None and settings.advertise == LISTED:
+        return _with_listed_name(decision, settings, host)
     return decision
+
+
+def _with_listed_name(
+    address: ChosenAddress, settings: AddressSettings, host: HostNetwork
+) -> ChosenAddress:
+    """Find the node among the peers, for a host that has another name itself."""
+    if host.member and host.member.name in settings.peers:  # DNS may be stale or down
+        return evolve(address, listed_name=host.member.name)
+    own = {present.ip for present in host.addresses}
+    names = [
+        name
+        for name, ips in host.resolved.items()
+        if not is_ip(name) and address.ip in ips and own.issuperset(ips)
+    ]
+    return evolve(address, listed_name=names[0]) if len(names) == 1 else address
 
 
 def usable_addresses(addresses: Iterable[InterfaceAddress]) -> list[InterfaceAddress]:
@@ -300,6 +320,10 @@ class _Choice:
         for address in new:
             if member.ip in address.subnet:
                 return self._replace_later(member, address.ip)
+        for address in new if member.name else ():
+            same_scope = _is_private(address.ip) == _is_private(member.ip)
+            if address.interface == member.interface and same_scope:
+                return _replace(member, address.ip)
         return self._wait_for(member)
 
     def _only(
@@ -319,7 +343,7 @@ class _Choice:
     def _replace_later(
         self, member: MemberAddress, new: IP
     ) -> ChosenAddress | MissingAddress:
-        if self.is_overdue:
+        if self.is_overdue or member.name:
             return _replace(member, new)
         return self._wait_for(
             member, f"; after {PATIENCE_SECONDS:.0f} s, e2d uses {new} instead"

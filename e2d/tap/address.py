@@ -14,6 +14,8 @@ from zope.interface import implementer
 
 from e2d.api.control_commands import waiting_commands
 from e2d.cluster.codes import Code
+from e2d.config.configuration import Configuration
+from e2d.config.endpoints import is_ip
 from e2d.config.host_addresses import (
     AddressDecision,
     ChosenAddress,
@@ -98,7 +100,7 @@ class AddressWatch(InterruptibleService):
         if isinstance(node.address, MissingAddress):
             self._use(node.address)
         elif not node.is_agent:
-            self._remember(node.data_dir, node.address)
+            self._remember(node, node.address)
         self._pool.threads.start()
         super().startService()
 
@@ -114,16 +116,20 @@ class AddressWatch(InterruptibleService):
         if node.address and recorded_address(node.data_dir) != self._recorded:
             self._rebuild(partial(loaded.on_host, this_host(waited=0)))
 
-    def _remember(self, data_dir: str, address: ChosenAddress | None) -> None:
+    def _remember(self, node: Configuration, address: ChosenAddress | None) -> None:
         if address is not None and not address.ip.is_loopback:
             _log.info(
                 "Using the address {ip}, {why}", ip=str(address.ip), why=address.reason
             )
+        host = node.peer.advertise.host
+        name = host if node.advertise and not is_ip(host) else None
+        if name is not None:
+            _log.info("Advertising the name {name}", name=name)
         try:
-            remember_address(data_dir, address)
+            remember_address(node.data_dir, address, name)
         except DataDirectoryError as error:
             _log.warn("{reason}", reason=str(error))
-        self._recorded = recorded_address(data_dir)
+        self._recorded = recorded_address(node.data_dir)
 
     async def _turn(self) -> float:
         process = self._process()
@@ -146,7 +152,9 @@ class AddressWatch(InterruptibleService):
                 if process.is_waiting:
                     plan = waiting_report(Code.NO_ADDRESS, reason, remedy, POLL_SECONDS)
                     process.state.decisions.show_plan(plan)
-            case ChosenAddress(ip=before), ChosenAddress(ip=now) if before == now:
+            case ChosenAddress() as before, ChosenAddress() as now if (
+                before.ip == now.ip and now.listed_name in {None, before.listed_name}
+            ):
                 pass
             case _:
                 self._rebuild(partial(loaded.on_host, host_with(decision)))

@@ -21,6 +21,7 @@ from e2d.config.endpoints import (
 )
 from e2d.config.host_addresses import parse_ip
 from e2d.config.keys import AGENT_KIND, BETA, KIND
+from e2d.config.own_name import LISTED
 from e2d.config.portable import SERVICE_DATA, SERVICE_DIRECTORY
 from e2d.config.problems import quoted
 from e2d.config.sections.discovery import NEEDED_BY_TYPE
@@ -85,8 +86,7 @@ class Members:
     The machines of a new cluster.
 
     :param keys: the settings with which the nodes find each other.
-    :param host_names: names to add to the certificates. Clients connect by these, but a
-        node only knows its addresses.
+    :param host_names: names to add to the certificates. Clients connect by these.
     """
 
     keys: Keys
@@ -148,7 +148,11 @@ def _listed(peers: list[Address], size: int | None) -> Members:
     port, *other_ports = {peer.port for peer in peers}
     if port != GOSSIP_PORT and not other_ports:
         keys["gossipAddr"] = f":{port}"
-    return Members(keys, frozenset(peer.host for peer in peers if not is_ip(peer.host)))
+    names = frozenset(peer.host for peer in peers if not is_ip(peer.host))
+    # With fewer names than members, one name may stand for several machines.
+    if len(names - {"localhost"}) == len(peers) >= (size or 0):
+        keys["advertise"] = LISTED
+    return Members(keys, names)
 
 
 def _provider(option: str) -> Keys:

@@ -27,6 +27,7 @@ def recorded_address(data_dir: str) -> MemberAddress | None:
             ip=fields.required("address", _ip),
             interface=fields.required("interface", string),
             others=fields.required("others", list_of(_ip)),
+            name=fields.optional("name", string),
         )
     return None
 
@@ -46,6 +47,8 @@ def record_address(data_dir: str, address: MemberAddress | None) -> None:
         return
     others = [str(ip) for ip in address.others or ()]
     record = {"address": str(address.ip), "interface": address.interface}
+    if address.name is not None:
+        record["name"] = address.name
     write_record(directory, _RECORD, {**record, "others": others})
 
 

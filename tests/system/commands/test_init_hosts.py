@@ -69,7 +69,7 @@ class HostsTests(SynchronousTestCase):
         for run in (first, *others):
             run(f"e2d wait --for serving --timeout {scaled(60):.0f}s")
         first(status)
-        self.assertIn("https://10.77.0.1:2380", first(f"cd keep/client; {client}"))
+        self.assertIn("https://db1:2380", first(f"cd keep/client; {client}"))
         first(f"cd keep/client; {expiry}")
 
     def test_debian(self):
