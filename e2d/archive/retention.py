@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from itertools import product
-from math import ceil
+from math import ceil, inf
 from statistics import median
 
 from attrs import frozen
@@ -59,6 +59,19 @@ class RetentionPolicy:
     weekly: int
 
 
+@frozen
+class LogNeeds:
+    """
+    The snapshots that are kept for a change log, despite the retention policy.
+
+    :param bases: those onto which it would be replayed. See `first_base`.
+    :param next_base: the one at which it can be cut next. See `_next_base`.
+    """
+
+    bases: frozenset[SnapshotName] = frozenset()
+    next_base: SnapshotName | None = None
+
+
 def expired_snapshots(
     catalogue: Catalogue, folder: ClusterFolder, policy: RetentionPolicy
 ) -> tuple[StoredSnapshot, ...]:
@@ -96,13 +109,12 @@ def abandoned_uploads(
 
 
 def needed_by_log(
-    log: Iterable[LogObject],
+    log: Sequence[LogObject],
     snapshots: Sequence[SnapshotName],
     revisions: Mapping[SnapshotName, int],
-) -> set[SnapshotName]:
+) -> LogNeeds:
     """
-    The snapshots onto which ``log`` would be replayed. They are kept despite the
-    retention policy. See `first_base`.
+    Find the snapshots that are kept for ``log``.
 
     :param snapshots: the cluster's snapshots, the oldest first.
     :param revisions: each snapshot's revision according to its manifest.
@@ -114,7 +126,25 @@ def needed_by_log(
             bases.append(base)
         if len(bases) == KEPT_SPANS:
             break
-    return set(bases)
+    return LogNeeds(frozenset(bases), _next_base(log, snapshots))
+
+
+def _next_base(
+    log: Sequence[LogObject], snapshots: Sequence[SnapshotName]
+) -> SnapshotName | None:
+    """
+    The oldest daily snapshot at which a cut would shorten the change log.
+
+    The log is cut only at a snapshot that precedes all its `kept_hours`. In a quiet
+    cluster those span weeks, and the retention policy keeps no snapshot for so long.
+    This choice stays the same until the cut, so the log has at most about twice its
+    kept hours. It goes by dates, since a snapshot from the future allows no cut.
+    """
+    first_end = min((part.name.last for part in log), default=inf)
+    daily = {
+        name.taken_at.date(): name for name in snapshots if name.revision >= first_end
+    }
+    return daily[min(daily)] if daily else None
 
 
 def logged_hours(log: Iterable[LogObject]) -> list[LogName]:

@@ -367,9 +367,8 @@ class Oracle:
             # Those that commands were still taking wait for the next pruning.
             stored = [(k, e) for k, e in stored if e.at < newest.at or e is newest]
             days = {date_of(capture.at).date() for _, capture in stored}
-            most = (
-                RETENTION.last + min(len(days), RETENTION.daily) - 1 + SPARE_SNAPSHOTS
-            )
+            daily = min(len(days), RETENTION.daily + 1)  # one is the log's next base
+            most = RETENTION.last + daily - 1 + SPARE_SNAPSHOTS
             is_pruned = max(since, world.bucket.calm_since) <= newest.at
             if (
                 newest.taker is cluster.process.store

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
-from functools import partial
 from tempfile import NamedTemporaryFile
 from types import SimpleNamespace
 from typing import Any, TypeVar
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from twisted.application.service import Service
 from twisted.internet.interfaces import IReactorTime
@@ -24,6 +23,8 @@ from e2d.cluster.etcd_keys import (
     encode_lineage,
     read_keys,
 )
+from e2d.config import HostFacts, load
+from e2d.config.configuration import Configuration
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import IChangeSource, ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import StoreAnswer
@@ -36,13 +37,15 @@ from e2d.snapshots.writing.changes.last_writes import UPLOAD_SECONDS, LastWrites
 from e2d.snapshots.writing.changes.recording import Recorder
 from e2d.snapshots.writing.changes.service import ChangeLogService
 from e2d.snapshots.writing.changes.spool import Spool, Uploader
-from e2d.snapshots.writing.changes.upkeep import LogUpkeep, log_bases
+from e2d.snapshots.writing.changes.upkeep import LogUpkeep
 from e2d.snapshots.writing.heartbeats import HeartbeatService, HeartbeatWriter
 from e2d.snapshots.writing.pruning import Pruner
 from e2d.snapshots.writing.pruning_rounds import PruningRounds
+from e2d.snapshots.writing.retention import make_copy_retention, make_pruner
 from e2d.snapshots.writing.scheduler import SnapshotService
 from e2d.snapshots.writing.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.writing.vanished.check import InventoryCheck
+from e2d.status.report import SnapshotReport
 from e2d.support.services import InterruptibleService, Repeater
 from e2d.undo.past import Comparer
 from e2d.undo.sources import Backups, look_at_cluster
@@ -61,6 +64,19 @@ RETENTION = RetentionPolicy(last=2, hourly=0, daily=3, weekly=0)
 """The days are those that the daemon's ``make_pruner`` adds for the change log."""
 
 
+def configured(text: str) -> Configuration:
+    """The configuration with these keys."""
+    text = f"apiVersion: e2d.crit.sh/v1beta1\nkind: Configuration\n{text}"
+    return load(text, source="test", host=HostFacts(host_ip="10.0.0.9")).configuration
+
+
+SHORT_RETENTION = configured(
+    "snapshot: {file: 's3://bucket/', retention: {last: 2, hourly: 0, daily: 0},"
+    " continuous: {keep: 1h}}"
+)
+"""It results in `RETENTION` and `KEEP_SECONDS`."""
+
+
 @frozen(kw_only=True)
 class Parts:
     """What is tested. A mutant has changed copies."""
@@ -73,14 +89,14 @@ class Parts:
     last_writes: type[LastWrites] = LastWrites
     recorder: type[Recorder] = Recorder
     upkeep: type[LogUpkeep] = LogUpkeep
-    pruner: type[Pruner] = Pruner
+    pruner: Callable[..., Pruner] = make_pruner
+    copy_retention: Callable[..., Any] = make_copy_retention
     inventory: type[InventoryCheck] = InventoryCheck
     survey: type[StoreSurvey] = StoreSurvey
     fetcher: type[SnapshotFetcher] = SnapshotFetcher
     runs: type[LogRuns] = LogRuns
     comparer: type[Comparer] = Comparer
     backups: type[Backups] = Backups
-    log_bases: Callable[..., Any] = log_bases
     look_at_cluster: Callable[..., Any] = look_at_cluster
 
 
@@ -115,6 +131,8 @@ class Surroundings:
     """What a process is given. The client stands for both of etcd's interfaces."""
 
     parts: Parts
+    configuration: Configuration
+    survey_seconds: float
     clock: IReactorTime
     wall_clock: Callable[[], datetime]
     client: Any
@@ -145,7 +163,7 @@ def _taker(given: Surroundings, address: str | None = None) -> SnapshotTaker:
             store=given.store,
             pruner=_pruner(given),
             store_id="bucket",
-            log_hours=kept_hours(KEEP_SECONDS),
+            log_hours=kept_hours(given.configuration.snapshot.continuous.keep),
         ),
         clock=given.clock,
         client=given.client,
@@ -164,8 +182,7 @@ def _taker(given: Surroundings, address: str | None = None) -> SnapshotTaker:
 
 
 def _pruner(given: Surroundings) -> Pruner:
-    parts, store = given.parts, given.store
-    return parts.pruner(store, RETENTION, partial(parts.log_bases, store))
+    return given.parts.pruner(given.configuration, given.store)
 
 
 async def save(given: Surroundings) -> None:
@@ -260,6 +277,14 @@ class Daemon:
             database.write(database_of(self._life.state))
             database.flush()
             return await self._last_writes.finish()
+
+    def report(self) -> SnapshotReport:
+        """The backups' part of the status."""
+        return evolve(
+            self._snapshots.report(),
+            changes=self._changes.report(),
+            failure=self._heartbeats.problem,
+        )
 
     def promise(self) -> Promise | None:
         """What the status says; None if that is unknown, or "cannot be restored"."""
@@ -365,7 +390,7 @@ class Daemon:
             run_in_pool=_at_once,
             wall_clock=given.wall_clock,
             may_prune=lambda: self.prunes_since is not None,
-            keep=KEEP_SECONDS,
+            keep=given.configuration.snapshot.continuous.keep,
         )
 
     async def _turn(self) -> float:
@@ -399,4 +424,4 @@ class Daemon:
             self.prunes_since = None
         elif self.prunes_since is None:
             self.prunes_since = given.clock.seconds()
-        return SURVEY_SECONDS
+        return given.survey_seconds

@@ -33,7 +33,7 @@ from simulation.backups.states import State, state_in
 from simulation.backups.truth import Life
 from simulation.snapshot_store import MemorySnapshotStore
 
-__all__ = ["Answer", "Questions", "Refusal", "Span", "Undone"]
+__all__ = ["Answer", "Questions", "Refusal", "Span", "Undone", "result_of"]
 
 _T = TypeVar("_T")
 
@@ -124,7 +124,7 @@ class Questions:
     ) -> Answer | Refusal:
         """As ``e2d snapshot fetch``."""
         try:
-            backup, point = _result(self._fetcher().choose_point(wanted, generation))
+            backup, point = result_of(self._fetcher().choose_point(wanted, generation))
         except ArchiveError as error:
             return Refusal.of(error)
         assert point is not None
@@ -139,11 +139,11 @@ class Questions:
         if version is None:
             return self.restore(options.get("--revision"), options.get("--generation"))
         try:
-            manifest = _result(self._fetcher().choose(version)).manifest
+            manifest = result_of(self._fetcher().choose(version)).manifest
             assert manifest is not None
             revision = options.get("--revision", manifest.revision)
             source = SnapshotSource.up_to(manifest.name, revision)
-            backup = _result(self._fetcher().named(source.name))
+            backup = result_of(self._fetcher().named(source.name))
         except ArchiveError as error:
             return Refusal.of(error)
         return self._fetch(backup, revision, is_exact=False)
@@ -151,26 +151,26 @@ class Questions:
     def restore_without_auth(self) -> Answer | Refusal | None:
         """The newest state by its name, if that is what its refusal offers."""
         try:
-            _result(self._fetcher().choose_point(None))
+            result_of(self._fetcher().choose_point(None))
         except ArchiveError as error:
             for each in getattr(error, "choices", ()):
                 if "WITHOUT authentication" in each.what:
-                    base = _result(self._fetcher().choose(each.version))
+                    base = result_of(self._fetcher().choose(each.version))
                     source = SnapshotSource.up_to(base.source.snapshot, each.revision)
-                    backup = _result(self._fetcher().named(source.name))
+                    backup = result_of(self._fetcher().named(source.name))
                     return self._fetch(backup, each.revision, is_exact=False)
         return None
 
     def recover(self) -> Answer | Refusal:
         """As a node without data does by itself."""
-        answer, _ = _result(self._parts.survey(self._store(), self._keys).run())
+        answer, _ = result_of(self._parts.survey(self._store(), self._keys).run())
         if answer.newest is None:
             return Refusal(
                 words=str(answer.doubt),
                 lacks_key=bool(answer.advice),
                 offers=answer.choices,
             )
-        backup = _result(self._fetcher().named(answer.newest.source.name))
+        backup = result_of(self._fetcher().named(answer.newest.source.name))
         backup = evolve(backup, warning=answer.newest.warning)
         return self._fetch(backup, answer.newest.revision or 0, is_exact=False)
 
@@ -179,9 +179,9 @@ class Questions:
     ) -> Answer | Refusal:
         file = BytesIO()
         try:
-            _result(self._fetcher().write(backup, file, lambda _done: None))
+            result_of(self._fetcher().write(backup, file, lambda _done: None))
         except ArchiveError as error:
-            offered = _result(self._fetcher().offered(error, backup.source))
+            offered = result_of(self._fetcher().offered(error, backup.source))
             return evolve(Refusal.of(offered), chosen=backup.folder)
         base = SnapshotName.parse(backup.source.snapshot)
         assert base is not None
@@ -206,7 +206,7 @@ class Questions:
                 Span(run.folder, base.revision, run.last) async for base, run in found
             ]
 
-        return _result(listed())
+        return result_of(listed())
 
     def undo(self, life: Life, disk: Disk, wanted: int | datetime) -> Undone | Refusal:
         """As ``e2d keys diff`` on a node of a cluster."""
@@ -237,7 +237,7 @@ class Questions:
             )
 
         try:
-            return _result(compare(), clock)
+            return result_of(compare(), clock)
         except (ArchiveError, UndoError, EtcdRefused) as error:
             return Refusal(words=str(error))
 
@@ -270,7 +270,7 @@ def _no_progress(
     yield lambda _done: None
 
 
-def _result(work: Coroutine[Any, Any, _T], clock: Clock | None = None) -> _T:
+def result_of(work: Coroutine[Any, Any, _T], clock: Clock | None = None) -> _T:
     """Of a coroutine that waits for nothing but this clock."""
     found: list[_T | Failure] = []
     Deferred.fromCoroutine(work).addBoth(found.append)  # type: ignore[unused-awaitable]

@@ -18,10 +18,18 @@ from e2d.archive.change_log import LogName
 from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage, read_keys
+from e2d.config.configuration import Configuration
 from e2d.model import ClusterID
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from simulation.backups.etcd import LifeClient
-from simulation.backups.product import Daemon, Disk, Parts, Surroundings
+from simulation.backups.product import (
+    SHORT_RETENTION,
+    SURVEY_SECONDS,
+    Daemon,
+    Disk,
+    Parts,
+    Surroundings,
+)
 from simulation.backups.questions import Answer, Questions, Refusal
 from simulation.backups.states import State
 from simulation.backups.stores import Bucket, StoreConnection, keys_of
@@ -110,6 +118,8 @@ class World:
     parts: Parts
     _random: Random
     key_names: list[str]
+    configuration: Configuration = SHORT_RETENTION
+    survey_seconds: float = SURVEY_SECONDS
     clock: Clock = field(factory=Clock, init=False)
     bucket: Bucket = field(factory=Bucket, init=False)
     clusters: list[Cluster] = field(factory=list, init=False)
@@ -280,6 +290,8 @@ class World:
         client = LifeClient(clock=self.clock, life=life, on_snapshot=on_snapshot)
         given = Surroundings(
             parts=self.parts,
+            configuration=self.configuration,
+            survey_seconds=self.survey_seconds,
             clock=self.clock,
             wall_clock=wall_clock,
             client=client,

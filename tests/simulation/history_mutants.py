@@ -9,7 +9,7 @@ from attrs import asdict, frozen
 from simulation.backups.product import Parts
 from tests.simulation.changed import Edit, load_changed, modules_in
 
-__all__ = ["MUTANTS", "HistoryMutant"]
+__all__ = ["MUTANTS", "NO_NEXT_BASE", "HistoryMutant"]
 
 _HISTORY, _HISTORIES = "archive.history", "archive.histories"
 _RETENTION = "archive.retention"
@@ -59,6 +59,13 @@ def _mutant(name: str, caught: tuple[str, str, int], *edits: Edit) -> HistoryMut
     kind, moves, seed = caught
     return HistoryMutant(name, kind, moves.split(", "), seed, edits)
 
+
+NO_NEXT_BASE = _mutant(
+    "the snapshot at which the log could be cut is pruned",
+    ("old log kept", "days", 0),
+    ("snapshots.writing.pruning", "{*needed.bases, needed.next_base}", "needed.bases"),
+)
+"""It takes weeks to show, so `simulation.backups.days` has to catch it."""
 
 MUTANTS = (
     _mutant(

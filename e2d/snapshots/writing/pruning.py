@@ -22,7 +22,12 @@ from e2d import fields as check
 from e2d.archive.catalogue import StoredSnapshot
 from e2d.archive.manifest import MAX_MANIFEST_BYTES
 from e2d.archive.names import ClusterFolder, SnapshotName
-from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
+from e2d.archive.retention import (
+    LogNeeds,
+    RetentionPolicy,
+    abandoned_uploads,
+    expired_snapshots,
+)
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.drill_marks import read_marks
@@ -93,13 +98,13 @@ class Pruner:
     Up to three expired backups are kept: the one that the heartbeat names, the newest
     that passed a drill, and the newest that was taken for a drill, which may still run.
 
-    :param bases: returns the snapshots onto which a cluster's change log is replayed.
-        They are kept too.
+    :param bases: returns the snapshots that a cluster's change log needs. They are
+        kept too.
     """
 
     _store: ISnapshotStore
     policy: RetentionPolicy
-    _bases: Callable[[ClusterFolder], Awaitable[set[SnapshotName]]] | None = None
+    _bases: Callable[[ClusterFolder], Awaitable[LogNeeds]] | None = None
     _sweep: _Sweep = field(factory=_Sweep, init=False)
 
     async def prune(self, newest: SnapshotName) -> Pruning:
@@ -117,9 +122,9 @@ class Pruner:
             self._sweep = _Sweep()
         return pruning
 
-    async def needed_by_log(self, folder: ClusterFolder) -> set[SnapshotName]:
-        """The snapshots that are kept because the change log is replayed onto them."""
-        return await self._bases(folder) if self._bases else set()
+    async def needed_by_log(self, folder: ClusterFolder) -> LogNeeds:
+        """The snapshots that are kept for the change log."""
+        return await self._bases(folder) if self._bases else LogNeeds()
 
     async def expired(self, newest: SnapshotName, most: int) -> Pruning:
         """
@@ -194,7 +199,7 @@ class Pruner:
         pruning = Pruning()
         try:
             page, following = await backups_after(self._store, folder, sweep.after)
-            bases = await self.needed_by_log(folder)
+            needed = await self.needed_by_log(folder)
         except StoreError as error:
             return Pruning(errors=[error])
         known = {newest: StoredSnapshot(name=newest, stored_bytes=0)}
@@ -203,7 +208,7 @@ class Pruner:
         incomplete = (*page.unfinished, *page.missing)
         page = evolve(page, snapshots=tuple(known.values()), unfinished=incomplete)
         old = {stored.name for stored in expired_snapshots(page, folder, self.policy)}
-        old -= bases
+        old -= {*needed.bases, needed.next_base}
         due = sorted([*old, *abandoned_uploads(page, folder)], reverse=True)
         spared = _Spared(self._store, newest)
         if old:

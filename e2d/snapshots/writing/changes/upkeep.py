@@ -28,8 +28,9 @@ from e2d.archive.change_log import (
 )
 from e2d.archive.contents import Table
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.names import ClusterFolder
 from e2d.archive.retention import (
+    LogNeeds,
     expired_revision,
     kept_hours,
     logged_hours,
@@ -331,10 +332,10 @@ class LogUpkeep:
         return LogReader(self._store, keys, run_in_pool=self._run_in_pool)
 
 
-async def log_bases(store: ISnapshotStore, folder: ClusterFolder) -> set[SnapshotName]:
+async def log_bases(store: ISnapshotStore, folder: ClusterFolder) -> LogNeeds:
     """
-    The snapshots that a cluster's change log is replayed onto, and that must therefore
-    be kept whatever the retention says.
+    The snapshots that a cluster's change log is replayed onto, now and after its next
+    cut. They must be kept whatever the retention says.
     """
     log = await _oldest(store, folder)
     snapshots = await snapshots_in(store, folder) if log else []
