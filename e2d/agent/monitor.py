@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from datetime import datetime
 
 from attrs import define, evolve
@@ -27,6 +28,7 @@ from e2d.interfaces import EtcdError
 from e2d.model import (
     Absent,
     ChangeLogState,
+    EtcdMember,
     EtcdStatus,
     NodeName,
     Serving,
@@ -152,6 +154,7 @@ class EtcdMonitor(PeriodicService):
         store = observation.store
         page = await read_own_keys(client)  # that proves a quorum
         members = tuple(await client.members_serializable())
+        await self._let_start(members)
         # To list alarms is an entry in Raft's log, so it is done only if there are any.
         raised = await client.alarms() if status.errors else {}
         alarms = tuple(
@@ -181,6 +184,18 @@ class EtcdMonitor(PeriodicService):
         own = self._own_record(status)
         agents = await self._election.take_part(own, page.items, may_write=not alarms)
         return evolve(observation, keys=keys, agents=agents), None
+
+    async def _let_start(self, members: Iterable[EtcdMember]) -> None:
+        """
+        Add an entry that changes nothing to Raft's log while a member has not started.
+
+        A new member's applied index stays 0 until an entry follows its snapshot. With a
+        high index, as after a restore, etcd 3.6 and 3.7 therefore refuse their own
+        start as "too many requests" (``publishV3`` in ``etcdserver/server.go``).
+        """
+        if not all(member.started for member in members):
+            with suppress(EtcdError):  # backups do not depend on it
+                await self._client.alarms()
 
     def _own_record(self, status: EtcdStatus) -> Agent:
         log = self._change_log()

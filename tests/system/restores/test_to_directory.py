@@ -115,6 +115,30 @@ class FreshMachinesTests(Case):
 
 
 @long
+class JoiningTests(Case):
+    """The restored cluster grows."""
+
+    def test_idle_cluster(self) -> None:
+        """A new member of etcd 3.6 starts, although no client writes."""
+        (member,) = self.plain(line_at_hand("3.6"))
+        (agent,) = self.guarded(member)
+        self.swap([agent], [agent.command(*BUILD)])
+        self.stored(self.put("third", "3"), agent)
+        url = self.etcds.new_peer_url()
+        self.ctl("member", "add", "n2", "--learner", f"--peer-urls={url}")
+        new = self.etcds.prepare("n2", {"n1": member.peer_url, "n2": url}, url)
+        new.start()
+        pattern = r'"applied snapshot".*?leader-snapshot-index":(\d+)'
+        index = until("it has the data", lambda: re.search(pattern, new.log()))[1]
+        turns = agent.status()["loop"]["turns"]
+        until("the agent looks", lambda: agent.status()["loop"]["turns"] > turns + 1)
+        # Otherwise it would wait for an unrelated write, such as that of a backup.
+        (leader,) = json.loads(self.etcds.etcdctl("endpoint", "status", "-w", "json"))
+        self.assertGreater(leader["Status"]["raftIndex"], int(index))
+        until("it serves", lambda: "ready to serve client requests" in new.log())
+
+
+@long
 @on_each_line
 class LineTests(Case):
     """On each release of etcd."""
