@@ -136,6 +136,25 @@ _OWNED_VARIABLES = {
     "LD_PRELOAD": "run a wrapper as `etcd.binary` if you must",
 }
 
+# Not flags of etcd: https://github.com/bitnami/containers/tree/main/bitnami/etcd
+_PASSWORD = "use `etcd.auth.enable` and `etcd.auth.rootPasswordFile`"  # noqa: S105 - advice
+_BITNAMI_VARIABLES = {
+    "ETCD_ROOT_PASSWORD": _PASSWORD,
+    "ETCD_ROOT_PASSWORD_FILE": _PASSWORD,
+    "ETCD_CLUSTER_DOMAIN": "use `discovery.initialPeers`",
+    "ETCD_DISASTER_RECOVERY": "use `snapshot.file`",
+    "ETCD_START_FROM_SNAPSHOT": "use `snapshot.file`",
+}
+
+
+def instead_of_variable(name: str) -> str:
+    """Say what to use instead of an ``ETCD_`` variable in e2d's own environment."""
+    flag = name.removeprefix("ETCD_").lower().replace("_", "-")
+    if flag == "initial-cluster":
+        return "use `discovery.initialPeers` and `requiredClusterSize`"
+    other = f"if `--{flag}` is a flag of etcd, use `etcd.extraArgs`"
+    return _BITNAMI_VARIABLES.get(name) or OWNED_FLAGS.get(flag, other)
+
 
 def environment_refusal(name: str) -> str:
     """

@@ -28,6 +28,7 @@ from e2d.config.endpoints import (
     is_unspecified,
     read_peer,
 )
+from e2d.config.etcd_flags import instead_of_variable
 from e2d.config.problems import Findings, Place, nearest, quoted, suggestion_for
 from e2d.config.settings import Given
 
@@ -247,6 +248,18 @@ def _warn_of_others(environment: Mapping[str, str], findings: Findings) -> None:
         )
 
 
+def _warn_of_etcds(environment: Mapping[str, str], findings: Findings) -> None:
+    """Warn of ``ETCD_`` variables, which neither e2d nor its etcd reads."""
+    services = _kubernetes_prefixes(environment)
+    # etcd inherits the first. The others name a release in scripts that install it.
+    harmless = {"ETCD_UNSUPPORTED_ARCH", "ETCD_VER", "ETCD_VERSION"}
+    for name in sorted(environment.keys() - harmless):
+        is_setting = name.startswith("ETCD_") and not name.startswith(services)
+        if is_setting and environment[name]:
+            place = Place(0, 0, name)
+            findings.warn(place, "", "is ignored", instead_of_variable(name))
+
+
 def given_settings(original: OriginalFlags, findings: Findings) -> Given:
     """
     Translate Go e2d's flags and environment variables to configuration keys.
@@ -254,6 +267,7 @@ def given_settings(original: OriginalFlags, findings: Findings) -> Given:
     :param findings: gets what can't be translated, or has no effect.
     """
     _warn_of_others(original.environment, findings)
+    _warn_of_etcds(original.environment, findings)
     texts = _on_host(original.texts, findings)
     found = {
         key: _node(convert(texts[flag].text), texts[flag].place)

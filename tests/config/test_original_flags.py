@@ -287,6 +287,34 @@ class OtherVariablesTests(OriginalFlagsTestCase):
         del variables["E2D_SERVICE_HOST"]
         self.assertEqual(3, len(self.warnings(variables, "{}")))
 
+    def test_of_etcd(self) -> None:
+        """A variable for etcd gets a warning with e2d's key, and without its value."""
+        names = (
+            "ETCD_QUOTA_BACKEND_BYTES",
+            "ETCD_ROOT_PASSWORD",
+            "ETCD_SNAPSHOT_COUNT",
+        )
+        quota, password, other = self.warnings(dict.fromkeys(names, "s3cret"), "{}")
+        self.assertEqual(
+            quota, "ETCD_QUOTA_BACKEND_BYTES: is ignored; use `etcd.quotaBackendBytes`"
+        )
+        self.assertIn("`etcd.auth.rootPasswordFile`", password)
+        self.assertRegex(other, "`--snapshot-count`.*`etcd.extraArgs`")
+        self.assertNotIn("s3cret", password + other)
+
+    def test_not_for_etcd(self) -> None:
+        """Links to services called etcd, and variables that set nothing, get none."""
+        variables = {
+            "ETCD_SERVICE_HOST": "10.96.0.7",
+            "ETCD_PORT_2379_TCP": "tcp://10.96.0.7:2379",
+            "ETCD_CLIENT_SERVICE_HOST": "10.96.0.8",
+            "ETCD_CLIENT_PORT": "tcp://10.96.0.8:2379",
+            "ETCD_UNSUPPORTED_ARCH": "riscv64",
+            "ETCD_NAME": "",
+            "ETCDCTL_API": "3",
+        }
+        self.assertEqual([], self.warnings(variables, "{}"))
+
     def test_without_effect(self) -> None:
         """Credentials have no effect, and are in no message."""
         variables = {"E2D_AWS_SECRET_KEY": "s3cret", "E2D_NAME": "n1"}
