@@ -23,7 +23,7 @@ from e2d.config.own_address import (
     decide_address,
     usable_addresses,
 )
-from e2d.support.config_directory import directory_of
+from e2d.support.config_directory import directory_of, issues_into
 
 _LOOKUP_SECONDS = 2.0
 """The longest that DNS may delay a command, or the start of a member."""
@@ -44,6 +44,7 @@ def host_facts(host_ip: str | None) -> HostFacts:
         store_problem=_store_problem,
         discovery_types=_discovery_types,
         directory_of=directory_of,
+        issues_into=issues_into,
     )
 
 

@@ -72,7 +72,7 @@ def socket_location(
     :param runtime_directory: ``$RUNTIME_DIRECTORY``. If it names several directories,
         the first counts.
     :param data_dir: an absolute path.
-    :param uid: the owner of the data directory.
+    :param uid: the daemon's user.
     :param user_runtime: ``/run/user/UID`` if that exists.
     """
     if configured is not None:
@@ -99,7 +99,7 @@ def default_socket_locations(
     have been made or removed since the daemon was started.
 
     :param data_dir: an absolute path.
-    :param uid: the owner of the data directory.
+    :param uid: the daemon's user.
     :param user_runtime: ``/run/user/UID`` if that exists.
     """
     directory = os.path.join(data_dir, "e2d")

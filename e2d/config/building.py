@@ -34,7 +34,7 @@ from e2d.config.keys import ALPHA, keys_of, sections_of
 from e2d.config.own_address import NO_ADDRESS, AddressSettings
 from e2d.config.own_name import LISTED, expand_name, peer_named
 from e2d.config.problems import Findings, quoted, suggestion_for
-from e2d.config.sections.certificates import Certificates
+from e2d.config.sections.certificates import Certificates, issued_directory
 from e2d.config.sections.discovery import DISCOVERY_TYPES, Discovery
 from e2d.config.sections.etcd import EtcdAuth, EtcdOptions, Metrics
 from e2d.config.sections.gossip import Gossip
@@ -66,6 +66,8 @@ class HostFacts:
     :param has_store: whether a plugin brings a store of snapshots for a URL's scheme.
     :param directory_of: gives the absolute directory of a file; None for a pipe.
     :param store_problem: says why the plugin for a URL cannot open it, if it cannot.
+    :param issues_into: whether certificates go to the given directory, and not beside
+        the given CA file.
     """
 
     host_ip: str | None
@@ -75,6 +77,7 @@ class HostFacts:
     choose_address: Callable[[AddressSettings], AddressDecision] | None = None
     directory_of: Callable[[str], str | None] = lambda _path: None
     store_problem: Callable[[str], str | None] = lambda _url: None
+    issues_into: Callable[[str, str], bool] = lambda _directory, _ca_cert: False
 
 
 def build(settings: Settings, host: HostFacts, findings: Findings) -> Configuration:
@@ -383,6 +386,9 @@ class _Builder:
         ca_cert = self.settings.get("caCert")
         if ca_cert is None or self.settings.is_agent:
             return certs
+        issued = issued_directory(str(self.settings.get("dataDir")))
+        if self.settings.get("caKey") and self.host.issues_into(issued, str(ca_cert)):
+            return certs.within(issued)
         return certs.next_to(str(ca_cert))
 
     def auth(self) -> EtcdAuth | None:

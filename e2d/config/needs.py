@@ -65,7 +65,7 @@ def _within(path: str, outer: str) -> bool:
 
 
 _CA = ("caCert", "caKey")
-_TLS = (*_CA, "certs")
+_TLS = (*_CA, "certs", "dataDir")
 _STORE = ("snapshot.file", "snapshot.s3", "snapshot.extraArgs", "dataDir")
 _KEYS = (
     *_CA,

@@ -1,4 +1,4 @@
-"""Finds the directory that relative paths in a portable configuration refer to."""
+"""Finds the directories that a configuration's relative and default paths refer to."""
 
 import os
 import re
@@ -18,3 +18,17 @@ def directory_of(path: str) -> str | None:
     if directory == os.path.realpath(SERVICE_DIRECTORY):
         return SERVICE_DIRECTORY
     return directory
+
+
+def issues_into(directory: str, ca_cert: str) -> bool:
+    """
+    Whether a node's certificates belong in ``directory``, not beside its CA. Blocks.
+
+    They stay where they are, so that a command finds them even if its user may write
+    where the daemon may not. The first ones go beside the CA if they can.
+    """
+    beside = os.path.dirname(ca_cert) or "."
+    if any(os.path.lexists(f"{beside}/{kind}.crt") for kind in ("server", "peer")):
+        return False
+    is_read_only = os.path.exists(ca_cert) and not os.access(beside, os.W_OK)
+    return is_read_only or os.path.isdir(directory)

@@ -21,8 +21,8 @@ _NOT_A_DIRECTORY = (
 
 _REMEDIES = {
     errno.EACCES: "run e2d as the owner of this path, or chown it to e2d's user",
-    errno.EPERM: "check that this path is not immutable (lsattr -d shows it, chattr -i"
-    " clears it), and that e2d's user owns it",
+    errno.EPERM: "check that e2d's user owns this path, and that it is not immutable"
+    " (lsattr -d shows it, chattr -i clears it)",
     errno.EROFS: "the file system is read-only: mount it read-write "
     "(after an I/O error: check the disk first)",
     errno.ENOSPC: "the disk is full: free some space or enlarge it",
@@ -207,17 +207,34 @@ def make_directory(path: str) -> None:
     sync_directory(os.path.dirname(path))
 
 
-def chown_to_data_owner(path: str, data_directory: str | None) -> None:
+def owned_by_daemon(data_directory: str) -> str:
     """
-    If running as root, chown a new file to the owner of the data directory, as whom the
-    daemon runs.
+    A directory whose owner is the daemon's user: the data directory, or its ``e2d/`` if
+    it is a volume that belongs to root.
+    """
+    own = os.path.join(data_directory, "e2d")
+    with suppress(OSError):
+        if os.stat(data_directory).st_uid == 0 and os.path.isdir(own):
+            return own
+    return data_directory
+
+
+def chown_to_data_owner(path: str, data_directory: str | None) -> None:
+    """If running as root, chown a new file to the user as whom the daemon runs."""
+    if data_directory is not None:
+        chown_like(path, owned_by_daemon(data_directory))
+
+
+def chown_like(path: str, directory: str) -> None:
+    """
+    If running as root, chown a new file to the owner of a directory.
 
     Nothing happens without that directory, or on a file system that refuses.
     """
-    if data_directory is None or os.geteuid() != 0:
+    if os.geteuid() != 0:
         return
     with suppress(OSError):
-        owner = os.stat(data_directory)
+        owner = os.stat(directory)
         if owner.st_uid != 0:
             os.lchown(path, owner.st_uid, owner.st_gid)
 

@@ -23,6 +23,7 @@ from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor, understood
 from e2d.status.document import Status
 from e2d.status.health import lacks_address
 from e2d.status.text import printable
+from e2d.support.files import owned_by_daemon
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
@@ -157,7 +158,7 @@ def _linked_sockets() -> Sequence[str]:
 
 def _default_candidates(data_dir: str) -> list[SocketCandidate]:
     try:
-        uid = os.stat(data_dir).st_uid
+        uid = os.stat(owned_by_daemon(data_dir)).st_uid
     except OSError:
         uid = os.geteuid()
     user_runtime = f"/run/user/{uid}"

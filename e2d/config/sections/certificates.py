@@ -31,6 +31,18 @@ The directory beside ``caCert`` with a subdirectory for each CA that a rotation 
 replaced.
 """
 
+OTHER_CA_KEY = "other-ca.key"
+"""
+The file beside a read-only ``caCert`` with the key of the next or the previous CA.
+
+It stands for ``next`` and ``aside``, since a Kubernetes Secret has no directories.
+"""
+
+
+def issued_directory(data_dir: str) -> str:
+    """The directory for a node's certificates if that of ``caCert`` is read-only."""
+    return str(PurePosixPath(data_dir, "e2d", "pki"))
+
 
 @frozen(kw_only=True)
 class CertificatePair:
@@ -50,7 +62,8 @@ def _file(path: str, file: str, about: str) -> str | None:
         path,
         PATH,
         default=None,
-        default_words=f"`{file}` next to `caCert`",
+        default_words=f"`{file}` next to `caCert`, or in `<dataDir>/e2d/pki/` if"
+        " e2d cannot issue it there",
         about=about,
     )
 
@@ -131,7 +144,11 @@ class Certificates:
         Copy these settings, with unset paths defaulting to files beside the CA's
         certificate.
         """
-        folder = PurePosixPath(ca_cert).parent
+        return self.within(str(PurePosixPath(ca_cert).parent))
+
+    def within(self, directory: str) -> Certificates:
+        """Copy these settings, with unset paths defaulting to files in a directory."""
+        folder = PurePosixPath(directory)
         return evolve(
             self,
             server_cert=self.server_cert or str(folder / "server.crt"),

@@ -24,6 +24,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.sections.certificates import (
     ASIDE_DIRECTORY,
     NEXT_DIRECTORY,
+    OTHER_CA_KEY,
     USED_NEXT_PREFIX,
 )
 from e2d.etcd.certs.leaves import Leaf, leaves_of
@@ -46,6 +47,13 @@ from e2d.pki.issuing import LeafKind, certificate_pem
 from e2d.pki.keys import belongs_to
 
 RECORD = "rotation.json"
+
+_BY_HAND = (
+    "rotate the CA by changing its files in three steps, and restart each e2d in turn"
+    f" after each: (1) append the new CA to caCert, and add its key as {OTHER_CA_KEY};"
+    f" (2) exchange caKey and {OTHER_CA_KEY}; (3) remove the old CA from caCert."
+    ' "Rotating the CA" in the manual says what clients need in between'
+)
 
 
 def first_defect(configuration: Configuration, now: datetime) -> str | None:
@@ -94,6 +102,7 @@ class CADirectory:
             self.configuration.certs.peer_cert or "",
             self.path(RECORD),
             self.path(NEXT_DIRECTORY, "ca.key"),
+            self.path(OTHER_CA_KEY),
         )
         return [os.path.lexists(path) and read_pem(path) for path in paths]
 
@@ -149,6 +158,9 @@ class CADirectory:
         Check that this node can switch to the new CA in the directory ``next/``, and
         return that CA's ID.
         """
+        follows_key = all(leaf.in_data_directory for leaf in self._leaves())
+        if follows_key and not os.access(self.path(), os.W_OK):
+            raise CertificateError(f"e2d cannot write to {self.path()}; {_BY_HAND}")
         return self._examine(self.path(NEXT_DIRECTORY), now)
 
     def ca_keys(self, order: RotationOrder | None) -> list[bytes]:
@@ -157,6 +169,8 @@ class CADirectory:
         in ``next/``, and of the old and the new CA.
         """
         paths = [self.path(NEXT_DIRECTORY, "ca.key")]
+        if os.path.exists(other := self.path(OTHER_CA_KEY)):
+            paths += filter(None, [other, self.configuration.ca_key])
         if order is not None:
             both = (order.old, order.new)
             paths += [self.path(ASIDE_DIRECTORY, ca, "ca.key") for ca in both]

@@ -19,7 +19,7 @@ from attrs import frozen
 from cryptography import x509
 
 from e2d.config.configuration import Configuration
-from e2d.config.sections.certificates import CertificatePair
+from e2d.config.sections.certificates import CertificatePair, issued_directory
 from e2d.etcd.certs.pem_files import (
     CertificateError,
     copy_of,
@@ -45,6 +45,8 @@ from e2d.pki.renewal import LeafNeeds, Renewal, renewal_due, request_for
 
 _EVERYWHERE = {"0.0.0.0", "::"}  # noqa: S104 - compared, not bound
 
+NEW_CA = Renewal("caKey belongs to another CA now")
+
 _NO_USER = x509.Name([x509.NameAttribute(x509.OID_ORGANIZATION_NAME, "etcd-client")])
 """
 The subject of a client certificate without a common name, and so without an etcd user.
@@ -58,10 +60,15 @@ https://github.com/etcd-io/etcd/blob/v3.6.14/server/embed/serve.go
 
 @frozen
 class Leaf:
-    """A leaf certificate of a node: its files, and the requirements it must meet."""
+    """
+    A leaf certificate of a node: its files, and the requirements it must meet.
+
+    :param in_data_directory: whether it is kept there, where no other tool manages it.
+    """
 
     files: CertificatePair
     needs: LeafNeeds
+    in_data_directory: bool = False
 
     def chain(self) -> tuple[x509.Certificate, ...]:
         """
@@ -80,8 +87,8 @@ class Leaf:
         """
         The reason to issue this certificate automatically now; None if there is none.
 
-        Symbolic links and certificates of another CA are not renewed automatically,
-        since another tool manages them. Files that can't be read are left for an
+        Symbolic links and certificates of another CA are not renewed automatically
+        where another tool may manage them. Files that can't be read are left for an
         operator to look at.
         """
         cert = self.files.cert
@@ -92,7 +99,7 @@ class Leaf:
             return Renewal("the certificate was missing")
         chain = self.chain()
         if not chain or not is_signed_by(chain[0], authority.certificate):
-            return None
+            return NEW_CA if chain and self.in_data_directory else None
         if os.path.exists(key) and read_pem(key).content is None:
             return None
         held = self._key()
@@ -195,6 +202,7 @@ def leaves_of(
     own_names = () if addresses is None else tuple(_host_names())
     detected = _routed_addresses(addresses) if addresses else None
     files = [os.path.realpath(pair.cert) for pair in pairs.values() if pair]
+    issued = issued_directory(configuration.data_dir)
     leaves = []
     for kind, pair in pairs.items():
         assert pair is not None
@@ -218,7 +226,7 @@ def leaves_of(
             lifetime=timedelta(seconds=certs.lifetime),
             renew_before=timedelta(seconds=certs.renew_before),
         )
-        leaves.append(Leaf(pair, needs))
+        leaves.append(Leaf(pair, needs, os.path.dirname(pair.cert) == issued))
     return leaves
 
 

@@ -20,7 +20,7 @@ from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_of
 from e2d.pki.chains import allows_use, find_chains, issuers_of, may_sign, trusted_in
 from e2d.pki.issuing import CLIENT_AUTH, Authority
 from e2d.pki.keys import PrivateKey, belongs_to, load_key
-from e2d.support.files import chown_to_data_owner, sync_directory
+from e2d.support.files import chown_like, sync_directory
 
 _MAX_FILE_BYTES = 1024 * 1024
 """The largest PEM file that is read: four times a bundle of all public CAs."""
@@ -205,7 +205,7 @@ def replace_files(contents: Mapping[str, bytes], *, secret: bool = False) -> Non
             with os.fdopen(descriptor, "wb") as file:
                 file.write(content)
                 file.flush()
-                chown_to_data_owner(written[path], directory)
+                chown_like(written[path], directory)
                 group_bit = _keep_owner(descriptor, path)
                 is_secret = secret or b"PRIVATE KEY" in content
                 os.fchmod(descriptor, 0o600 | group_bit if is_secret else 0o644)

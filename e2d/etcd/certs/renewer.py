@@ -11,7 +11,7 @@ from twisted.logger import Logger
 
 from e2d.advice import Advice
 from e2d.config.configuration import Configuration
-from e2d.etcd.certs.leaves import Leaf, leaves_of
+from e2d.etcd.certs.leaves import NEW_CA, Leaf, leaves_of
 from e2d.etcd.certs.pem_files import (
     CertificateError,
     load_authority,
@@ -19,6 +19,7 @@ from e2d.etcd.certs.pem_files import (
     read_certificates,
 )
 from e2d.model.limits import Usage
+from e2d.pki.chains import ca_id
 from e2d.pki.issuing import Authority
 from e2d.pki.renewal import MAX_DETECTED
 from e2d.support.files import RunInPool
@@ -28,6 +29,11 @@ MAX_INTERVAL_SECONDS = 60.0
 
 _RETRY_SECONDS = 5.0
 """During a boot, a wrong clock or a missing mount does not last."""
+
+_RESTART = (
+    "caKey belongs to another CA now: once all nodes and clients trust that CA, restart"
+    " each e2d in turn"
+)
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -48,6 +54,7 @@ class CertificateRenewer(PeriodicService):
     _log: Logger = field(factory=Logger)
     warnings: tuple[str, ...] = field(default=(), init=False)
     usage: tuple[Usage, ...] = field(default=(), init=False)
+    _first_ca: str | None = field(default=None, init=False)
 
     async def _turn(self) -> float:
         """
@@ -68,10 +75,10 @@ class CertificateRenewer(PeriodicService):
             problems = [
                 Advice("e2d cannot issue or renew this node's certificates: ", error)
             ]
-        for problem in problems:
+        for problem in dict.fromkeys(problems):
             if problem not in self.warnings:
                 self._log.warn("{problem}", problem=problem)
-        self.warnings = tuple(problems)
+        self.warnings = tuple(dict.fromkeys(problems))
 
     def _renew_all(self) -> list[str]:
         ca_cert = self._configuration.ca_cert
@@ -80,6 +87,7 @@ class CertificateRenewer(PeriodicService):
         assert ca_key is not None
         with locked(ca_cert):
             authority = load_authority(ca_cert, ca_key, self._utc_now())
+            self._first_ca = self._first_ca or ca_id(authority.certificate)
             leaves = leaves_of(self._configuration, self._addresses())
             count = max(len(leaf.needs.addresses or ()) for leaf in leaves)
             self.usage = (Usage("certificate_addresses", count, MAX_DETECTED),)
@@ -90,6 +98,9 @@ class CertificateRenewer(PeriodicService):
         renewal = leaf.due(authority, now)
         if renewal is None:
             return None
+        if renewal is NEW_CA and ca_id(authority.certificate) != self._first_ca:
+            # A Secret changes on all nodes at once, so a wrong one would stop them all.
+            return _RESTART
         try:
             copies = leaf.issue(authority, now)
             issued = read_certificates(leaf.files.cert)[0]

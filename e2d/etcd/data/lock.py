@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 import stat
+from contextlib import suppress
 from pathlib import Path
 
 from e2d.etcd.data.disk import disk_errors
@@ -42,7 +43,7 @@ class DataDirectoryLock:
                 parent.mkdir(0o755, exist_ok=True)  # makedirs sets only the last mode
             make_directory(self._path)
             _check_not_foreign(self._path)
-            make_private(self._path)
+            _protect(self._path)
             make_directory(e2d_directory)
             make_private(e2d_directory)
             self._descriptor = _lock(os.path.join(e2d_directory, "lock"))
@@ -101,11 +102,36 @@ def _check_not_foreign(directory: str) -> None:
         )
 
 
+def _protect(data_directory: str) -> None:
+    """
+    Make the data directory private, or else etcd's directory in it.
+
+    Only an owner can change a mode, and a pod's volume belongs to root.
+    """
+    try:
+        make_private(data_directory)
+    except PermissionError:
+        if os.stat(data_directory).st_uid == os.geteuid():
+            raise
+        with suppress(FileNotFoundError):
+            make_private(os.path.join(data_directory, "member"))
+
+
 def make_private(directory: str) -> None:
-    """Allow only our user to enter a directory (0700)."""
-    # etcd warns about a directory that others may enter, or refuses it.
-    if stat.S_IMODE(os.stat(directory).st_mode) != _PRIVATE_MODE:
-        os.chmod(directory, _PRIVATE_MODE)
+    """
+    Allow only our user to enter a directory (0700).
+
+    Another user's directory may stay open to its group. The kubelet leaves it so for a
+    pod whose UID has changed: see ``SetVolumeOwnership`` in Kubernetes' ``pkg/volume``.
+    """
+    status = os.stat(directory)
+    try:
+        # etcd warns about a directory that others may enter.
+        if stat.S_IMODE(status.st_mode) != _PRIVATE_MODE:
+            os.chmod(directory, _PRIVATE_MODE)
+    except PermissionError:
+        if status.st_uid == os.geteuid() or status.st_mode & stat.S_IRWXO:
+            raise
 
 
 def _lock(path: str) -> int:

@@ -25,6 +25,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.sections.certificates import (
     ASIDE_DIRECTORY,
     NEXT_DIRECTORY,
+    OTHER_CA_KEY,
     USED_NEXT_PREFIX,
 )
 from e2d.interfaces import StoreError
@@ -294,7 +295,11 @@ def _other_ca_keys(configuration: Configuration) -> Iterator[tuple[str, bytes]]:
     if configuration.ca_cert is None:
         return
     directory = Path(configuration.ca_cert).parent
-    for pattern in (f"{NEXT_DIRECTORY}/ca.key", f"{ASIDE_DIRECTORY}/*/ca.key"):
+    for pattern in (
+        f"{NEXT_DIRECTORY}/ca.key",
+        f"{ASIDE_DIRECTORY}/*/ca.key",
+        OTHER_CA_KEY,
+    ):
         for name in sorted(glob(pattern, root_dir=directory)):
             path = str(directory / name)
             with suppress(StoreError):

@@ -16,6 +16,7 @@ from e2d.model.recovery import GIVEN_PATTERNS
 from e2d.support.files import (
     explain_error,
     make_directory,
+    owned_by_daemon,
     remove_file,
     reserve_bytes,
     sync_directory,
@@ -148,7 +149,7 @@ class WorkDirectory:
         """
         When run as root, give a file to the data directory's owner, for e2d to use.
         """
-        _give(path, os.stat(self.data_directory))
+        _give(path, os.stat(owned_by_daemon(self.data_directory)))
 
     def empty(self) -> None:
         """Delete everything in the restore's work directory."""

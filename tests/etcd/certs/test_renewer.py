@@ -19,6 +19,7 @@ from e2d.pki.certificates import names_of
 from e2d.pki.issuing import certificate_pem, make_authority
 from e2d.pki.keys import KEY_TYPES, key_pem
 from e2d.pki.renewal import MAX_DETECTED, renews_at
+from e2d.support.config_directory import issues_into
 from tests.etcd.on_disk import at_once
 from tests.options import slow
 
@@ -48,7 +49,7 @@ class RenewerTests(SynchronousTestCase):
     def configure(self, more: str) -> None:
         """Make the renewer anew."""
         text = f"caCert: {self.pki}/ca.crt\ncaKey: {self.pki}/ca.key\n{more}"
-        facts = HostFacts(host_ip="10.0.0.9")
+        facts = HostFacts(host_ip="10.0.0.9", issues_into=issues_into)
         self.configuration = load(text, source="test", host=facts).configuration
         self.renewer = CertificateRenewer(
             clock=self.clock,
@@ -85,6 +86,28 @@ class RenewerTests(SynchronousTestCase):
             for each in certificate_expiries(self.configuration)
         }
         self.assertEqual(days, {"ca": 1000, "server": 365, "peer": 365, "client": 365})
+
+    def test_in_data_directory(self) -> None:
+        """Certificates there follow another CA, but only at a start."""
+        issued = self.pki / "data/e2d/pki"
+        issued.mkdir(parents=True)
+        self.configure(f"dataDir: {self.pki}/data")
+        self.assertEqual(self.configuration.certs.peer_cert, f"{self.pki}/peer.crt")
+        for name in CERTIFICATES:
+            (self.pki / name).unlink()
+        self.configure(f"dataDir: {self.pki}/data")
+        self.renewer.renew()
+        first = (issued / "peer.crt").read_bytes()
+
+        self.make_ca()
+        self.renewer.renew()
+        (warning,) = self.renewer.warnings
+        self.assertIn("restart each e2d in turn", warning)
+        self.assertEqual((issued / "peer.crt").read_bytes(), first)
+
+        self.configure(f"dataDir: {self.pki}/data")
+        self.renewer.renew()
+        self.assertEqual(examine_certificates(self.configuration, NOW), ())
 
     def test_cause_of_missing_files(self) -> None:
         """One finding names the CA's key, instead of one for each file."""
