@@ -126,6 +126,8 @@ class JoiningTests(Case):
         self.stored(self.put("third", "3"), agent)
         url = self.etcds.new_peer_url()
         self.ctl("member", "add", "n2", "--learner", f"--peer-urls={url}")
+        added = agent.status()["loop"]["turns"]
+        until("the agent is idle", lambda: agent.status()["loop"]["turns"] > added + 3)
         new = self.etcds.prepare("n2", {"n1": member.peer_url, "n2": url}, url)
         new.start()
         pattern = r'"applied snapshot".*?leader-snapshot-index":(\d+)'
