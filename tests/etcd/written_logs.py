@@ -32,7 +32,8 @@ def _fields(*values: int) -> bytes:
 class WrittenLog:
     """A log of one or more files, each with a head."""
 
-    def __init__(self) -> None:
+    def __init__(self, member_id: int = 0xA1, cluster_id: int = 0xC1) -> None:
+        self._ids = member_id, cluster_id
         self.files: list[bytearray] = []
         self._names: list[str] = []
         self._checksum = 0
@@ -44,7 +45,7 @@ class WrittenLog:
         self._names.append(f"{len(self.files):016x}-{index:016x}.wal")
         self.files.append(bytearray())
         self._record(_CHECKSUM, None)
-        self._record(_METADATA, _fields(0xA1, 0xC1))
+        self._record(_METADATA, _fields(*self._ids))
         if self._state is not None:
             self._record(_STATE, self._state)
 
