@@ -11,6 +11,7 @@ from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
     ClearLeaving,
+    EnableAuth,
     EndDaemon,
     FinishSwap,
     ForgetMembers,
@@ -89,6 +90,8 @@ def describe(step: Step) -> str:  # noqa: C901, PLR0911, PLR0912 - a case for ea
             member = format_id(step.member_id)
             closed = ", closed to clients" if step.quarantined else ""
             return f"starting {step.name} on its data (member {member}){closed}"
+        case EnableAuth():
+            return "enabling authentication in etcd (etcd.auth.enable)"
         case FinishSwap():
             return "finishing an interrupted swap of data directories"
         case RecordMember():

@@ -51,6 +51,7 @@ from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import held_member, is_local, undecodable_members
 from e2d.cluster.recovery.generations import generation_of, unrestored_writes
+from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.steps import (
     ClearVolatile,
     InstallRestored,
@@ -73,6 +74,7 @@ from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
     ClearLeaving,
+    EnableAuth,
     EndDaemon,
     FinishSwap,
     ForgetMembers,
@@ -127,6 +129,10 @@ def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step
             return _membership_forbidden(situation) or _wait_for_go_nodes(situation)
         case UpdatePeerURL() if _changes_own_scheme(step, situation):
             return two_clusters(situation)
+        case EnableAuth() if is_quarantined(situation):
+            return None  # it is a part of etcd's start, which no pause holds back
+        case EnableAuth():
+            return paused_anywhere(situation, "authentication is not enabled")
         case RecordLineage():
             return None  # snapshots need it, also in a pause or beside another cluster
         case UpdatePeerURL() | RecordCluster() | ForgetMembers():

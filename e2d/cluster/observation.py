@@ -66,6 +66,19 @@ class LastHeard:
 
 
 @frozen(kw_only=True)
+class DeclaredAuth:
+    """
+    The state of authentication on a node with ``etcd.auth.enable``.
+
+    :param is_on: whether it is on in this node's database; None if that is unreadable.
+    :param problem: why the configured passwords cannot be used to enable it.
+    """
+
+    is_on: bool | None
+    problem: str | None = None
+
+
+@frozen(kw_only=True)
 class Observation:
     """
     Everything that this node knows at one moment. None means "unknown", never "empty".
@@ -86,6 +99,7 @@ class Observation:
     :param denied: etcd's error message if it refused a request in this turn.
     :param list_denied: whether it refused to list the members, which it does only with
         a quorum.
+    :param auth: None without ``etcd.auth.enable``.
     :param node_id: the id of this disk; None also if it cannot be read.
     :param max_learners: how many learners this node's etcd accepts in its cluster.
     :param quota_bytes: the quota of this node's etcd when it is open to clients.
@@ -172,6 +186,7 @@ class Observation:
     alarms: tuple[tuple[str, str], ...] | None = None
     denied: str | None = None
     list_denied: bool = False
+    auth: DeclaredAuth | None = None
     node_id: NodeID | None = None
     max_learners: int = 1
     quota_bytes: int = DEFAULT_QUOTA_BYTES
@@ -231,6 +246,11 @@ class Observation:
         Whether a majority of the voters has just answered, even if with a refusal.
         """
         return self.members is not None or self.list_denied
+
+    @property
+    def lacks_auth(self) -> bool:
+        """Whether authentication is declared, but is not known to be on."""
+        return self.auth is not None and not self.auth.is_on
 
     @property
     def cannot_act(self) -> bool:

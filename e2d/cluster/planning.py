@@ -13,6 +13,7 @@ from typing import assert_never
 
 from e2d.cluster.announcement import health_conditions
 from e2d.cluster.backups.change_log import backup_conditions
+from e2d.cluster.bootstrap.authentication import auth_blocked, enable_auth
 from e2d.cluster.bootstrap.preconditions import listening_conditions
 from e2d.cluster.bootstrap.proposal import (
     abandon_withdrawn,
@@ -112,6 +113,7 @@ WHILE_DOWN: tuple[Rule, ...] = (
 WHILE_STARTING: tuple[Rule, ...] = (
     clients_elsewhere,
     set_aside_removed,
+    auth_blocked,
     adopted_etcd_hangs,
     restart_stalled_learner,
     reload_without_lock,
@@ -123,11 +125,13 @@ WHILE_SERVING: tuple[Rule, ...] = (
     data_vanished,
     set_aside_removed,
     reload_without_lock,
+    auth_blocked,
     not_answering,
     record_member,
     defragment_spare,
     learner_waits,
     wait_for_majority,
+    enable_auth,
     finish_restore,
     alarm_raised,
     requests_denied,

@@ -230,7 +230,7 @@ def restart_member(situation: Situation) -> RestartMember | None:
     return RestartMember(
         name=situation.observation.local_name,
         member_id=data.member_id,
-        quarantined=needs_quarantine(situation),
+        quarantined=needs_quarantine(situation) or situation.observation.lacks_auth,
         checked=not (
             just_defragmented(situation.observation) or is_compared(situation)
         ),

@@ -146,11 +146,18 @@ class StartCluster:
     same proposal; and the node's bootstrap record is bound to no other proposal.
 
     :param record: the node's bootstrap record, with the proposal marked as started.
+    :param quarantined: whether clients are kept out.
     """
 
     name: NodeName
     peer_url: str
     record: BootstrapRecord
+    quarantined: bool = False
+
+
+@frozen
+class EnableAuth:
+    """Create the users that e2d needs, and enable etcd's authentication."""
 
 
 @frozen(kw_only=True)
@@ -343,6 +350,7 @@ class Halt:
 Step = (
     RecordBootstrap
     | StartCluster
+    | EnableAuth
     | JoinCluster
     | AbandonBootstrap
     | SetAside

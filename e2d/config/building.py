@@ -36,7 +36,7 @@ from e2d.config.own_name import LISTED, expand_name, peer_named
 from e2d.config.problems import Findings, quoted, suggestion_for
 from e2d.config.sections.certificates import Certificates, issued_directory
 from e2d.config.sections.discovery import DISCOVERY_TYPES, Discovery
-from e2d.config.sections.etcd import EtcdAuth, EtcdOptions, Metrics
+from e2d.config.sections.etcd import ROOT, EtcdAuth, EtcdOptions, Metrics
 from e2d.config.sections.gossip import Gossip
 from e2d.config.sections.membership import Membership
 from e2d.config.sections.snapshot import (
@@ -393,6 +393,8 @@ class _Builder:
 
     def auth(self) -> EtcdAuth | None:
         user = self.settings.get("etcd.auth.user")
+        if user is None and self.settings.get("etcd.auth.rootPasswordFile"):
+            user = ROOT
         return None if user is None else self.section(EtcdAuth, user=user)
 
     def membership(self) -> Membership:

@@ -19,6 +19,7 @@ from e2d.config.host_addresses import MissingAddress
 from e2d.config.keys import ALPHA
 from e2d.config.problems import Findings, quoted
 from e2d.config.sections.discovery import NEEDED_BY_TYPE
+from e2d.config.sections.etcd import ROOT
 from e2d.config.sections.gossip import (
     MAXIMUM_KEYS,
     GossipCompatibility,
@@ -252,11 +253,22 @@ def _check_auth(node: Configuration, report: _Report) -> None:
     report.refuse_both("etcd.auth.password", "etcd.auth.passwordFile")
     auth = node.etcd.auth
     place = report.settings.place("etcd.auth")
-    if auth is None and place is not None:
+    root_file = auth and auth.root_password_file
+    given = report.settings.given
+    has_password = given("etcd.auth.password") or given("etcd.auth.passwordFile")
+    if report.settings.get("etcd.auth.enable") and not root_file:
+        report.error(
+            "etcd.auth.enable",
+            "`etcd.auth.enable` needs a password for root",
+            "give `etcd.auth.rootPasswordFile`",
+        )
+    elif auth is None and place and (has_password or not given("etcd.auth.enable")):
         report.findings.error(
             place, "etcd.auth.user", "`etcd.auth` has no user", "give `user`"
         )
-    if auth is not None and auth.password is None and auth.password_file is None:
+    if auth is None or (root_file and auth.user == ROOT):
+        return
+    if auth.password is None and auth.password_file is None:
         report.findings.error(
             place,
             "etcd.auth.passwordFile",

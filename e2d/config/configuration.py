@@ -291,7 +291,7 @@ SECTIONS = {
     "discovery": "How other nodes are found.",
     "gossip": "The gossip ring.",
     "etcd": "The etcd process.",
-    "etcd.auth": "For clusters with etcd's own auth on.",
+    "etcd.auth": "etcd's own authentication, and e2d's login.",
     "metrics": "etcd's own metrics.",
     "membership": "How members come and go.",
     "maintenance": "What e2d does about the size of etcd's database.",

@@ -52,7 +52,8 @@ AGENT_KIND = "BackupAgent"
 AGENT_KEYS = (
     *("dataDir", "overrideName", "cluster.name", "snapshot", "api", "hooks"),
     *("clientAddr", "caCert", "certs.client", "portable", "acknowledged"),
-    *("etcd.auth", "etcd.binary", "etcd.quotaBackendBytes"),
+    *("etcd.auth.user", "etcd.auth.password", "etcd.auth.passwordFile"),
+    *("etcd.binary", "etcd.quotaBackendBytes"),
 )
 """The configuration keys and whole sections that a backup agent accepts."""
 

@@ -143,6 +143,8 @@ def _unwritten(configuration: Configuration) -> Iterator[str]:
         yield "gossipAddr"  # given, it makes a node gossip
     if not configuration.portable:
         yield "portable"  # e2d 1.1 would refuse the key
+    if not (configuration.etcd.auth and configuration.etcd.auth.enable):  # likewise
+        yield "etcd.auth.enable"
     if configuration.snapshot.copy == Copy():  # likewise
         yield from (path for path in KEYS if path.startswith("snapshot.copy."))
     if configuration.is_agent:

@@ -7,7 +7,7 @@ decided from still holds, and is refused if it doesn't.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import assert_never
 
 from attrs import define, evolve, field
@@ -23,6 +23,7 @@ from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
     ClearLeaving,
+    EnableAuth,
     EndDaemon,
     FinishSwap,
     ForgetMembers,
@@ -114,6 +115,7 @@ class StepRunner:
         failed; its argument is the reason.
     :param recovery: None where nothing is ever restored.
     :param restarts: None where no rolling restart is ever due.
+    :param enable_auth: None where authentication is never declared.
     :ivar starts: how often etcd was started or adopted.
     :ivar recorded_member: the member that was last recorded on disk as living here.
     :ivar warning: why the last start could not be recorded; None: it was.
@@ -128,6 +130,7 @@ class StepRunner:
     _stop_with_failure: Callable[[str], None]
     _recovery: RecoveryRunner | None = None
     _restarts: RestartRunner | None = None
+    _enable_auth: Callable[[], Awaitable[None]] | None = None
     starts: int = field(default=0, init=False)
     recorded_member: MemberID | None = field(default=None, init=False)
     warning: str | None = field(default=None, init=False)
@@ -183,7 +186,7 @@ class StepRunner:
             self.starts += 1
         return True
 
-    async def _perform(self, step: Step) -> str:  # noqa: C901, PLR0912 - a case for each kind
+    async def _perform(self, step: Step) -> str:  # noqa: C901, PLR0912, PLR0915 - a case for each kind
         match step:
             case Wait() | Halt():
                 return NOTHING_TO_DO
@@ -211,6 +214,9 @@ class StepRunner:
                 await self._record_member(step)
             case StartCluster():
                 await self._start_cluster(step)
+            case EnableAuth():
+                assert self._enable_auth is not None
+                await self._enable_auth()
             case JoinCluster():
                 await self._join_cluster(step)
             case RestartMember():
@@ -258,11 +264,14 @@ class StepRunner:
         # On disk before the first exec: from here on, empty means lost.
         # See "Lost is not new" in docs/internals/safety.rst.
         await self._directory.record_bootstrap(evolve(step.record, proposal=proposal))
-        peers = proposal.peers
-        token = proposal.proposal_id
-        await self._start(
-            EtcdStart(name=step.name, peers=peers, token=token, state=InitialState.NEW)
+        start = EtcdStart(
+            name=step.name,
+            peers=proposal.peers,
+            token=proposal.proposal_id,
+            state=InitialState.NEW,
+            quarantined=step.quarantined,
         )
+        await self._start(start)
 
     async def _wait_for_turn(self, proposal: BootstrapProposal) -> None:
         """

@@ -31,7 +31,7 @@ from e2d.cluster.memory.last_heard import (
 from e2d.cluster.memory.placements import Placements, watched_instances
 from e2d.cluster.memory.raft_progress import LogPositions, RaftTraffic
 from e2d.cluster.memory.timers import ConditionTimers
-from e2d.cluster.observation import Observation
+from e2d.cluster.observation import DeclaredAuth, Observation
 from e2d.cluster.peers import (
     Peer,
     gone_or_decodable,
@@ -126,6 +126,7 @@ class Observer:
     :param jobs: the last job of each kind.
     :param instances: the machines that discovery lists now; None without a provider.
     :param space: the room that etcd has; None where nothing is defragmented.
+    :param auth: the state of authentication, if the configuration declares it.
     :param reported: this node's copy of the state of rolling restarts, if etcd could
         not store that.
     :param absences: for how long discovery has not known each watched instance.
@@ -156,6 +157,7 @@ class Observer:
     _instances: Callable[[], Sequence[Instance]] | None = None
     _watch: Callable[[Collection[str]], None] = lambda _ids: None
     _space: Callable[[], Awaitable[Space]] | None = None
+    _auth: Callable[[], Awaitable[DeclaredAuth | None]] | None = None
     reported: ReportedRecord = field(factory=ReportedRecord)
     confirmed: ConfirmedKeys = field(factory=ConfirmedKeys, init=False)
     _log: Logger = field(factory=Logger)
@@ -234,6 +236,7 @@ class Observer:
             alarms=answers.alarms,
             denied=answers.denied,
             list_denied=answers.list_denied,
+            auth=None if self._auth is None else await self._auth(),
             node_id=await self._node_id(data) if in_place else None,
             max_learners=self._server.max_learners(),
             quota_bytes=self._server.quota_bytes(),

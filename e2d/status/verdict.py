@@ -38,7 +38,7 @@ from e2d.status.text import format_count
 from e2d.status.warnings import CONCERNS, urgency
 
 _NO_QUORUM = {Code.NO_QUORUM.value, Code.NOT_ENOUGH.value, Code.APART.value}
-_RESTORING = {Code.RESTORING.value, Code.RESTORE_FAILED.value}
+_RESTORING = {Code.RESTORING.value, Code.QUARANTINED.value, Code.RESTORE_FAILED.value}
 _RESTORE_JOB = "restore"  # to import JobKind would slow `e2d status` down
 _SETTINGS = {
     *STANDING,
@@ -221,7 +221,8 @@ def _reason(status: Status) -> str:
     if etcd.state != "serving":
         return etcd.problem or f"etcd is {CHILD_WORDS.get(etcd.state, etcd.state)}"
     if etcd.quarantined:
-        return "etcd keeps clients out until the restore is complete"
+        aim = "the restore is complete" if status.recovery.committed else "it restarts"
+        return f"etcd keeps clients out until {aim}"
     if status.cluster.quorum:
         return f"etcd has the alarm {Alarm.CORRUPT}"
     return "etcd answers, but has not confirmed a quorum yet"
@@ -396,7 +397,8 @@ def _serving_nowhere(status: Status) -> tuple[Tone, str]:
     summaries = [node.summary for node in status.other_nodes if node.summary]
     jobs = {job.kind for job in status.jobs}
     jobs |= {job.kind for summary in summaries for job in summary.jobs}
-    if code in _RESTORING or _RESTORE_JOB in jobs or etcd.quarantined:
+    is_restored = etcd.quarantined and status.recovery.committed is not None
+    if code in _RESTORING or _RESTORE_JOB in jobs or is_restored:
         if status.plan.kind == "halt" or (etcd.quarantined and status.plan.remedy):
             return Tone.BAD, "The cluster's restore waits for an operator."
         return Tone.CAUTION, "The cluster is being restored, and does not serve yet."

@@ -61,6 +61,7 @@ def _secret_files(loaded: Loaded) -> Iterator[tuple[str | None, str]]:
     yield configuration.discovery.token_file, "discovery.tokenFile"
     if auth is not None:
         yield auth.password_file, "etcd.auth.passwordFile"
+        yield auth.root_password_file, "etcd.auth.rootPasswordFile"
     for hook in configuration.hooks:
         yield hook.url_file, "a hook's urlFile"
     for path in snapshot.key_files:

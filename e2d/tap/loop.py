@@ -20,7 +20,9 @@ from e2d.convergence.observe import Observer
 from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.restarts import RestartRunner
 from e2d.convergence.service import ConvergenceService
+from e2d.etcd.authentication import Authentication
 from e2d.etcd.building import Etcd
+from e2d.etcd.data.database import read_auth_enabled
 from e2d.etcd.defrag import Defragmenter
 from e2d.etcd.process.procfs import Processes
 from e2d.gossip.codec.errors import MetadataTooLong
@@ -111,6 +113,7 @@ def make_loop(
         stop_with_failure=process.stop_with_failure,
         recovery=recovery,
         restarts=restarts,
+        enable_auth=_authentication(process, etcd).enable,
     )
     service = ConvergenceService(
         clock=reactor,
@@ -140,6 +143,15 @@ def _may_act(process: Process, observation: Observation) -> bool:
     if has_data and isinstance(observation.child, Absent):
         process.before_member_starts()
     return not process.is_replaced
+
+
+def _authentication(process: Process, etcd: Etcd) -> Authentication:
+    return Authentication(
+        configuration=process.settings.current,
+        call=etcd.client.call,
+        is_on=partial(read_auth_enabled, etcd.directory.path),
+        run_in_pool=etcd.on_disk,
+    )
 
 
 def _make_defragmenter(process: Process, etcd: Etcd) -> Defragmenter:
@@ -197,6 +209,7 @@ def _make_observer(
         change_log=(lambda: None) if backups is None else backups.change_log,
         jobs=process.jobs.jobs,
         space=defragmenter.space,
+        auth=_authentication(process, etcd).observe,
     )
 
 

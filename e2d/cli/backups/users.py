@@ -93,12 +93,21 @@ async def describe_clients(
         await client.close()
     lines = lines or ["Users and roles stay the same."]
     lines = [*preview_lines(Applications(kubernetes, patroni)), *lines]
+    return [*lines, _describe_auth(configuration, current, auth)]
+
+
+def _describe_auth(
+    configuration: Configuration, current: _Users | None, auth: AuthState | None
+) -> str:
+    declared = configuration.etcd.auth
+    if declared and declared.enable and not (auth and auth.enabled):
+        return "Authentication will be on, because etcd.auth.enable is set."
     if auth is None:
-        return [*lines, "WARNING: authentication may be OFF after the restore."]
+        return "WARNING: authentication may be OFF after the restore."
     if current is not None and current.auth.enabled == auth.enabled:
-        return [*lines, f"Authentication stays {'on' if auth.enabled else 'off'}."]
+        return f"Authentication stays {'on' if auth.enabled else 'off'}."
     off = "WARNING: authentication will be OFF: anybody can read and write."
-    return [*lines, "Authentication will be on." if auth.enabled else off]
+    return "Authentication will be on." if auth.enabled else off
 
 
 async def _fetch(

@@ -235,6 +235,7 @@ def _step_towards(after: BootstrapRecord, situation: Situation) -> Step:
         name=known[0].name if known else observation.local_name,
         peer_url=policy.peer_url,
         record=after,
+        quarantined=observation.auth is not None,
     )
 
 

@@ -53,9 +53,15 @@ def install(situation: Situation) -> Step | None:
 
 
 def is_quarantined(situation: Situation) -> bool:
-    """Whether this node's etcd is running, but closed to clients after a restore."""
+    """Whether this node's etcd is running, but closed to clients."""
     child = situation.observation.child
     return isinstance(child, Starting | Serving) and child.quarantined
+
+
+def is_closed_for_auth(situation: Situation) -> bool:
+    """Whether a quarantine, if any, is for ``etcd.auth.enable`` and for no restore."""
+    observation = situation.observation
+    return observation.auth is not None and observation.recovery_record.phase is None
 
 
 def needs_quarantine(situation: Situation) -> bool:
@@ -78,10 +84,13 @@ def is_compared(situation: Situation) -> bool:
 
 
 def end_quarantine(situation: Situation) -> StopEtcd | None:
-    """Return the step that stops a restored etcd, to restart it open to clients."""
+    """Return the step that stops a closed etcd, to restart it open to clients."""
     if not is_quarantined(situation) or needs_quarantine(situation):
         return None
-    return StopEtcd(because="e2d restarts it to open the restored cluster to clients")
+    if situation.observation.lacks_auth:
+        return None
+    cluster = "cluster" if is_closed_for_auth(situation) else "restored cluster"
+    return StopEtcd(because=f"e2d restarts it to open the {cluster} to clients")
 
 
 def finish_restore(situation: Situation) -> Step | None:

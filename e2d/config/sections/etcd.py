@@ -23,6 +23,9 @@ from e2d.config.quantities import Duration, Size
 from e2d.config.secret import Secret
 from e2d.model.etcd import MinorVersion, parse_line
 
+ROOT = "root"
+"""The user and the role that etcd needs before it enables authentication."""
+
 
 class MetricsDetail(Enum):
     """How detailed etcd's metrics are: the values of its flag ``--metrics``."""
@@ -53,13 +56,31 @@ class _LineChoice(Choice[EtcdLine]):
 @frozen(kw_only=True)
 class EtcdAuth:
     """
-    How e2d logs in to etcd. Exactly one of `password` and `password_file` is given.
+    How e2d logs in to etcd, and whether it enables authentication.
+
+    One of `password` and `password_file` is given, unless `root_password_file` applies.
     """
 
+    enable: bool = key(
+        "etcd.auth.enable",
+        Boolean(),
+        default=False,
+        about="If etcd's authentication is off, e2d creates `root` and "
+        "`etcd.auth.user` and enables it, before it lets clients in. Users that exist "
+        "keep their passwords. `false` does not disable authentication.",
+    )
+    root_password_file: str | None = key(
+        "etcd.auth.rootPasswordFile",
+        PATH,
+        default=None,
+        about="A file whose first line is the password with which `etcd.auth.enable` "
+        "creates `root`. e2d also logs in with it, unless it has another password.",
+    )
     user: str = derived_key(
         "etcd.auth.user",
         Text(words="a user's name"),
         default=None,
+        default_words="`root` with `etcd.auth.rootPasswordFile`, or else none",
         about="The user, with role root, that e2d logs in as if etcd's auth is on. A "
         "client certificate with such a name works, too.",
     )

@@ -11,6 +11,7 @@ from contextlib import suppress
 from attrs import define, field
 
 from e2d.advice import Advice, Command
+from e2d.cluster.recovery.quarantine import is_closed_for_auth
 from e2d.cluster.situation import Situation
 from e2d.cluster.trust.peer_names import (
     known_elsewhere,
@@ -76,7 +77,8 @@ class PeerPort(PeriodicService):
         if others or start.state is InitialState.NEW:  # the member's first start
             return () if known_elsewhere(situation) else others
         # A restored cluster begins with this member alone, unless a record knows more.
-        is_alone = start.quarantined and self._stored is None
+        is_restored = start.quarantined and not is_closed_for_auth(situation)
+        is_alone = is_restored and self._stored is None
         return () if self.all_named or is_alone else None
 
     def _why_open(

@@ -57,11 +57,13 @@ def own_etcd_tls(configuration: Configuration) -> ClientTLS | None:
 def password_file_warnings(configuration: Configuration) -> tuple[str, ...]:
     """A warning if the file with e2d's password for etcd can't be read."""
     auth = configuration.etcd.auth
-    path = None if auth is None else auth.password_file
+    login = etcd_login(configuration)
+    path = None if login is None else login.password_file
     if path is None or os.access(path, os.R_OK):
         return ()
+    key = "passwordFile" if auth and auth.password_file else "rootPasswordFile"
     return (
-        f"etcd.auth.passwordFile: {path} could not be read when e2d started, so e2d"
+        f"etcd.auth.{key}: {path} could not be read when e2d started, so e2d"
         " cannot log in to etcd; make the file readable by e2d's user, and restart e2d",
     )
 
@@ -71,4 +73,6 @@ def etcd_login(configuration: Configuration) -> Login | None:
     auth = configuration.etcd.auth
     if auth is None:
         return None
+    if auth.password is None and auth.password_file is None:
+        return Login(auth.user, auth.root_password_file)
     return Login(auth.user, auth.password_file, auth.password)

@@ -230,6 +230,18 @@ def read_stored_line(path: str) -> MinorVersion | None:
     return None if line == _MINIMUM_CLUSTER_VERSION else line
 
 
+def read_auth_enabled(data_dir: str) -> bool | None:
+    """
+    Whether authentication is on in a data directory. Blocks. Etcd may be running on it.
+
+    :return: None if there is no database, or if it can't be read.
+    """
+    try:
+        return _read_unlocked(os.path.join(data_dir, "member", "snap", "db")).has_auth
+    except (OSError, BboltError):
+        return None
+
+
 def read_applied_index(path: str) -> int:
     """The Raft index of a database or snapshot; 0 if it can't be read. Blocks."""
     try:
@@ -240,12 +252,13 @@ def read_applied_index(path: str) -> int:
 
 @frozen
 class _StoredCluster:
-    """The members, versions and Raft index that etcd has stored in its database."""
+    """The facts about its cluster that etcd has stored in its database."""
 
     members: tuple[EtcdMember, ...]
     cluster_version: MinorVersion | None
     storage_version: MinorVersion | None
     applied_index: int
+    has_auth: bool
 
 
 def _read_unlocked(path: str) -> _StoredCluster:
@@ -266,9 +279,10 @@ def _read_unlocked(path: str) -> _StoredCluster:
                 cluster = _stored_version(database, b"cluster", b"clusterVersion")
                 storage = _stored_version(database, b"meta", b"storageVersion")
                 index = _stored_value(database, b"meta", APPLIED_INDEX)[:8]
+                auth = _stored_value(database, b"auth", b"authEnabled") == b"\x01"
                 if newest().meta == database.meta:
                     return _StoredCluster(
-                        members, cluster, storage, int.from_bytes(index, "big")
+                        members, cluster, storage, int.from_bytes(index, "big"), auth
                     )
     raise BboltError("the database is damaged")
 

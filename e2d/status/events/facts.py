@@ -12,7 +12,7 @@ from attrs import evolve, frozen
 from e2d.cluster.codes import Code
 from e2d.cluster.etcd_keys import ClusterKeys
 from e2d.cluster.observation import Observation
-from e2d.cluster.recovery.quarantine import is_quarantined
+from e2d.cluster.recovery.quarantine import is_closed_for_auth, is_quarantined
 from e2d.cluster.restarts.record import RestartRecord
 from e2d.cluster.restarts.rules import restart_record
 from e2d.cluster.situation import Situation
@@ -155,7 +155,8 @@ def summarize(
     )
     if observation.agents is not None:
         return evolve(summary, agent=observation)
-    if quarantined or (plan.code in _RESTORING and not observation.quorum):
+    is_restored = quarantined and not is_closed_for_auth(situation)
+    if is_restored or (plan.code in _RESTORING and not observation.quorum):
         return evolve(summary, to_replace=_to_replace(situation))
     if observation.quorum:
         return summary

@@ -1,0 +1,106 @@
+"""Creates etcd's first users and enables authentication, for ``etcd.auth.enable``."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from attrs import define
+
+from e2d.cluster.observation import DeclaredAuth
+from e2d.config.configuration import Configuration
+from e2d.config.sections.etcd import ROOT
+from e2d.etcd.client.access import etcd_login
+from e2d.etcd.client.session import Login
+from e2d.interfaces import EtcdError, EtcdRefused
+from e2d.rpc import methods
+from e2d.rpc.methods import Fields, Method, Reply
+from e2d.support.files import RunInPool
+
+_MAX_PASSWORD_BYTES = 72
+"""Go's bcrypt, which etcd uses, refuses more (``ErrPasswordTooLong``) or ignores it."""
+
+
+@define(eq=False, repr=False, kw_only=True)
+class Authentication:
+    """
+    Observes and enables the authentication that the configuration declares.
+
+    :param call: calls this node's etcd.
+    :param is_on: whether this node's database has authentication on; None if that
+        cannot be read. Blocks.
+    """
+
+    _configuration: Callable[[], Configuration]
+    _call: Callable[[Method, Fields], Awaitable[Reply]]
+    _is_on: Callable[[], bool | None]
+    _run_in_pool: RunInPool
+
+    async def observe(self) -> DeclaredAuth | None:
+        """The state of authentication; None without ``etcd.auth.enable``."""
+        auth = self._configuration().etcd.auth
+        if auth is None or not auth.enable:
+            return None
+        try:
+            is_on = await self._run_in_pool(self._is_on)
+            if is_on is False:
+                await self._run_in_pool(self._passwords)
+        except EtcdError as error:
+            return DeclaredAuth(is_on=False, problem=str(error))
+        return DeclaredAuth(is_on=is_on)
+
+    async def enable(self) -> None:
+        """
+        Create the missing users, and enable authentication.
+
+        This may be interrupted and repeated, and may run on several nodes at once.
+
+        :raises EtcdError: it failed, or a user or a password is unusable.
+        """
+        for name, password in (await self._run_in_pool(self._passwords)).items():
+            await self._add_user(name, password)
+        await self._call(methods.AUTH_ENABLE, {})
+
+    async def _add_user(self, name: str, password: str) -> None:
+        try:
+            await self._call(methods.USER_ADD, {"name": name, "password": password})
+        except EtcdRefused as refusal:
+            if "user name already exists" not in refusal.message:
+                raise
+        roles = (await self._call(methods.USER_GET, {"name": name})).roles
+        if not roles:  # it is new, or an earlier attempt got no further
+            await self._call(methods.USER_GRANT_ROLE, {"user": name, "role": ROOT})
+        elif ROOT not in roles:
+            raise EtcdError(
+                f"the etcd user {name} exists without the role root: grant it that"
+                " role, or remove etcd.auth.enable"
+            )
+
+    def _passwords(self) -> dict[str, str]:
+        """The passwords of root and of e2d's own user, by name. Blocks."""
+        configuration = self._configuration()
+        auth = configuration.etcd.auth
+        own = etcd_login(configuration)
+        if auth is None or own is None or not auth.enable:
+            raise EtcdError("etcd.auth.enable has just been removed")
+        passwords = {ROOT: _password(Login(ROOT, auth.root_password_file))}
+        password = _password(own)
+        if passwords.setdefault(own.user, password) != password:
+            raise EtcdError("etcd.auth gives two different passwords for root")
+        return passwords
+
+
+def _password(login: Login) -> str:
+    source = login.password_file or "etcd.auth.password"
+    try:
+        password = login.read_password()
+    except OSError as error:
+        raise EtcdError(f"cannot read {source}: {error.strerror}") from error
+    except ValueError as error:
+        raise EtcdError(str(error)) from error
+    if not password.strip():
+        raise EtcdError(f"the first line of {source} is empty")
+    if len(password.encode()) > _MAX_PASSWORD_BYTES:
+        raise EtcdError(
+            f"the password in {source} is longer than {_MAX_PASSWORD_BYTES} bytes"
+        )
+    return password
