@@ -200,6 +200,7 @@ def own_state(
         maintenance=own_report(situation),
         change_log=observation.change_log,
         summary=summary,
+        ignores_new_clients=observation.ignores_new_clients,
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()

@@ -123,6 +123,9 @@ class Code(Enum):
     INSTANCES_AWAITED = "E2D-W60"
     """A restore waits for discovery to confirm that the old instances are gone."""
 
+    NO_NEW_CLIENTS = "E2D-W73"
+    """etcd answers only on old connections."""
+
     NO_ADDRESS = "E2D-W63"
     """The host does not have the node's address yet."""
 

@@ -29,6 +29,14 @@ class CaughtUp:
 
 
 @frozen
+class Behind:
+    """A member lacks committed entries, and its applied index stays the same."""
+
+    member_id: MemberID
+    applied_index: int
+
+
+@frozen
 class LearnerUnreached:
     """A learner does not answer, and no e2d says that it is still starting."""
 
@@ -194,6 +202,7 @@ class ReservationUnused:
 Condition = (
     RemovalEvidence
     | CaughtUp
+    | Behind
     | LearnerUnreached
     | DeathUnconfirmed
     | AddressMoved

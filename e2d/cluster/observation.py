@@ -146,6 +146,9 @@ class Observation:
         quorum.
     :param answers: what other members answered in this turn: None for no answer, and no
         entry for a member that was not asked.
+    :param unmoved: the members that were behind this one in this turn, and had applied
+        nothing more a moment later.
+    :param ignores_new_clients: whether the local etcd answers only on old connections.
     :param silent_since: the members from which the leader receives nothing, and since
         when; None if unknown.
     :param ring_ends: by member, whether this e2d saw its absent node leave or die.
@@ -219,6 +222,8 @@ class Observation:
     seen_positions: tuple[SeenPosition, ...] = ()
     removed: bool = False
     answers: Mapping[MemberID, EtcdStatus | None] = field(factory=dict)
+    unmoved: frozenset[MemberID] = frozenset()
+    ignores_new_clients: bool = False
     silent_since: Mapping[MemberID, float] | None = None
     ring_ends: Mapping[MemberID, GossipState] = field(factory=dict)
     may_have_missed_stops: bool = False

@@ -29,6 +29,7 @@ from e2d.cluster.diagnosis.quorum import no_quorum, quorum_conditions
 from e2d.cluster.diagnosis.tcp_gossip import tcp_gossip_conditions
 from e2d.cluster.diagnosis.tls import explain_by_tls
 from e2d.cluster.diagnosis.twins import explain_twin, twin_conditions
+from e2d.cluster.diagnosis.unserved import behind_conditions, explain_no_new_clients
 from e2d.cluster.guards import forbidden, hearing_conditions
 from e2d.cluster.maintenance.defrag import (
     await_defrag,
@@ -164,7 +165,7 @@ def plan(situation: Situation) -> Plan:
     """
     rules = _rules(situation.observation.child)
     answers = (answer for rule in rules if (answer := rule(situation)) is not None)
-    decided = next(answers)
+    decided = explain_no_new_clients(next(answers), situation)
     if isinstance(decided, Wait | Halt):
         decided = explain_cut_off(explain_lost_majority(decided, situation), situation)
         decided = explain_twin(decided, situation)
@@ -197,6 +198,7 @@ def conditions(situation: Situation) -> Sequence[Condition]:
         *quorum_conditions(observation),
         *cut_off_conditions(situation),
         *twin_conditions(situation),
+        *behind_conditions(observation),
         *health_conditions(observation),
         *rollback_conditions(situation),
         *hearing_conditions(situation),

@@ -323,13 +323,15 @@ class Membership:
         """
         Count the voters that would remain if the member ``without`` were removed.
 
-        :return: how many of them have been connected for long enough to allow a
-            membership change, and how many there are in all.
+        :return: how many of them serve and have been connected for long enough to allow
+            a membership change, and how many there are in all.
         """
         left = [view for view in self.voters if view.member_id != without]
         steady = self.policy.linked_for
         serving = [
-            view for view in left if (self.linked_for(view.member_id) or 0.0) >= steady
+            view
+            for view in left
+            if not view.in_doubt and (self.linked_for(view.member_id) or 0.0) >= steady
         ]
         return len(serving), len(left)
 
@@ -341,9 +343,9 @@ def _health_word(view: MemberView, membership: Membership) -> str:
     if not view.voter:
         return "learner"
     if view.local or (view.answer is not None and view.peer is not None):
-        return "well"
+        return view.fault or "well"
     if view.answer is not None:
-        return "unmanaged"
+        return view.fault or "unmanaged"
     if view.peer is not None:
         return "unanswering"
     return "silent" if membership.is_silent(view.member_id) else "unheard"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from e2d.cluster.diagnosis.quorum import newest_voter_list
+from e2d.cluster.membership.evidence import is_close_to_leader
 from e2d.cluster.membership.members import MemberView
 from e2d.cluster.situation import Membership, Situation
 from e2d.model import (
@@ -81,13 +82,23 @@ def _others_serve(situation: Situation, doubted: set[NodeName]) -> bool:
         if peer.gossip_state is GossipState.ALIVE
         and peer.status is NodeStatus.RUNNING
         and peer.name not in doubted
+        # A node reports its voters while its linearizable reads fail.
+        and not (
+            peer.state and (peer.state.voter_list or peer.state.ignores_new_clients)
+        )
     ]
     voters = {voter.member_id for voter in voter_list.voters}.union(holders)
     return len(serving) > len(voters) // 2
 
 
 def member_serves(view: MemberView, membership: Membership) -> bool:
-    """Whether a member answers, agrees on the leader, and is not being stopped."""
+    """
+    Whether a member serves clients, keeps up with the leader, and is not being stopped.
+
+    See Note [A member that serves] in `e2d.cluster.membership.members`.
+    """
+    if view.in_doubt or not is_close_to_leader(view, membership):
+        return False
     answer = view.answer
     leader = membership.leader
     keys = membership.observation.keys
@@ -110,7 +121,7 @@ def successor(membership: Membership) -> EtcdMember | None:
     :return: None if there is none: etcd then elects the next leader by itself.
     """
     able = [view for view in membership.voters if not view.local and _can_lead(view)]
-    best = max(able, key=_log_end, default=None)
+    best = max(able, key=lambda view: (not view.in_doubt, _log_end(view)), default=None)
     return None if best is None else best.member
 
 

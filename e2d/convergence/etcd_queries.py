@@ -22,6 +22,7 @@ from attrs import define, evolve, field, frozen
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 
 from e2d.cluster.etcd_keys import (
     CHANGE,
@@ -60,6 +61,9 @@ _T = TypeVar("_T")
 STATUS_SECONDS = 2.0
 """The seconds to wait for another member's answer: one exchange on the same network."""
 
+PROGRESS_SECONDS = 0.25
+"""The seconds after which a member that is behind is asked again: a few disk syncs."""
+
 MAX_ASKED = 16
 """
 The maximum number of etcd members to ask at once whether this node's member was
@@ -97,6 +101,7 @@ class Answers:
     denied: str | None = None
     list_denied: bool = False
     others: Mapping[MemberID, EtcdStatus | None] = field(factory=dict)
+    unmoved: frozenset[MemberID] = frozenset()
     unproved_members: Sequence[EtcdMember] | None = None
 
 
@@ -146,7 +151,7 @@ class EtcdQueries:
         unproved = None
         if own_status is not None and isinstance(members, EtcdUnavailable):
             unproved = await self._within_limit(self._client.members_serializable())
-        return Answers(
+        answers = Answers(
             status=own_status,
             members=known,
             unproved_members=None if isinstance(unproved, EtcdError) else unproved,
@@ -157,6 +162,31 @@ class EtcdQueries:
             others={}
             if own_status is None
             else await self._ask_others(own_status, known or ()),
+        )
+        return evolve(answers, unmoved=await self._unmoved(answers))
+
+    async def _unmoved(self, answers: Answers) -> frozenset[MemberID]:
+        """
+        The members that are behind, and apply nothing within `PROGRESS_SECONDS`.
+
+        The others were asked after the local member, so they should have its entries.
+        """
+        if (own := answers.status) is None:
+            return frozenset()
+        behind = {
+            member: answer.applied_index
+            for member in answers.members or ()
+            if (answer := answers.others.get(member.member_id))
+            and answer.applied_index < own.raft_index
+        }
+        if behind:
+            await deferLater(self._clock, PROGRESS_SECONDS)
+        later = await self._ask_others(own, list(behind))
+        return frozenset(
+            member.member_id
+            for member, applied in behind.items()
+            if not (answer := later.get(member.member_id))
+            or answer.applied_index <= applied
         )
 
     async def ask_at(self, client_url: str) -> Answers:

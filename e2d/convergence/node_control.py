@@ -12,7 +12,6 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from e2d.advice import Advice
-from e2d.cluster.membership.evidence import is_close_to_leader
 from e2d.cluster.policy import Policy, pause_in_force
 from e2d.cluster.restarts.reservation import reserved_by_other
 from e2d.cluster.stopping import member_serves
@@ -105,7 +104,7 @@ class NodeControl:
         if membership is None or holder is None:
             return
         serving = sum(
-            member_serves(view, membership) and is_close_to_leader(view, membership)
+            member_serves(view, membership)
             for view in membership.voters
             if not view.local and view is not holder
         )

@@ -116,6 +116,7 @@ class Observer:
     :param certificates: the problems of this node's certificates.
     :param refuses_plaintext: whether etcd serves only TLS although it should also serve
         plain text, as in `Observation`.
+    :param ignores_new_clients: whether etcd answers only on old connections.
     :param ca_file: this node's CA file, as it was last read.
     :param store: returns what was last read from the snapshot store, given a maximum
         age.
@@ -147,6 +148,7 @@ class Observer:
     _ring: IGossipRing | None = None
     _certificates: Callable[[], tuple[CertificateFinding, ...]] = tuple
     _refuses_plaintext: Callable[[], bool] = lambda: False
+    _ignores_new_clients: Callable[[], bool] = lambda: False
     _ca_file: Callable[[], CAFile | None] = lambda: None
     _store: Callable[[float], StoreAnswer | None] = lambda _max_age: None
     _store_fails: Callable[[], bool] = lambda: False
@@ -265,6 +267,8 @@ class Observer:
             reports=() if ring is None else ring.reports,
             keys=answers.keys,
             answers=answers.others,
+            unmoved=answers.unmoved,
+            ignores_new_clients=self._ignores_new_clients(),
             certificates=self._certificates(),
             refuses_plaintext=self._refuses_plaintext(),
             ca_file=self._ca_file(),

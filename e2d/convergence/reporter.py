@@ -10,6 +10,7 @@ from zope.interface import implementer
 
 from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.tls import certificate_warnings
+from e2d.cluster.diagnosis.unserved import stalled_warnings
 from e2d.cluster.membership.confirmed import unconfirmed_warnings
 from e2d.cluster.membership.joining import spares_warning
 from e2d.cluster.membership.size import size_warning
@@ -137,6 +138,7 @@ class Reporter(BaseReporter):
         yield from ring_warnings(report.ring)
         if (situation := self._loop.last_situation()) is not None:
             if (members := situation.membership) is not None:
+                yield from coded(WarningCode.STALLED, *stalled_warnings(members))
                 sizes = size_warning(members), spares_warning(members)
                 ignored = unconfirmed_warnings(members)
                 yield from coded(WarningCode.SIZE, *ignored, *sizes)

@@ -13,6 +13,7 @@ from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.members import title
 from e2d.cluster.restarts.reservation import reserved_by_other
 from e2d.cluster.situation import Situation
+from e2d.cluster.wording import list_names
 from e2d.convergence.etcd_queries import Answers, EtcdQueries
 from e2d.interfaces import IDaemonView, ILoop
 from e2d.model import (
@@ -170,7 +171,12 @@ def _why_member_stays(situation: Situation, report: Report) -> str | None:
         return None
     if holder := reserved_by_other(situation.membership):
         return turn_text(holder.member.name, answers=holder.answer is not None)
-    return _NO_MAJORITY if report.writable else _reason(report)
+    if not report.writable:
+        return _reason(report)
+    voters = situation.membership.voters if situation.membership else ()
+    if names := list_names(title(view.member) for view in voters if view.in_doubt):
+        return f"{_NO_MAJORITY}; behind, or not accepting clients: {names}"
+    return _NO_MAJORITY
 
 
 def _is_spare(situation: Situation, cluster: Answers) -> bool:

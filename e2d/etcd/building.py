@@ -23,6 +23,7 @@ from e2d.etcd.client.access import (
 from e2d.etcd.client.building import peers_of
 from e2d.etcd.client.certificate_monitor import CertificateMonitor
 from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.client.new_connections import NewConnectionCheck
 from e2d.etcd.client.peers import EtcdPeers, OwnEtcd
 from e2d.etcd.client.session import ClusterSessions
 from e2d.etcd.data.directory import DataDirectory
@@ -75,6 +76,7 @@ class Etcd(Feature):
     on_disk: RunInPool
     peer_port: PeerPort | None
     launcher: Launcher
+    new_connections: NewConnectionCheck
     _refusals: Refusals
     _gateway_user: GatewayUser | None
 
@@ -182,6 +184,12 @@ def make_etcd(
     )
     renewer = _make_renewer(reactor, configuration, on_disk, interfaces)
     gateway_user = _make_gateway_user(reactor, launcher, client, on_disk, loop)
+    new_connections = NewConnectionCheck(
+        clock=reactor,
+        child=server.state,
+        addresses=configuration.client.listen_addresses,
+        probe=client.ignores_new_connections,
+    )
     return Etcd(
         {
             "client": released(client.close),
@@ -191,6 +199,7 @@ def make_etcd(
             "renewal": renewer,
             "peer-port": peer_port,
             "gateway-user": gateway_user,
+            "new-connections": new_connections,
         },
         directory=directory,
         server=server,
@@ -201,6 +210,7 @@ def make_etcd(
         on_disk=on_disk,
         peer_port=peer_port,
         launcher=launcher,
+        new_connections=new_connections,
         refusals=refusals,
         gateway_user=gateway_user,
     )

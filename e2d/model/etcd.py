@@ -106,6 +106,12 @@ class EtcdStatus:
     db_size_in_use_bytes: int | None
     errors: tuple[str, ...] = ()
 
+    @property
+    def applied_index(self) -> int:
+        """The last committed entry that the member has applied."""
+        applied = self.raft_applied_index
+        return self.raft_index if applied is None else min(applied, self.raft_index)
+
 
 @frozen(order=True, kw_only=True)
 class LogPosition:

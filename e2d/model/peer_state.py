@@ -211,6 +211,7 @@ class PeerState:
     :param knows_clones: whether its e2d follows ``recover --keep`` beside a clone.
     :param knows_reservations: whether its e2d respects another node's turn to stop.
     :param confirmations: the confirmed values of e2d's keys; None from an older e2d.
+    :param ignores_new_clients: whether its etcd answers only on old connections.
     """
 
     data: DataKind | None
@@ -236,6 +237,7 @@ class PeerState:
     knows_clones: bool = False
     knows_reservations: bool = False
     confirmations: tuple[Confirmation, ...] | None = None
+    ignores_new_clients: bool = False
 
 
 @frozen(kw_only=True)

@@ -44,6 +44,7 @@ class WarningCode(Enum):
     CANNOT_SET_ASIDE = "E2D-W69"
     WIDE_ROLE = "E2D-W71"
     RUNNING_OUT = "E2D-W75"
+    STALLED = "E2D-W72"
 
 
 STANDING = {

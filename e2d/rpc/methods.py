@@ -36,11 +36,12 @@ class Method:
     service: str
     name: str
     message_prefix: str = field(default="")
+    package: str = "etcdserverpb"
 
     @property
     def path(self) -> str:
         """The HTTP/2 path by which this gRPC method is called."""
-        return f"/etcdserverpb.{self.service}/{self.name}"
+        return f"/{self.package}.{self.service}/{self.name}"
 
     @property
     def request(self) -> str:
@@ -52,6 +53,13 @@ class Method:
         """The name of this gRPC method's protobuf response message."""
         return f"{self.message_prefix or self.name}Response"
 
+
+HEALTH = Method("Health", "Check", "Defragment", package="grpc.health.v1")
+"""
+gRPC's own health check, which needs neither a login nor etcd's database.
+
+Only the arrival of its reply matters, so it borrows an empty request and reply.
+"""
 
 RANGE = Method("KV", "Range")
 PUT = Method("KV", "Put")

@@ -17,7 +17,7 @@ CHILD_WORDS = {
 }
 
 _ANSWERING_STANDINGS = ("well", "unmanaged")
-"""The health states of a voter in which its etcd answers."""
+"""The health states of a voter in which its etcd serves."""
 
 
 def lacks_address(status: Status) -> bool:
@@ -44,7 +44,7 @@ def is_known(cluster: Cluster) -> bool:
 
 
 def voters_down(cluster: Cluster) -> list[Member]:
-    """The voters whose etcd is known not to answer."""
+    """The voters whose etcd is known not to serve."""
     return [
         voter
         for voter in _voters(cluster)
@@ -74,9 +74,11 @@ def _voters(cluster: Cluster) -> list[Member]:
 
 
 def is_up(member: Member, cluster: Cluster) -> bool:
-    """Whether a voter's etcd is known to answer."""
+    """Whether a voter's etcd is known to serve."""
     local = cluster.member is not None and cluster.member.member_id == member.member_id
-    return local or member.standing in _ANSWERING_STANDINGS
+    return (
+        local and member.standing is None
+    ) or member.standing in _ANSWERING_STANDINGS
 
 
 def backup_risk(backups: SnapshotReport) -> str | None:

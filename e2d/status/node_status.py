@@ -270,6 +270,7 @@ def cluster_report(
         members=observation.members,
         alarms=observation.alarms,
         denied=observation.denied,
+        ignores_new_clients=observation.ignores_new_clients,
         list_denied=observation.list_denied,
     )
 

@@ -113,6 +113,7 @@ class ClusterReport:
     :param alarms: member id in hexadecimal and the alarm; None: not known.
     :param denied: etcd's message if it denied a query; None: it denied none.
     :param list_denied: a majority has denied e2d the list of members.
+    :param ignores_new_clients: this node's member answers only on old connections.
     :param size: the target size; None: not known.
     :param size_undecodable: whether the record of the size can't be decoded.
     :param member_reports: e2d's judgement of the members, as far as it has one.
@@ -131,6 +132,7 @@ class ClusterReport:
     alarms: tuple[tuple[str, str], ...] | None
     denied: str | None = None
     list_denied: bool = False
+    ignores_new_clients: bool = False
     size: int | None = None
     size_undecodable: bool = False
     member_reports: tuple[MemberReport, ...] = ()
@@ -561,6 +563,7 @@ class Report:
             and self.child.state == "serving"
             and not self.child.quarantined
             and self.cluster.quorum
+            and not self.cluster.ignores_new_clients
             and not self.cluster.raised(Alarm.CORRUPT)
         )
 

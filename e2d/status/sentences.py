@@ -33,6 +33,8 @@ TRANSIENT_STATES = frozenset({"starting", "stopping"})
 
 STANDING_WORDS = {
     "unanswering": "etcd not answering",
+    "stalled": "not following the leader",
+    "saturated": "not accepting clients",
     "unheard": "unreachable",
     "silent": "unreachable",
     "unstarted": "not started",
@@ -85,7 +87,12 @@ def _member_remedies(status: Status) -> Iterator[str]:
     slow = [warning.node for warning in status.warning_details if warning.code == disk]
     if names := ", ".join(name for name in voters if name in slow and name != planned):
         yield f"check the slow disk of {names}: its etcd does not answer in time"
-    if down := [name for name in voters if name not in (planned, *slow)]:
+    stalled = [
+        voter.name for voter in voters_down(cluster) if voter.standing == "stalled"
+    ]
+    if stalled:
+        yield f"check the link to {', '.join(stalled)} and its MTU, then the disk"
+    if down := [name for name in voters if name not in (planned, *slow, *stalled)]:
         yield Advice(
             f"check {', '.join(down)}: run ",
             Command("e2d status", where=on_nodes(down)),

@@ -6,7 +6,7 @@ Judges the overall health of the cluster and its backups. Pure.
 Note [Healthy]
 --------------
 A cluster is healthy if it has a leader, as many voters as its target size, all of them
-answer, there is no alarm, the backups are not in doubt, and no node reports a failure.
+serve, there is no alarm, the backups are not in doubt, and no node reports a failure.
 A check that could not be made has not passed.
 Warnings about settings don't change this word, since some last for months.
 """
@@ -224,7 +224,9 @@ def _reason(status: Status) -> str:
         aim = "the restore is complete" if status.recovery.committed else "it restarts"
         return f"etcd keeps clients out until {aim}"
     if status.cluster.quorum:
-        return f"etcd has the alarm {Alarm.CORRUPT}"
+        if any(raised.alarm == Alarm.CORRUPT for raised in status.cluster.alarms or ()):
+            return f"etcd has the alarm {Alarm.CORRUPT}"
+        return "etcd does not answer new connections"
     return "etcd answers, but has not confirmed a quorum yet"
 
 

@@ -69,6 +69,7 @@ backups.
 CONCERNS = {
     Code.NO_SPACE.value: "the database is full",
     WarningCode.NEARLY_FULL.value: "the database may run out of room",
+    WarningCode.STALLED.value: "a member does not follow the leader",
     WarningCode.SLOW_DISK.value: "a disk is slow",
     WarningCode.SLOW_LINK.value: "a link is slow",
     WarningCode.LEADER_CHANGES.value: "the leader changes often",

@@ -202,6 +202,7 @@ def _make_observer(
         look_up_after=lookups.look_up_after if lookups else lambda _at: False,
         watch=(lambda _ids: None) if lookups is None else lookups.watch,
         certificates=etcd.certificates.findings,
+        ignores_new_clients=etcd.new_connections.fails,
         refuses_plaintext=etcd.server.refuses_plaintext,
         ca_file=(lambda: None) if rotation is None else rotation.ca_file,
         store=_no_store if backups is None else backups.store_check.current_answer,

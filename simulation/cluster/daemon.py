@@ -348,6 +348,7 @@ class SimulatedDaemon:
             fresh_name=NodeName(f"f{random.getrandbits(60):015x}"),
             nonce=random.randbytes,
             boot_id=str(self.host.boots),
+            ignores_new_clients=self._ignores_new_clients,
             ring=self.membership,
             store=backups.check.current_answer if backups else lambda _age: None,
             store_fails=backups.store_fails if backups and changes else bool,
@@ -454,6 +455,10 @@ class SimulatedDaemon:
             policy=self.policy,
             log=self._logger,
         )
+
+    def _ignores_new_clients(self) -> bool:
+        process = self.host.machine.process
+        return bool(process and process.node and process.node.ignores_new_clients)
 
     @property
     def requests(self) -> OperatorRequests:

@@ -315,6 +315,8 @@ class FakeEtcd:
     :ivar quota_bytes: of its process.
     :ivar defragmenting: whether it does. It then takes part in Raft, but answers no
         client.
+    :ivar gets_entries: False if only heartbeats reach it, as with a wrong MTU.
+    :ivar ignores_new_clients: whether it is out of file descriptors.
     :ivar streams: its open snapshot streams.
     """
 
@@ -334,6 +336,8 @@ class FakeEtcd:
     received: dict[MemberID, float] = field(factory=dict, init=False)
     quota_bytes: int = field(default=DEFAULT_QUOTA_BYTES, init=False)
     defragmenting: bool = field(default=False, init=False)
+    gets_entries: bool = field(default=True, init=False)
+    ignores_new_clients: bool = field(default=False, init=False)
     streams: set[object] = field(factory=set, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -359,7 +363,7 @@ class FakeEtcd:
 
     def keeps_up(self, now: float) -> bool:
         """Whether it has all entries, apart from a delay that nobody notices."""
-        return self.caught_up_at - now <= KEEPS_UP_SECONDS
+        return self.gets_entries and self.caught_up_at - now <= KEEPS_UP_SECONDS
 
     @property
     def newness(self) -> tuple[int, int]:

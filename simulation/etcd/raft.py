@@ -185,7 +185,7 @@ class FakeConsensus:
     def commits(self, node: FakeEtcd) -> bool:
         """Whether the member hears a leader whose entries reach a majority."""
         leader = self._leader_of(node)
-        if leader is None:
+        if leader is None or not node.gets_entries:
             return False
         now = self.clock.seconds()
         following = (v for v in self._linked(leader) if v.keeps_up(now))
@@ -395,7 +395,7 @@ class FakeConsensus:
     def _replicate(self) -> None:
         for node in self._answering():
             leader = self._leader_of(node)
-            if leader is not None and leader is not node:
+            if leader is not None and leader is not node and node.gets_entries:
                 node.follow(leader)
         for node in self._answering():
             if self._hears_of_removal(node):

@@ -216,8 +216,9 @@ def _trouble(member: Member, node: RingMemberReport | None) -> tuple[Tone, str]:
             "does not vote yet" if member.started else "not started yet",
         )
     is_reachable = node is not None and node.rank == GossipState.ALIVE.value
+    is_unheard = member.standing not in ("stalled", "saturated")
     words = STANDING_WORDS.get(
-        "unanswering" if is_reachable else member.standing, NOT_KNOWN
+        "unanswering" if is_reachable and is_unheard else member.standing, NOT_KNOWN
     )
     since = member.since_seconds
     return Tone.BAD, words if since is None else f"{words} for {duration_text(since)}"

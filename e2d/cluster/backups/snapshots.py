@@ -149,7 +149,7 @@ def _keeps_up(view: MemberView, membership: Membership) -> bool:
     has_leader = view.answer is not None and view.answer.leader is not None
     # A node reports its voters if it has no quorum, and also for an ordered restore.
     is_alone = state and state.voter_list and not membership.situation.recovery.has_work
-    if (view.asked and not has_leader) or is_alone:
+    if (view.asked and not has_leader) or is_alone or view.stalled:
         return False
     applied = [_applied(voter) for voter in membership.voters]
     return max(applied) - _applied(view) <= membership.policy.promote_gap

@@ -18,10 +18,14 @@ from math import inf
 
 from attrs import evolve
 
-from e2d.advice import Advice
+from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, QuorumUnheard
-from e2d.cluster.diagnosis.quorum import seconds_without_quorum
+from e2d.cluster.diagnosis.quorum import (
+    REPORTED_AFTER,
+    missing_voters,
+    seconds_without_quorum,
+)
 from e2d.cluster.recovery.watching import (
     HURRIED_INTERVALS,
     WATCHED_INTERVALS,
@@ -34,8 +38,8 @@ from e2d.model import StoredCluster, format_id
 
 RECONNECT = (
     "repair the network between this node and those members (routes, firewalls,"
-    " addresses), and e2d continues automatically. Do not restore here: that would"
-    " create a second cluster"
+    " addresses, MTU), and e2d continues automatically. Do not restore here: that"
+    " would create a second cluster"
 )
 
 _ANSWER_SECONDS = 30.0
@@ -135,24 +139,47 @@ def is_beating(
     return still_for < min(most, WATCHED_INTERVALS * (stored.interval or most))
 
 
-def _serves_in_ring(situation: Situation) -> str | None:
-    """
-    Return a message that the cluster still serves and this member is cut off from it,
-    if a majority of the voters gossip that they have quorum; otherwise None.
-    """
-    view = situation.recovery
+def _majority_with_quorum(situation: Situation) -> Sequence[str]:
+    """The nodes that gossip that they have quorum, if they are most of the voters."""
     known = situation.observation.voter_list
-    if known is None or seconds_without_quorum(situation.observation) < _REPORT_SECONDS:
-        return None
-    names = sorted(
-        node.name for node in view.holders(known.cluster_id) if node.has_quorum
+    if known is None:
+        return ()
+    holders = situation.recovery.holders(known.cluster_id)
+    names = sorted(node.name for node in holders if node.has_quorum)
+    return names if 2 * len(names) > len(known.voters) else ()
+
+
+def _unless_quorum_is_near(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+    """Advise no restore while gossip or the local member shows signs of a quorum."""
+    names = _majority_with_quorum(situation)
+    lasted = seconds_without_quorum(situation.observation)
+    if names and lasted >= _REPORT_SECONDS:
+        serves = (
+            f"the cluster still serves on {list_names(names)}, but this member is cut"
+            " off from it; "
+        )
+        return evolve(step, reason=Advice(serves, step.reason), remedy=RECONNECT)
+    # A leader without a majority steps down within two election timeouts. In the first
+    # turn, the status may be from before that.
+    status = situation.observation.status
+    if status and status.leader is not None and lasted >= REPORTED_AFTER:
+        missing = missing_voters(situation)
+        return evolve(
+            step,
+            reason="this member has a leader, but entries do not arrive or are not"
+            " applied in time" + (f"; {missing}" if missing else ""),
+            remedy="start any stopped members. Check the links between the members and"
+            " their MTU, and then the disks. Do not restore: a majority is running",
+        )
+    if not names:
+        return step
+    remedy = Advice(
+        f"{list_names(names)} last reported a quorum. If ",
+        Command("e2d status", where=names[0]),
+        f" on {names[0]} confirms that, ",
+        RECONNECT,
     )
-    if 2 * len(names) <= len(known.voters):
-        return None
-    return (
-        f"the cluster still serves on {list_names(names)}, but this member is cut off"
-        " from it"
-    )
+    return evolve(step, remedy=remedy)
 
 
 def explain_cut_off(step: Wait | Halt, situation: Situation) -> Wait | Halt:
@@ -163,7 +190,7 @@ def explain_cut_off(step: Wait | Halt, situation: Situation) -> Wait | Halt:
         return step
     serves = serves_elsewhere(situation, certain=True)
     if serves is None and step.code in _WITHOUT_QUORUM:
-        serves = _serves_in_ring(situation)
+        return _unless_quorum_is_near(step, situation)
     if serves is None:
         return step
     return evolve(step, reason=Advice(f"{serves}; ", step.reason), remedy=RECONNECT)

@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, DefragPays
 from e2d.cluster.guards import paused_anywhere
-from e2d.cluster.membership.evidence import is_close_to_leader
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer
@@ -356,8 +355,7 @@ def _is_healthy(view: MemberView, membership: Membership) -> bool:
 
     Only its e2d could report that the node is paused, or has stopped.
     """
-    keeps_up = member_serves(view, membership) and is_close_to_leader(view, membership)
-    return keeps_up and (view.local or _serves(view.peer))
+    return member_serves(view, membership) and (view.local or _serves(view.peer))
 
 
 def local_obstacle(observation: Observation) -> str | None:

@@ -174,16 +174,17 @@ def _has_caught_up(view: MemberView, membership: Membership) -> bool:
 
 
 def is_close_to_leader(view: MemberView, membership: Membership) -> bool:
-    """Whether a member is at most `Policy.promote_gap` entries behind the leader."""
+    """
+    Whether a member is at most `Policy.promote_gap` entries behind the leader, and does
+    not stand still.
+    """
     leader = membership.find(membership.leader)
     leader_answer = None if leader is None else leader.answer
     answer = view.answer
-    if answer is None or leader_answer is None:
+    if answer is None or leader_answer is None or view.unmoved:
         return False
-    applied = answer.raft_index
-    if answer.raft_applied_index is not None:
-        applied = min(applied, answer.raft_applied_index)
-    return leader_answer.raft_index - applied <= membership.policy.promote_gap
+    gap = leader_answer.raft_index - answer.applied_index
+    return gap <= membership.policy.promote_gap
 
 
 def others_are_stopping(membership: Membership) -> bool:

@@ -1,4 +1,17 @@
-"""Matches each etcd member with the nodes that have its data or could replace it."""
+"""
+Matches each etcd member with the nodes that have its data or could replace it.
+
+Note [A member that serves]
+
+An answer to e2d does not show that a member serves clients. Behind a link that drops
+large packets it still hears the leader's heartbeats, and without file descriptors it
+still answers on old connections. So its applied index must follow the cluster's, and
+its own node must get an answer on a new connection. The local member proves the first
+by a linearizable read.
+
+One doubtful turn is enough not to count on a member (`MemberView.in_doubt`). The status
+reports only a lasting fault (`MemberView.fault`). Neither is evidence for a removal.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +19,7 @@ from collections.abc import Sequence
 
 from attrs import frozen
 
+from e2d.cluster.conditions import Behind
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import DATA_GONE, Peer, copies_of_this_disk
 from e2d.model import (
@@ -19,6 +33,13 @@ from e2d.model import (
     PeerState,
     format_id,
 )
+
+STALLED_SECONDS = 20.0
+"""
+Seconds for which a member must be behind and apply nothing before that is reported.
+
+That is about three times as long as etcd lets a request wait.
+"""
 
 
 @frozen(kw_only=True)
@@ -35,6 +56,9 @@ class MemberView:
     :param answer: the member's status in this turn; None if it did not answer, or was
         not asked.
     :param asked: whether the member was asked for its status in this turn.
+    :param unmoved: whether it is behind, and made no progress in this turn.
+    :param stalled: whether that has lasted, and no planned work explains it.
+    :param ignores_new_clients: whether its node gets no answer on a new connection.
     """
 
     member: EtcdMember
@@ -45,6 +69,21 @@ class MemberView:
     replacement: Peer | None
     answer: EtcdStatus | None
     asked: bool
+    unmoved: bool
+    stalled: bool
+    ignores_new_clients: bool
+
+    @property
+    def in_doubt(self) -> bool:
+        """Whether the member may not serve, even if it answers e2d."""
+        return self.unmoved or self.ignores_new_clients
+
+    @property
+    def fault(self) -> str | None:
+        """The status's word for a member that answers e2d, but does not serve."""
+        if self.stalled:
+            return "stalled"
+        return "saturated" if self.ignores_new_clients and self.answer else None
 
     @property
     def member_id(self) -> MemberID:
@@ -100,7 +139,24 @@ def _member_view(
         replacement=replacement_of(member, observation, peers),
         answer=status if local else answers.get(member.member_id),
         asked=local or member.member_id in answers,
+        unmoved=member.member_id in observation.unmoved,
+        stalled=_is_stalled(member.member_id, observation),
+        ignores_new_clients=observation.ignores_new_clients
+        if local
+        else any(peer.state and peer.state.ignores_new_clients for peer in holders),
     )
+
+
+def _is_stalled(member_id: MemberID, observation: Observation) -> bool:
+    answer = observation.answers.get(member_id)
+    if answer is None or member_id not in observation.unmoved:
+        return False
+    # A member that e2d defragments holds the restart lock, and still receives entries.
+    has_turn = observation.keys and observation.keys.restart.holder == member_id
+    if has_turn and answer.raft_index > answer.applied_index:
+        return False
+    lasted = observation.lasted(Behind(member_id, answer.applied_index))
+    return (lasted or 0.0) >= STALLED_SECONDS
 
 
 def may_be_held(

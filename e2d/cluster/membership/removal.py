@@ -194,6 +194,7 @@ def _next_leader(membership: Membership, leader: MemberID) -> MemberID | None:
         for view in membership.voters
         if view.member_id != leader
         and view.peer is not None
+        and not view.in_doubt
         and membership.linked_for(view.member_id)
     ]
     return able[0] if able else None

@@ -331,13 +331,7 @@ def _unconfirmed(record: RestartRecord, membership: Membership) -> str | None:
 
 def _needed_for_quorum(view: MemberView, membership: Membership) -> str | None:
     others = [voter for voter in membership.voters if voter.member_id != view.member_id]
-    behind = [
-        other
-        for other in others
-        if not (
-            member_serves(other, membership) and is_close_to_leader(other, membership)
-        )
-    ]
+    behind = [other for other in others if not member_serves(other, membership)]
     # A cluster of one or two voters can never spare one, so waiting would not help.
     if not behind or len(others) - len(behind) > len(membership.voters) // 2:
         return None

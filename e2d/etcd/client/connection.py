@@ -39,6 +39,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 from weakref import WeakSet
@@ -81,6 +82,9 @@ See Note [Deadlines].
 """
 
 _CLOSED = "e2d has closed this connection"
+
+_PATIENT_CONNECT = (("grpc.min_reconnect_backoff_ms", 3_600_000),)
+"""Despite its name, this is the time limit of an attempt to connect."""
 
 PROBE_KEY = b"/.e2d/"
 """The etcd key for reads that only probe a member, and ignore the key's value."""
@@ -257,6 +261,34 @@ class Connection:
         except EtcdDenied:
             return True
         return False
+
+    async def ignores_new_connections(self, address: Address) -> bool:
+        """
+        Whether a new connection gets no answer in time, while this one does.
+
+        :param address: one of the addresses at which the member listens.
+        :raises EtcdUnavailable: a connection was rejected, or could not be tried.
+        """
+        fresh = evolve(self, address=address, login=None, grpc=_PATIENT_CONNECT)
+        try:
+            return not await fresh.answers() and await self.answers()
+        finally:
+            await fresh.close()
+
+    async def answers(self) -> bool:
+        """
+        Whether the member answers a call in time, even if with a refusal.
+
+        :raises EtcdUnavailable: the connection was rejected, or could not be tried.
+        """
+        await self._open_channel()
+        call = self._call_once(methods.HEALTH, {}, self._timeouts.slow, ())
+        try:
+            with suppress(EtcdRefused):
+                await within(self._reactor, self._timeouts.request, call)
+        except TimedOut:
+            return False
+        return True
 
     async def open_snapshot(self) -> SnapshotStream:
         """

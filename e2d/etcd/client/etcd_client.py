@@ -165,6 +165,10 @@ class EtcdClient:
         """Whether authentication is enabled in etcd."""
         return await self._connection.auth_enabled()
 
+    async def ignores_new_connections(self, address: Address) -> bool:
+        """See `Connection.ignores_new_connections`."""
+        return await self._connection.ignores_new_connections(address)
+
     async def close(self) -> None:
         """End all calls and streams of this client. Idempotent."""
         await self._connection.close()

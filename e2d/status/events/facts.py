@@ -50,7 +50,7 @@ class ClusterSummary:
     :param local: this node's member.
     :param voters: their names; empty for one that was never started.
     :param serving: the voters whose e2d can use its etcd, and so notices events.
-    :param silent: the voters that did not answer in this turn.
+    :param silent: the voters that did not answer in this turn, or serve no clients.
     :param down: the voters that have been silent for a while; filled in by the event
         log.
     :param restored_here: whether this node restored the cluster from a backup or from a
@@ -197,7 +197,7 @@ def _cluster(situation: Situation) -> ClusterSummary | None:
         silent=frozenset(
             voter.member_id
             for voter in membership.voters
-            if voter.asked and not voter.answer
+            if (voter.asked and not voter.answer) or (voter.fault and not voter.local)
         ),
         restored_here=restored_here,
         old_tokens_may_hang=old_tokens_may_hang(situation),

@@ -110,7 +110,9 @@ class StatusTests(SynchronousTestCase):
         """The ring tells it too, once it would have told of a loss."""
         seen = with_holder(with_holder(cut_off(None), 2), 3)
         self.assert_serves(seen, Code.NO_QUORUM, "the cluster still serves on n2, n3")
-        self.assert_lost(lasting(seen, 44.0, POLICY))
+        early = step(lasting(seen, 44.0, POLICY), POLICY)
+        self.assertNotIn("still serves", early.reason)
+        self.assertRegex(early.remedy, "^n2, n3 last reported a quorum.*Do not restore")
 
 
 class CommandTests(SynchronousTestCase):

@@ -176,6 +176,12 @@ class ReadingTests(SynchronousTestCase):
             (Confirmation(1, ClusterID(2), MemberID(3), "remove"),),
         )
 
+    def test_ignores_new_clients(self) -> None:
+        """It is the last value, and false from a node that does not send it."""
+        sent = [*peer_state_values(evolve(PEER_STATE, ignores_new_clients=True))]
+        self.assertTrue(read_peer_state(sent).ignores_new_clients)
+        self.assertEqual(read_peer_state(sent[:-1]), PEER_STATE)
+
     def test_knows_reservations(self) -> None:
         """It comes after all that e2d 1.2 reads."""
         state = evolve(PEER_STATE, knows_reservations=True)

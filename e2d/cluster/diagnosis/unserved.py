@@ -1,0 +1,65 @@
+"""
+Explains why a member that answers e2d does not serve clients.
+
+See Note [A member that serves] in `e2d.cluster.membership.members`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from e2d.advice import Advice, Command
+from e2d.cluster.codes import Code
+from e2d.cluster.conditions import Behind
+from e2d.cluster.membership.members import title
+from e2d.cluster.observation import Observation
+from e2d.cluster.situation import Membership, Situation
+from e2d.cluster.steps import Plan, Step, Wait
+
+NO_NEW_CLIENTS = Wait(
+    code=Code.NO_NEW_CLIENTS,
+    reason="etcd does not answer new connections, probably because it has reached its"
+    " limit of open files",
+    remedy=Advice(
+        "find the client that holds the most connections (`ss -tn`), and restart it; ",
+        Command("e2d restart"),
+        " closes all of them. If they are needed, raise LimitNOFILE of e2d's service",
+    ),
+)
+
+
+def behind_conditions(observation: Observation) -> Iterator[Behind]:
+    """Yield a condition for each member that is behind and has applied nothing."""
+    for member_id in observation.unmoved:
+        if answer := observation.answers.get(member_id):
+            yield Behind(member_id, answer.applied_index)
+
+
+def stalled_warnings(membership: Membership) -> Iterator[str]:
+    """Name each stalled member, with the likely cause."""
+    for view in membership.members:
+        if not view.stalled or view.answer is None:
+            continue
+        if view.answer.raft_index > view.answer.applied_index:
+            yield (
+                f"{title(view.member)} does not apply the entries that it has received;"
+                " unless it is being defragmented, check its disk"
+            )
+        else:
+            yield (
+                f"{title(view.member)} answers, but gets no entries from the leader;"
+                " unless it is receiving a snapshot, check the link between them: its"
+                " MTU, and firewalls on the peer port"
+            )
+
+
+def explain_no_new_clients(decided: Step | Plan, situation: Situation) -> Step | Plan:
+    """Report that the local etcd ignores new clients, unless e2d acts or halts."""
+    observation = situation.observation
+    is_idle = isinstance(decided, Plan) and not decided.steps
+    applies = observation.ignores_new_clients and observation.quorum
+    return (
+        NO_NEW_CLIENTS
+        if applies and (is_idle or isinstance(decided, Wait))
+        else decided
+    )

@@ -1,0 +1,77 @@
+"""Tests of `e2d.cluster.diagnosis.unserved`, and of the doubt behind its warnings."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.conditions import CaughtUp
+from e2d.cluster.diagnosis.unserved import stalled_warnings
+from e2d.cluster.observation import Observation
+from e2d.cluster.restarts.record import RestartRecord
+from e2d.cluster.situation import Situation
+from e2d.cluster.stopping import safe_to_stop, successor
+from tests.cluster.builders import (
+    THREE,
+    cluster,
+    lasting,
+    member_id,
+    member_ids,
+    membership,
+    status,
+    step,
+    with_learner,
+)
+
+
+def behind(received: int, applied: int) -> Observation:
+    """Member 2 stands still, while the others have applied entry 20."""
+    seen = cluster(3)
+    answer = evolve(status(2), raft_index=received, raft_applied_index=applied)
+    answers = {**seen.answers, member_id(2): answer}
+    return evolve(seen, answers=answers, unmoved=member_ids(2))
+
+
+def warning(seen: Observation) -> str:
+    """The text of E2D-W72, if any."""
+    return "".join(stalled_warnings(membership(seen)))
+
+
+class BehindTests(SynchronousTestCase):
+    """A member lacks entries."""
+
+    def test_cause(self) -> None:
+        """Entries that do not arrive point to the link, and others to the disk."""
+        self.assertIn("MTU", warning(lasting(behind(19, 19), 20)))
+        self.assertIn("disk", warning(lasting(behind(20, 19), 20)))
+
+    def test_brief(self) -> None:
+        """A short standstill is not reported, but nothing relies on the member."""
+        seen = lasting(behind(20, 19), 19)
+        self.assertEqual(warning(seen), "")
+        self.assertFalse(safe_to_stop(Situation(seen, THREE)))
+        self.assertEqual(successor(membership(seen)).name, "n3")
+
+    def test_slow(self) -> None:
+        """Each applied entry starts the time again."""
+        since = lasting(behind(20, 10), 60).since
+        self.assertEqual(warning(evolve(behind(20, 11), since=since)), "")
+
+    def test_defragmenting(self) -> None:
+        """The holder of the restart lock may leave entries unapplied."""
+        seen = behind(20, 10)
+        keys = evolve(seen.keys, restart=RestartRecord(holder=member_id(2)))
+        self.assertEqual(warning(lasting(evolve(seen, keys=keys), 60)), "")
+
+    def test_learner(self) -> None:
+        """A learner that stands still has not caught up, however small the gap."""
+        seen = with_learner(cluster(3), 4, behind=1)
+        self.assertIn(CaughtUp(member_id(4)), lasting(seen, 9).since)
+        seen = evolve(seen, unmoved=member_ids(4))
+        self.assertNotIn(CaughtUp(member_id(4)), lasting(seen, 9).since)
+
+    def test_leader_without_commits(self) -> None:
+        """A member that still has a leader advises no restore, even without gossip."""
+        seen = lasting(evolve(cluster(3), members=None, keys=None, gossip=()), 10)
+        self.assertRegex(step(seen, THREE).remedy, "MTU.*Do not restore")
