@@ -5,6 +5,8 @@ VENV ?= .venv
 CONFIG ?=
 OPTIONS :=
 ETCD :=
+ENGINE = $(shell command -v podman || command -v docker)
+IMAGE := localhost/e2d
 export PYTHON VENV
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -21,7 +23,7 @@ for_test := $(VENV)/.installed-test
 for_check := $(VENV)/.installed-check
 
 .PHONY: help run demo test test-short test-full test-release test-long deb-test fuzz coverage
-.PHONY: check docs bench package dist deb clean venv setup wheels
+.PHONY: check docs bench package dist deb image clean venv setup wheels
 .PHONY: full-suite short-programs programs long-programs
 .DELETE_ON_ERROR:
 
@@ -80,6 +82,10 @@ dist:  ## tarballs, debs and rpms for any Linux, in build/dist (OPTIONS=--help)
 	@$(PYTHON) scripts/build-dist $(OPTIONS)
 deb:  ## the Debian package, in build/deb
 	@scripts/build-deb
+# In its own format, podman drops the health check.
+image:  ## the container image (ENGINE=docker IMAGE=name)
+	@$(if $(ENGINE),,$(error make image needs podman or Docker))
+	BUILDAH_FORMAT=docker $(ENGINE) build $(OPTIONS) -f packaging/Containerfile -t $(IMAGE) .
 clean:  ## removes what was built; keeps ./data and what was downloaded
 	rm -rf build/docs build/apidocs build/deb build/ci build/tests build/fuzz build/coverage
 	rm -rf build/bundle build/dist build/partial build/lib build/bdist.* *.egg-info
@@ -95,7 +101,7 @@ programs: $(for_test) short-programs  ## what `scripts/run-tests FOLDER` needs
 long-programs: short-programs
 	@scripts/fetch-etcd --long >/dev/null
 	@$(fetch) opentofu bash-static glibc bundles glibc-arm64 qemu radosgw kubernetes \
-		haproxy patroni debian-12 guest
+		haproxy patroni debian-12 guest compose image
 
 venv: $(for_run)  ## the virtual environment alone
 setup: $(for_check)  ## that, with the libraries for all tests and checks

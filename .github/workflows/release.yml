@@ -1,10 +1,13 @@
 # Builds the files of a release for a tag, and attaches them to a draft.
+# Publishing that draft pushes its image and its chart to GitHub's registry.
 # See packaging/bundle/README.md.
 name: Release
 
 on:
   push:
     tags: ["v[0-9]*"]
+  release:
+    types: [published]
 
 permissions:
   contents: read
@@ -14,6 +17,7 @@ concurrency:
 
 jobs:
   build:
+    if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -39,7 +43,7 @@ jobs:
           version=${GITHUB_REF_NAME#v}
           mkdir build/images
           for arch in amd64 arm64; do
-            podman build --format docker --platform "linux/$arch" \
+            podman build --format docker --platform "linux/$arch" --target release \
               --tag "e2d:$version" --file packaging/Containerfile .
             podman run --rm --pull never "e2d:$version" version
             podman save --output "build/images/e2d-$version-image-$arch.tar" "e2d:$version"
@@ -48,6 +52,17 @@ jobs:
           gzip --no-name -- *.tar
           sha256sum -- *.tar.gz >>../dist/SHA256SUMS
           mv -- *.tar.gz ../dist/
+      - name: Package the chart, with the published image as its default
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          image=ghcr.io/${GITHUB_REPOSITORY,,} tag=$version yq --inplace \
+            '.image.repository = strenv(image) | .image.tag = strenv(tag)' \
+            deploy/helm/e2d/values.yaml
+          helm lint deploy/helm/e2d
+          helm package deploy/helm/e2d --version "$version" --app-version "$version"
+          mv "e2d-$version.tgz" "build/dist/e2d-$version-chart.tgz"
+          cd build/dist
+          sha256sum "e2d-$version-chart.tgz" >>SHA256SUMS
       - uses: actions/upload-artifact@v6
         with:
           name: dist
@@ -55,7 +70,7 @@ jobs:
           compression-level: 0
           if-no-files-found: error
 
-  # Only this job may write, and it runs none of the downloaded code.
+  # Only the following jobs may write, and they run none of the downloaded code.
   draft:
     needs: build
     runs-on: ubuntu-24.04
@@ -81,3 +96,33 @@ jobs:
                  --notes "NEWS.md lists the changes." ;;
           esac
           gh release upload "$TAG" --clobber ./*
+
+  publish:
+    if: github.event_name == 'release'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: read
+      packages: write
+    env:
+      GH_REPO: ${{ github.repository }}
+      GH_TOKEN: ${{ github.token }}
+      TAG: ${{ github.event.release.tag_name }}
+    steps:
+      - name: Download the release's images and chart
+        run: |
+          gh release download "$TAG" -p SHA256SUMS -p '*-image-*.tar.gz' -p '*-chart.tgz'
+          sha256sum --check --ignore-missing SHA256SUMS
+          gunzip -- *.tar.gz
+      - name: Push one image for both architectures
+        run: |
+          podman login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          podman manifest create both
+          for arch in amd64 arm64; do
+            podman manifest add both "docker-archive:e2d-${TAG#v}-image-$arch.tar"
+          done
+          podman manifest push --all --format v2s2 both "docker://ghcr.io/${GH_REPO,,}:${TAG#v}"
+      - name: Push the chart
+        run: |
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm push "e2d-${TAG#v}-chart.tgz" "oci://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/charts"

@@ -1,4 +1,4 @@
-"""Reads the commands of docs/guide/setup/installing.rst."""
+"""Reads the commands of the pages on installing and on containers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ __all__ = ["commands", "script"]
 
 def commands(name: str) -> list[str]:
     """The commands of the block with this name, each on one line."""
-    page = (ROOT / "docs/guide/setup/installing.rst").read_text(encoding="utf-8")
+    pages = (ROOT / f"docs/guide/setup/{e}.rst" for e in ("installing", "containers"))
+    page = "".join(each.read_text(encoding="utf-8") for each in pages)
     (block,) = re.findall(rf":name: {name}\n\n((?: {{3}}.*\n)+)", page)
     return re.findall(r"(?m)^ {3}[$#] (.*)", re.sub(r"\\\n +", "", block))
 

@@ -18,6 +18,7 @@ POD = (ROOT / "packaging/agent/static-pod.yaml").read_text()
 def build_image() -> None:
     """Build the image, once."""
     source = source_copy("image-source")
+    shutil.copy(ROOT / ".dockerignore", source)
     (dist := source / "build/dist").mkdir(parents=True)
     shutil.copy(real_tarball(), dist)
     publish(dist)

@@ -1,4 +1,4 @@
-"""packaging/Containerfile is built and run as docs/guide/setup/installing.rst says."""
+"""packaging/Containerfile is built from a tarball, and run as the manual says."""
 
 from __future__ import annotations
 

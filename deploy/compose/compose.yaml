@@ -1,0 +1,50 @@
+# Three nodes with backups: run `docker compose up` here. See docs/guide/setup/containers.rst.
+# There is no TLS and no password, so the ports are published on loopback only.
+name: e2d
+
+x-node: &node
+  image: localhost/e2d
+  # It is built once, for etcd-0.
+  pull_policy: never
+  restart: unless-stopped
+  # A node hands over its leadership and stores the last writes before it stops.
+  stop_grace_period: 2m
+  read_only: true
+  tmpfs: ["/tmp:mode=1777"]
+  cap_drop: [ALL]
+  security_opt: [no-new-privileges]
+  # Healthy means that etcd serves, for `up --wait` and for `condition: service_healthy`.
+  healthcheck:
+    test: [CMD, curl, -sS, --fail-with-body, --max-time, "8", --unix-socket, /tmp/e2d.sock,
+           --noproxy, localhost, "http://localhost/readyz"]
+    interval: 5s
+    timeout: 10s
+    start_period: 5m
+
+x-mounts:
+  - &configuration ./e2d.yaml:/etc/e2d/e2d.yaml:ro,z
+  - &backups ${E2D_BACKUPS:-backups}:/var/backups/e2d
+
+services:
+  etcd-0:
+    <<: *node
+    build: {context: ../.., dockerfile: packaging/Containerfile}
+    hostname: etcd-0
+    ports: ["127.0.0.1:${E2D_PORT_0:-2379}:2379"]
+    volumes: [*configuration, *backups, "etcd-0:/var/lib/e2d"]
+  etcd-1:
+    <<: *node
+    hostname: etcd-1
+    ports: ["127.0.0.1:${E2D_PORT_1:-12379}:2379"]
+    volumes: [*configuration, *backups, "etcd-1:/var/lib/e2d"]
+  etcd-2:
+    <<: *node
+    hostname: etcd-2
+    ports: ["127.0.0.1:${E2D_PORT_2:-22379}:2379"]
+    volumes: [*configuration, *backups, "etcd-2:/var/lib/e2d"]
+
+volumes:
+  etcd-0:
+  etcd-1:
+  etcd-2:
+  backups:
