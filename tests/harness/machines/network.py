@@ -30,7 +30,14 @@ from attrs import define, field
 from tests.options import scaled
 from tests.packaging.tree import ROOT
 
-__all__ = ["HERE", "Machine", "Network", "namespaces_missing", "translation_missing"]
+__all__ = [
+    "HERE",
+    "Machine",
+    "Network",
+    "in_namespace",
+    "namespaces_missing",
+    "translation_missing",
+]
 
 _NUMBERS = count(1)
 _NFT = ROOT / "build/nft/usr"
@@ -107,15 +114,22 @@ class Machine:
         if self.namespace is None:
             yield
             return
-        with Path("/proc/thread-self/ns/net").open() as here:
-            _enter(Path("/run/netns", self.namespace))
-            try:
-                yield
-            finally:
-                _set_namespace(here.fileno())
+        with in_namespace(Path("/run/netns", self.namespace)):
+            yield
 
 
 HERE = Machine("127.0.0.1", "127.0.0.1")
+
+
+@contextlib.contextmanager
+def in_namespace(path: Path) -> Iterator[None]:
+    """Move this thread to a network namespace meanwhile."""
+    with Path("/proc/thread-self/ns/net").open() as here:
+        _enter(path)
+        try:
+            yield
+        finally:
+            _set_namespace(here.fileno())
 
 
 def _enter(path: Path) -> None:
