@@ -52,7 +52,7 @@ _BY_HAND = (
     "rotate the CA by changing its files in three steps, and restart each e2d in turn"
     f" after each: (1) append the new CA to caCert, and add its key as {OTHER_CA_KEY};"
     f" (2) exchange caKey and {OTHER_CA_KEY}; (3) remove the old CA from caCert."
-    ' "Rotating the CA" in the manual says what clients need in between'
+    ' "Rotating the CA" in the manual says what to wait for, and what clients need'
 )
 
 

@@ -9,8 +9,10 @@ from tests.harness.machines.other_user import open_to_nobody
 from tests.harness.machines.pods import UID, new_ca, project, put_in_pod
 from tests.harness.nodes.certificates import await_warning, start
 from tests.harness.nodes.cluster_node import Node
+from tests.harness.nodes.clusters import FORMING
 from tests.harness.nodes.daemon import E2D
 from tests.harness.snapshots.restores import RestoreTestCase, newest_version
+from tests.harness.watching import is_running, until
 from tests.options import long, slow
 
 
@@ -19,6 +21,17 @@ def _run(node: Node, *words: str) -> str:
     done = node.e2d(*words)
     assert done.code == 0, done
     return done.out + done.err
+
+
+def _await_exits(pids: list[int]) -> None:
+    until("each etcd was restarted", lambda: not any(map(is_running, pids)), FORMING)
+
+
+def _await_gossip(nodes: list[Node]) -> None:
+    def ranks() -> list[str]:
+        return [other["rank"] for node in nodes for other in node.ring().values()]
+
+    until("all hear each other", lambda: ranks() == ["alive"] * len(nodes) ** 2)
 
 
 class PodTests(RestoreTestCase):
@@ -112,15 +125,20 @@ class PodTests(RestoreTestCase):
         drop = {**new, "other-ca.key": old["ca.key"]}
         issue = drop | both
         for secret in (trust, issue, drop):
+            etcds = [node.etcd_pid() for node in nodes]
             for node in nodes:
                 project(node.root / "secret", secret)
             if secret is issue:
                 await_warning(nodes[0], "restart each e2d in turn")
+            else:
+                _await_exits(etcds)
+                self.ring.await_voters(*self.ring.nodes)
             for node in nodes:
                 node.stop()
                 put_in_pod(node, self.volume)
                 node.serve()
                 self.ring.await_voters(*self.ring.nodes)
+                _await_gossip(nodes)
                 self.ring.write(node, 1)
         self.ring.check(*nodes)
         _run(nodes[1], "snapshot", "verify", backup)
