@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
 
-from attrs import define, evolve
+from attrs import define, evolve, field
 
 from twisted.internet.defer import Deferred
 
@@ -30,6 +30,7 @@ from e2d.model import (
     ChangeLogState,
     EtcdMember,
     EtcdStatus,
+    MemberID,
     NodeName,
     Serving,
     StoreAnswer,
@@ -43,6 +44,9 @@ from e2d.support.loop_state import LoopState
 from e2d.support.services import PeriodicService
 
 POLL_SECONDS = 2.0
+
+_JOIN_SECONDS = 600.0
+"""How long a new member may take to receive the database: 8 GB at 15 MB a second."""
 
 _LEADER_CHANGED = "etcdserver: leader changed"
 """etcd's error for a read that has waited for an election: ``ErrGRPCLeaderChanged``."""
@@ -81,6 +85,8 @@ class EtcdMonitor(PeriodicService):
     _store: Callable[[float], StoreAnswer | None]
     _change_log: Callable[[], ChangeLogState | None]
     _fails: Callable[[], bool]
+    _started: set[MemberID] = field(factory=set, init=False)
+    _joining_until: float = field(default=0.0, init=False)
 
     def __attrs_post_init__(self) -> None:
         self._state.subscribe(self._repeater.wake)
@@ -154,7 +160,7 @@ class EtcdMonitor(PeriodicService):
         store = observation.store
         page = await read_own_keys(client)  # that proves a quorum
         members = tuple(await client.members_serializable())
-        await self._let_start(members)
+        await self._let_start(members, status)
         # To list alarms is an entry in Raft's log, so it is done only if there are any.
         raised = await client.alarms() if status.errors else {}
         alarms = tuple(
@@ -185,15 +191,26 @@ class EtcdMonitor(PeriodicService):
         agents = await self._election.take_part(own, page.items, may_write=not alarms)
         return evolve(observation, keys=keys, agents=agents), None
 
-    async def _let_start(self, members: Iterable[EtcdMember]) -> None:
+    async def _let_start(
+        self, members: Sequence[EtcdMember], status: EtcdStatus
+    ) -> None:
         """
-        Add an entry that changes nothing to Raft's log while a member has not started.
+        Add an entry that changes nothing to Raft's log while a member may be starting.
 
         A new member's applied index stays 0 until an entry follows its snapshot. With a
         high index, as after a restore, etcd 3.6 and 3.7 therefore refuse their own
-        start as "too many requests" (``publishV3`` in ``etcdserver/server.go``).
+        start as "too many requests" (``publishV3`` in ``etcdserver/server.go``). The
+        member list does not show that: the member may have its name there already.
         """
-        if not all(member.started for member in members):
+        now = self._clock.seconds()
+        started = {member.member_id for member in members if member.started}
+        unnamed = not all(member.started for member in members)
+        if unnamed or (self._started and started - self._started):
+            self._joining_until = now + _JOIN_SECONDS
+        self._started = started
+        if now < self._joining_until and not status.version.startswith(
+            ("3.4.", "3.5.")
+        ):
             with suppress(EtcdError):  # backups do not depend on it
                 await self._client.alarms()
 
