@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
+from itertools import groupby
 
 from attrs import define, evolve, field
 
@@ -222,11 +223,15 @@ class Reloader:
         if at_next_start:
             root.reconfigure_etcd(applied)
             later = Advice("at the next start of etcd (", Command("e2d restart"), ")")
-            _log.info(
-                "Reloaded {keys}: in effect {when}",
-                keys=", ".join(at_next_start),
-                when="now" if applied.is_agent else later,
-            )
+            for is_now, keys in groupby(
+                at_next_start,
+                lambda key: applied.is_agent or key.startswith("etcd.auth."),
+            ):
+                _log.info(
+                    "Reloaded {keys}: in effect {when}",
+                    keys=", ".join(keys),
+                    when="now" if is_now else later,
+                )
         settings.not_applied = after_restart
         if after_restart:
             _log.warn(

@@ -7,7 +7,7 @@ seen. From 3.6 on there is also a *storage version*. ``server/storage/schema/buc
 of etcd has the keys.
 
 Note [Locked database]: bbolt locks its file while a process has it open, and that
-process changes the pages. So a locked database is not read, except for its format:
+process changes the pages. So a locked database is not read, except for a few settings:
 the pages of a transaction stay unchanged at least until the next one is committed.
 `e2d.etcd.page_limit` also reads it, for an estimate.
 """

@@ -1,0 +1,237 @@
+"""``etcd.auth.enable``: its keys, and simulated clusters that are killed halfway."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from attrs import evolve
+
+from twisted.internet.defer import maybeDeferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.steps import RestartMember
+from e2d.config import ConfigurationError, HostFacts, load
+from e2d.config.configuration import Configuration
+from e2d.convergence.act import StepRunner
+from e2d.convergence.observe import Observer
+from e2d.etcd.authentication import Authentication
+from e2d.etcd.client.access import etcd_login
+from e2d.etcd.client.session import Login
+from e2d.interfaces import EtcdRefused, IEtcdClient
+from e2d.rpc import methods
+from e2d.rpc.methods import Fields, Method
+from simulation.cluster.daemon import Host
+from simulation.cluster.parts import DaemonParts
+from simulation.cluster.simulation import ClusterSimulation
+from simulation.etcd.process import Machine
+from tests.options import slow, thorough
+
+MOMENTS = 8
+"""Before and after each of the four requests that enable authentication."""
+
+
+def configured(auth: str, head: str = "") -> Configuration:
+    """A checked configuration with these keys in ``etcd.auth``."""
+    text = f"{head}etcd: {{auth: {{{auth}}}}}"
+    return load(text, source="test", host=HostFacts(host_ip="10.0.0.9")).configuration
+
+
+class KeyTests(SynchronousTestCase):
+    """The two keys."""
+
+    def test_login(self) -> None:
+        """Root's file is e2d's login, unless it has another."""
+        root = "rootPasswordFile: /r"
+        self.assertEqual(etcd_login(configured(root)), Login("root", "/r"))
+        own = configured(f"{root}, user: e2d, passwordFile: /e")
+        self.assertEqual(etcd_login(own), Login("e2d", "/e"))
+        self.assertIsNone(etcd_login(configured("enable: false")))
+
+    def test_passwords_are_needed(self) -> None:
+        """Root needs one, and no other user gets root's."""
+        with self.assertRaisesRegex(ConfigurationError, "rootPasswordFile"):
+            configured("enable: true")
+        with self.assertRaisesRegex(ConfigurationError, "has no password"):
+            configured("enable: true, rootPasswordFile: /r, user: e2d")
+
+    def test_agent(self) -> None:
+        """An agent does not change who can use etcd."""
+        head = "kind: BackupAgent\nsnapshot: {file: 'file:///b/'}\n"
+        with self.assertRaisesRegex(ConfigurationError, "enable` does not apply"):
+            configured("enable: true, rootPasswordFile: /r", head)
+
+
+def stored(machine: Machine, key: bytes) -> bytes | None:
+    """A value on a machine's disk."""
+    data = machine.mount.disk.etcd
+    item = data and data.node.replica.store.get(key)
+    return item.value if item else None
+
+
+async def answer(client: IEtcdClient, method: Method, fields: Fields) -> object:
+    """Etcd's users as keys, so that the simulated Raft replicates them."""
+    name = (fields.get("name") or fields.get("user") or "").encode()
+    if method is methods.USER_GET:
+        role = await client.get(b"role/" + name)
+        return SimpleNamespace(roles=[role.value.decode()] if role else [])
+    if method is methods.USER_GRANT_ROLE:
+        return await client.put(b"role/" + name, fields["role"].encode(), None)
+    if method is methods.AUTH_ENABLE:
+        return await client.put(b"auth", b"on", None)
+    if await client.get(b"password/" + name):
+        raise EtcdRefused("FAILED_PRECONDITION", "etcdserver: user name already exists")
+    return await client.put(b"password/" + name, fields["password"].encode(), None)
+
+
+class OpensAtRestart(StepRunner):
+    """A mutant that keeps clients out only at etcd's first start."""
+
+    async def _restart_member(self, step: RestartMember) -> None:
+        await super()._restart_member(evolve(step, quarantined=False))
+
+
+class ClusterTests(SynchronousTestCase):
+    """At no moment is a member open to clients without authentication."""
+
+    def setUp(self) -> None:
+        """Write root's password."""
+        self.password = Path(self.mktemp()).absolute()
+        self.password.write_text("secret\r\n")
+        self.keys = f"enable: true, rootPasswordFile: {self.password}"
+        self.configuration = configured(self.keys)
+        self.at_moment: Callable[[], None] = lambda: None
+
+    def authentication(self, parts: dict[str, Any]) -> Authentication:
+        """The real class, on a simulated daemon's client and disk."""
+
+        async def call(method: Method, fields: Fields) -> object:
+            self.at_moment()
+            reply = await answer(parts["client"], method, fields)
+            self.at_moment()
+            return reply
+
+        return Authentication(
+            configuration=lambda: self.configuration,
+            call=call,
+            is_on=lambda: bool(stored(parts["server"]._machine, b"auth")),
+            run_in_pool=maybeDeferred,
+        )
+
+    def start(self, size: int, seed: int = 1, runner: Any = StepRunner) -> Host:  # noqa: ANN401 - a class
+        """Start a cluster's daemons, and return its first host."""
+        parts: dict[str, Any] = {
+            "observer": lambda **p: Observer(**p, auth=self.authentication(p).observe),
+            "step_runner": lambda **p: runner(
+                **p, enable_auth=self.authentication(p).enable
+            ),
+        }
+        self.simulation = ClusterSimulation(seed, size, DaemonParts(**parts))
+        self.simulation.latency = 0.05  # or all requests would share one moment
+        self.addCleanup(self.simulation.end)
+        self.simulation.watches.append(self.check)
+        for host in self.simulation.hosts:
+            self.simulation.start(host)
+        return self.simulation.hosts[0]
+
+    def open_machines(self) -> list[Machine]:
+        """The machines whose etcd answers clients."""
+        machines = (host.machine for host in self.simulation.hosts)
+        return [
+            each
+            for each in machines
+            if each.process and each.process.serving and not each.process.quarantined
+        ]
+
+    def check(self) -> None:
+        """Every open member has authentication on."""
+        for machine in self.open_machines():
+            self.assertTrue(stored(machine, b"auth"), "open without a login")
+
+    def assert_opens(self, password: bytes = b"secret") -> None:
+        """Soon all members serve, and root has this password."""
+        self.simulation.run(60)
+        roots = [
+            (stored(each, b"password/root"), stored(each, b"role/root"))
+            for each in self.open_machines()
+        ]
+        self.assertEqual(roots, [(password, b"root")] * self.simulation.size)
+
+    def assert_closed(self, words: str) -> None:
+        """No member serves, and the log says why."""
+        self.simulation.run(60)
+        self.assertEqual(self.open_machines(), [])
+        self.assertIn(words, "\n".join(self.simulation.lines))
+
+    def kill_at(self, moment: int, *, with_etcd: bool) -> None:
+        """Kill all daemons at one of `MOMENTS`, and see the cluster open after all."""
+        passed: list[None] = []
+
+        def count() -> None:
+            passed.append(None)
+            for host in self.simulation.hosts if len(passed) == moment + 1 else ():
+                self.simulation.kill(host)
+                if with_etcd:
+                    self.simulation.world.kill(host.machine.name)
+                self.simulation.start_later(host)
+
+        self.at_moment = count
+        self.assert_opens()
+        self.assertGreater(len(passed), moment)
+
+    def kill_at_each_moment(self, size: int) -> None:
+        """Kill e2d alone, and with its etcd."""
+        for moment in range(MOMENTS):
+            for with_etcd in (False, True):
+                self.start(size, seed=moment)
+                self.kill_at(moment, with_etcd=with_etcd)
+
+    @slow
+    def test_one_killed(self) -> None:
+        """A single node finishes after a kill at any request."""
+        self.kill_at_each_moment(1)
+
+    @thorough
+    def test_three_killed(self) -> None:
+        """So do three."""
+        self.kill_at_each_moment(3)
+
+    @slow
+    def test_mutant(self) -> None:
+        """These tests notice an etcd that is open after a crash."""
+        self.start(1, runner=OpensAtRestart)
+        with self.assertRaisesRegex(self.failureException, "open without a login"):
+            self.kill_at(1, with_etcd=True)
+
+    @slow
+    def test_unusable_password(self) -> None:
+        """Etcd stays closed until the password can be used."""
+        self.password.unlink()
+        self.start(1)
+        self.assert_closed("No such file")
+        self.password.write_text("\nsecret")
+        self.assert_closed("is empty")
+        self.password.write_text("x" * 73)
+        self.assert_closed("longer than 72")
+        self.password.write_text("secret")
+        self.configuration = configured(f"{self.keys}, password: another")
+        self.assert_closed("two different passwords")
+        self.configuration = configured(self.keys)
+        self.assert_opens()
+
+    @slow
+    def test_existing_user(self) -> None:
+        """A user keeps its password, and a limited user gets no more rights."""
+        self.password.unlink()
+        machine = self.start(1).machine
+        self.assert_closed("No such file")
+        put = partial(maybeDeferred, self.simulation.world.client(machine.name).put)
+        put(b"password/root", b"older", None)
+        put(b"role/root", b"reader", None)
+        self.password.write_text("secret")
+        self.assert_closed("without the role root")
+        put(b"role/root", b"root", None)
+        self.assert_opens(b"older")

@@ -1,0 +1,211 @@
+"""``etcd.auth.enable`` on real nodes, beside a client that never logs in."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from signal import SIGHUP
+
+from tests.harness.clients.load import Gateway, GatewayError
+from tests.harness.etcd.etcds import EtcdLine
+from tests.harness.etcd.lines import on_each_line
+from tests.harness.etcd.tokens import log_in
+from tests.harness.nodes.cluster_node import Node, Tls
+from tests.harness.nodes.clusters import FORMING, Cluster
+from tests.harness.snapshots.restores import (
+    RestoreTestCase,
+    age_heartbeats,
+    await_code,
+    command,
+    lose,
+    save,
+    start,
+)
+from tests.harness.watching import until
+from tests.options import long
+
+AS_ROOT = "--user=root:secret"
+
+
+@contextmanager
+def never_answered(*nodes: Node) -> Iterator[None]:
+    """Keep reading without a login. No node answers, and each refuses in the end."""
+    answers: list[object] = []
+    refusing: set[str] = set()
+    over = threading.Event()
+
+    def read(node: Node) -> None:
+        while not over.wait(0.01):
+            try:
+                answers.append(_read(node))
+            except GatewayError as error:
+                if any(w in str(error) for w in ("name is empty", "permission denied")):
+                    refusing.add(node.name)
+
+    threads = [threading.Thread(target=read, args=(each,)) for each in nodes]
+    for each in threads:
+        each.start()
+    try:
+        yield
+        until("all refuse", lambda: answers or len(refusing) == len(nodes))
+    finally:
+        over.set()
+        for each in threads:
+            each.join()
+    assert not answers, answers[0]
+
+
+def _read(node: Node) -> object:
+    if node.options == (AS_ROOT,):
+        with closing(Gateway(node.client, 2.0)) as gateway:
+            return gateway.call("/v3/kv/range", key="YQ==", serializable=True)
+    # With TLS, the client has a valid certificate whose name is no user.
+    done = node.etcdctl("--user=", "--command-timeout=300ms", "get", "a")
+    if done.code:
+        raise GatewayError(done.err)
+    return done
+
+
+class DeclaredAuthCase(RestoreTestCase):
+    """Makes nodes with the two keys."""
+
+    def setUp(self) -> None:
+        """Write root's password, with a newline."""
+        super().setUp()
+        self.password = Path(self.mktemp()).absolute()
+        self.password.write_text("secret\n")
+        self.password.chmod(0o600)
+
+    def declare(self, *nodes: Node, **more: str) -> None:
+        """Set the keys, and let the test's etcdctl log in."""
+        auth = {"enable": True, "rootPasswordFile": str(self.password), **more}
+        for node in nodes:
+            node.configure(etcd={**node.keys.get("etcd", {}), "auth": auth})
+            node.options = (*node.options, AS_ROOT)
+
+    def single(self, line: EtcdLine | None = None, **more: str) -> tuple[Cluster, Node]:
+        """A node that has never run."""
+        cluster = self.backed_up(line, requiredClusterSize=1, discovery=None)
+        node = cluster.add("n1")
+        self.declare(node, **more)
+        return cluster, node
+
+    def three(self, line: EtcdLine | None, tls: Tls | None) -> None:
+        """Create a cluster, lose all its disks, and let two join the restored one."""
+        cluster = self.backed_up(line, tls)
+        nodes = cluster.prepare(3)
+        self.declare(*nodes)
+        with never_answered(*nodes):
+            start(*nodes)
+            for node in nodes:
+                until("it is open", node.ready, FORMING)
+            save(cluster, nodes[0])
+            cluster.check_logs()
+        lose(*nodes)
+        age_heartbeats(self.store)
+        with never_answered(*nodes):
+            start(*nodes)
+            self.assert_restored(cluster, *nodes)
+
+
+class NewNodeTests(DeclaredAuthCase):
+    """A cluster of one."""
+
+    def test_new(self) -> None:
+        """Every backup has the users, and commands and drills can log in."""
+        cluster, node = self.single()
+        with never_answered(node):
+            node.serve()
+        save(cluster, node)
+        stored = [json.loads(path.read_text()) for path in self.store.rglob("*.json")]
+        enabled = {each["auth"]["enabled"] for each in stored if "stored_bytes" in each}
+        self.assertEqual(enabled, {True})
+        command(node, "snapshot", "verify", "--drill")
+        command(node, "keys", "top")
+        cluster.check_logs()
+
+    @long
+    def test_no_password(self) -> None:
+        """Etcd stays closed, also after a crash, until the file has a password."""
+        _, node = self.single()
+        self.password.unlink()
+        with never_answered(node):
+            node.start()
+            await_code(node, "E2D-W11", "No such file")
+            node.crash()
+            self.password.write_text("\n")
+            node.start()
+            await_code(node, "E2D-W11", "is empty")
+            self.assertFalse(node.ready())
+            self.assertNotIn("restore", node.e2d("status").out.splitlines()[0])
+            self.password.write_text("secret")
+            until("it is open", node.ready, FORMING)
+        node.ctl("put", "a", "b")
+
+    @long
+    def test_password_changed(self) -> None:
+        """The file never resets root's password, and e2d needs the new one in it."""
+        _, node = self.single()
+        node.serve()
+        node.ctl("auth", "disable")
+        until("it is on again", lambda: node.etcdctl("--user=", "get", "a").code)
+        with closing(Gateway(node.client)) as gateway:
+            gateway.headers["Authorization"] = log_in(node.client)
+            gateway.call("/v3/auth/user/changepw", name="root", password="another")
+        await_code(node, "E2D-W11", "authentication failed")
+        node.crash()
+        node.start()
+        await_code(node, "E2D-W11", "authentication failed")
+        node.ctl("--user=root:another", "put", "a", "b")
+        self.password.write_text("another")
+        await_code(node, None)
+
+    @long
+    def test_reload(self) -> None:
+        """A running etcd gets authentication without a restart."""
+        _, node = self.alone()
+        pid = node.etcd_pid()
+        self.declare(node)
+        node.send(SIGHUP)
+        until("it is on", lambda: node.etcdctl("--user=", "get", "a").code)
+        etcdctl = (*node.program, "etcdctl", "-c", str(node.config))
+        self.assertEqual(node.run(*etcdctl, "user", "list").out, "root\n")
+        self.assertIn("etcd.auth.user: in effect now", node.log())
+        self.assertEqual(node.etcds(), [pid])
+
+
+@long
+@on_each_line
+class LineTests(DeclaredAuthCase):
+    """With each version of etcd."""
+
+    def test_existing(self, etcd: EtcdLine) -> None:
+        """A cluster gets the keys, and then restores a backup that has no users."""
+        cluster, node = self.alone(line=etcd)
+        old = str(node.root / "old.db")
+        node.ctl("snapshot", "save", old)
+        node.ctl("user", "add", "keeper:kept")
+        node.crash()
+        self.declare(node, user="keeper", password="kept")
+        with never_answered(node):
+            node.serve()
+            self.assertEqual(node.ctl("user", "list").split(), ["keeper", "root"])
+            done = command(node, "snapshot", "restore", old, "--yes")
+            self.assertNotIn("OFF", done.out + done.err)
+            self.assert_restored(cluster, node)
+
+    def test_three(self, etcd: EtcdLine) -> None:
+        """No founder, restorer or joiner answers."""
+        self.three(etcd, None)
+
+
+@long
+class TlsTests(DeclaredAuthCase):
+    """With client certificates."""
+
+    def test_three(self) -> None:
+        """A certificate alone is not enough at any time."""
+        self.three(None, self.tls())
