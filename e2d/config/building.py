@@ -284,12 +284,13 @@ class _Builder:
         if written.advertise is not None:
             port = written.advertise.port or written.port
             advertise = evolve(written.advertise, port=port)
-            return Endpoint(listen=listen, advertise=advertise)
-        if is_unspecified(written.host):
-            listen = Address(self.host_ip, written.port)
-        if self.own_name is not None and path != "gossipAddr":
-            return Endpoint(listen=listen, advertise=evolve(listen, host=self.own_name))
-        return Endpoint(listen=listen, advertise=listen)
+        else:
+            if is_unspecified(written.host):
+                listen = Address(self.host_ip, written.port)
+            name = None if path == "gossipAddr" else self.own_name
+            advertise = evolve(listen, host=name or listen.host)
+        has_own_name = advertise.host == self.own_name
+        return Endpoint(listen=listen, advertise=advertise, has_own_name=has_own_name)
 
     def gossip_endpoint(self, ring: Gossip) -> Endpoint:
         """Resolve ``gossipAddr``. If gossip is off, no address was chosen for it."""

@@ -34,6 +34,9 @@ ANY_HOST = "0.0.0.0"  # noqa: S104 - replaced by the host's address
 The default host in the addresses for etcd's clients, peers and metrics, and for gossip.
 """
 
+_OWN_NAME_HOST = "127.0.1.1"
+"""What a host's own name means on that host: see the Debian Reference, 5.1.1."""
+
 _DOCKER_BRIDGE = ip_network("172.17.0.0/16")
 """The default network of Docker's bridge, ``docker0``."""
 
@@ -51,10 +54,12 @@ class Endpoint:
     :param listen: an IP literal or ``localhost``; ``0.0.0.0`` or ``::`` only when
         another host to advertise was given.
     :param advertise: never an unspecified address.
+    :param has_own_name: whether that is the name from the top-level ``advertise``.
     """
 
     listen: Address
     advertise: Address
+    has_own_name: bool = False
 
     @property
     def listen_addresses(self) -> tuple[Address, ...]:
@@ -63,12 +68,14 @@ class Endpoint:
         ``127.0.0.1``.
 
         Tools on the host itself find etcd on loopback, as they did with the original;
-        what already listens there, or everywhere, is not bound twice.
+        what already listens there, or everywhere, is not bound twice. A local client
+        that follows the member list may arrive at `_OWN_NAME_HOST`.
         """
         host = self.listen.host
         if host in {"localhost", "::1", "0.0.0.0", "::"} or host.startswith("127."):  # noqa: S104 - compared, not bound
             return (self.listen,)
-        return (self.listen, Address("127.0.0.1", self.listen.port))
+        local = ("127.0.0.1", _OWN_NAME_HOST) if self.has_own_name else ("127.0.0.1",)
+        return (self.listen, *(Address(ip, self.listen.port) for ip in local))
 
 
 @frozen(kw_only=True)

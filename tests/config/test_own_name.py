@@ -49,6 +49,12 @@ class TemplateTests(SynchronousTestCase):
         self.assertEqual(str(node.gossip.advertise), "10.0.0.5:7000")
         self.assertEqual(loaded(show(node), POD).peer, node.peer)
 
+    def test_local_clients(self):
+        """With the key only, etcd also listens where Debian has the host's own name."""
+        before = beta("clientAddr: {host: 10.0.0.5, advertise: etcd-1}")
+        for text, last in ((TEMPLATE, "127.0.1.1"), (before, "127.0.0.1")):
+            self.assertEqual(loaded(text, POD).client.listen_addresses[-1].host, last)
+
     def test_own_advertise(self):
         """An endpoint's own key takes precedence."""
         node = loaded(TEMPLATE + "clientAddr: {advertise: front}", POD)

@@ -70,6 +70,8 @@ class HostsTests(SynchronousTestCase):
             run(f"e2d wait --for serving --timeout {scaled(60):.0f}s")
         first(status)
         self.assertIn("https://db1:2380", first(f"cd keep/client; {client}"))
+        health = client.replace("member list", "endpoint health --cluster")
+        first(f"cd keep/client; {health}")
         first(f"cd keep/client; {expiry}")
 
     def test_debian(self):
