@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+from attrs import evolve
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.host_addresses import MemberAddress, parse_ip
@@ -30,6 +32,14 @@ class RecordTests(SynchronousTestCase):
         """Version 1 is written and read."""
         self.assertEqual(self.file.read_bytes(), RELEASED.read_bytes())
         self.assertEqual(recorded_address(self.data), ADDRESS)
+
+    def test_name(self):
+        """The advertised name is an optional field."""
+        named = evolve(ADDRESS, name="db1.shop")
+        record_address(self.data, named)
+        released = RELEASED.with_name("address-1-named.json")
+        self.assertEqual(self.file.read_bytes(), released.read_bytes())
+        self.assertEqual(recorded_address(self.data), named)
 
     def test_damaged(self):
         """A damaged record counts as none, since the peer URL can stand in."""
