@@ -1,0 +1,210 @@
+"""The shipped Compose file and the single container, as the manual runs them."""
+
+from __future__ import annotations
+
+from tests.harness.cases import SynchronousTestCase
+from tests.harness.containers.podman import IMAGE, Podman
+from tests.harness.containers.writer import Writer
+from tests.harness.manual.installing import commands, script
+from tests.harness.packaging.bundle import unavailable
+from tests.harness.packaging.environments import must
+from tests.harness.stories import step
+from tests.harness.watching import until
+from tests.options import long, scaled
+from tests.packaging.tree import ROOT
+
+COMPOSE = ROOT / "build/compose/bin/docker-compose"
+SERVICES = ("etcd-0", "etcd-1", "etcd-2")
+ENDPOINTS = ("127.0.0.1:2379", "127.0.0.1:12379", "127.0.0.1:22379")
+SECOND = ("COMPOSE_PROJECT_NAME=second", *(f"E2D_PORT_{n}=300{n}" for n in range(3)))
+PATIENCE = scaled(200)
+
+
+def containers(project: str = "e2d") -> list[str]:
+    """The names of a project's containers."""
+    return [f"{project}-{service}-1" for service in SERVICES]
+
+
+@long
+class ComposeTests(SynchronousTestCase):
+    """Docker Compose runs ``deploy/compose`` on podman's service."""
+
+    def setUp(self) -> None:
+        """Start the engine."""
+        if not COMPOSE.exists():
+            raise unavailable("needs Docker Compose: scripts/fetch compose")
+        self.podman = Podman(self)
+        self.podman.serve()
+        self.writer = Writer(self.podman, lambda: ENDPOINTS)
+
+    def compose(self, line: str, *variables: str) -> str:
+        """Run a command of Compose, which must succeed."""
+        there = ("env", f"--chdir={ROOT}/deploy/compose", *variables)
+        return must(self.podman.run(*there, COMPOSE, *line.split())).out
+
+    def healed(self) -> int:
+        """Wait until all three are healthy, and return the ID of their cluster."""
+        for name in containers():
+            self.podman.wait_healthy(name)
+        return self.writer.next_write().cluster_id
+
+    def assert_continues(self, cluster_id: int) -> None:
+        """The same cluster heals, and has every acknowledged write."""
+        self.assertEqual(self.healed(), cluster_id)
+        self.assertEqual(self.writer.lost(), [])
+
+    def lose(self, *services: str) -> None:
+        """Kill containers, delete them with their volumes, and start new ones."""
+        self.compose(f"kill {' '.join(services)}")
+        self.compose(f"rm --force {' '.join(services)}")
+        self.podman("volume", "rm", *(f"e2d_{each}" for each in services))
+        self.bring_back()
+
+    def bring_back(self) -> None:
+        """Start the missing containers, and leave the others running."""
+        running = set(self.podman("ps", "--quiet").split())
+        # On podman 4.3, a plain `up` replaces all containers.
+        self.compose("up --detach --no-recreate")
+        self.assertLess(running, set(self.podman("ps", "--quiet").split()))
+
+    def test_story(self) -> None:
+        """The cluster heals after each loss, while a client writes."""
+        with self.writer.writing():
+            first = self.start()
+            self.kill_one(first)
+            self.down_and_up(first)
+            self.lose_one_volume(first)
+            second = self.lose_two_volumes(first)
+            self.second_project_with_same_store(second)
+            self.second_project(second)
+            self.lose_all_volumes(second)
+
+    @step
+    def start(self) -> int:
+        """The manual's commands give three nodes, which are published on loopback."""
+        for command in commands("compose-up"):
+            self.compose(command.removeprefix("docker compose "))
+        cluster_id = self.healed()
+        for name, endpoint in zip(containers(), ENDPOINTS, strict=True):
+            self.assertEqual(self.podman("port", name), f"2379/tcp -> {endpoint}")
+            self.podman("healthcheck", "run", name)
+        self.compose("exec etcd-0 etcdctl endpoint health --cluster")
+        return cluster_id
+
+    @step
+    def kill_one(self, cluster_id: int) -> None:
+        """Two nodes serve without the third, which then rejoins."""
+        self.compose("kill etcd-0")
+        self.writer.next_write()
+        self.bring_back()
+        self.assert_continues(cluster_id)
+
+    @step
+    def down_and_up(self, cluster_id: int) -> None:
+        """The cluster continues in new containers, all at new addresses."""
+        old = set(map(self.podman.address, containers()))
+        self.compose("down")
+        self.podman("network", "create", "takes-the-old-subnet")
+        self.compose("up --detach")
+        self.assertEqual(old & set(map(self.podman.address, containers())), set())
+        self.assert_continues(cluster_id)
+
+    @step
+    def lose_one_volume(self, cluster_id: int) -> None:
+        """An empty node replaces the member that had its name."""
+        self.lose("etcd-1")
+        self.assert_continues(cluster_id)
+
+    @step
+    def lose_two_volumes(self, old: int) -> int:
+        """A new cluster has every acknowledged write."""
+        self.lose("etcd-0", "etcd-2")
+        new = self.healed()
+        self.assertNotEqual(new, old)
+        self.assertEqual(self.writer.lost(), [])
+        return new
+
+    @step
+    def second_project_with_same_store(self, cluster_id: int) -> None:
+        """Empty nodes with the same names do not restore a cluster that still runs."""
+        store = self.podman("volume", "inspect", "-f", "{{.Mountpoint}}", "e2d_backups")
+        self.compose("up --detach", *SECOND, f"E2D_BACKUPS={store}")
+        until(
+            "the second project sees the heartbeat of the first",
+            lambda: "E2D-H30" in "".join(map(self.podman.logs, containers("second"))),
+            PATIENCE,
+            poll=2,
+        )
+        for name in containers("second"):
+            self.assertEqual(
+                self.podman.run("podman", "healthcheck", "run", name).code, 1
+            )
+            self.podman("exec", name, "test", "!", "-e", "data/member")
+        self.compose("down --volumes", *SECOND)
+        self.assert_continues(cluster_id)
+
+    @step
+    def second_project(self, cluster_id: int) -> None:
+        """With its own store, a second project is another, empty cluster."""
+        self.compose("up --detach", *SECOND)
+        self.podman.wait_healthy("second-etcd-0-1")
+        self.assertEqual(Writer(self.podman, lambda: ["127.0.0.1:3000"]).keys(), set())
+        self.compose("down --volumes", *SECOND)
+        self.assert_continues(cluster_id)
+
+    @step
+    def lose_all_volumes(self, old: int) -> None:
+        """A new cluster has every write that had reached the store."""
+        stored = self.writer.next_write().revision
+
+        def has_stored(name: str) -> bool:
+            changes = self.podman.status(name)["snapshots"]["changes"] or {}
+            return (changes.get("revision") or 0) >= stored
+
+        until("it is stored", lambda: any(map(has_stored, containers())), poll=1)
+        self.lose(*SERVICES)
+        self.assertNotEqual(self.healed(), old)
+        for write in self.writer.lost():
+            self.assertEqual(write.cluster_id, old)
+            self.assertGreater(write.revision, stored)
+
+
+@long
+class SingleContainerTests(SynchronousTestCase):
+    """One container on a published port."""
+
+    def setUp(self) -> None:
+        """Start the engine."""
+        self.podman = Podman(self)
+
+    def assert_outlives_container(self, options: str = "") -> None:
+        """The manual's command serves, and continues its cluster in a new container."""
+        line = script("run-single").replace("--detach", f"--detach {options}")
+        writer = Writer(self.podman, lambda: ENDPOINTS[:1])
+        with writer.writing():
+            must(self.podman.run("sh", "-c", line))
+            cluster_id = writer.next_write().cluster_id
+            self.podman("rm", "--force", "--time=0", "e2d")
+            must(self.podman.run("sh", "-c", line))
+            self.assertEqual(writer.next_write().cluster_id, cluster_id)
+        self.assertEqual(writer.lost(), [])
+        self.podman("healthcheck", "run", "e2d")
+        self.assertIn("serving: ", self.podman("exec", "e2d", "e2d", "status"))
+
+    def test_one_command(self) -> None:
+        """It needs no file, but without its arguments the image creates no cluster."""
+        done = self.podman.run("podman", "run", "--rm", IMAGE)
+        self.assertEqual(done.code, 2)
+        self.assertIn("no such file", done.err)
+        self.assert_outlives_container()
+
+    def test_arbitrary_user(self) -> None:
+        """A user without a name serves on a read-only root, and another's volume."""
+        # podman gives a volume to its first user. Docker keeps the image's owner.
+        first_use = ("--volume=e2d:/var/lib/e2d", "--entrypoint=chgrp", "--group-add=0")
+        self.podman("run", "--rm", *first_use, IMAGE, "0", ".")
+        self.assert_outlives_container(
+            "--user 123456:0 --passwd=false --cap-drop all"
+            " --read-only --read-only-tmpfs=false --tmpfs /tmp"
+        )
+        self.assertEqual(self.podman("exec", "e2d", "stat", "-c%u", "."), "7980")
