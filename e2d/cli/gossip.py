@@ -29,9 +29,9 @@ from e2d.cli.terminal import (
     print_result,
     understood,
 )
-from e2d.model.text_files import encoding_of
 from e2d.status.json_form import Document
 from e2d.status.text import printable
+from e2d.text_files import encoding_of
 
 KEY_BYTES = 32
 FILE_BYTES = 4096

@@ -20,8 +20,8 @@ from e2d.discovery.context import ProviderContext
 from e2d.discovery.documents import read_instance
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Instance
-from e2d.model.text_files import text_of
 from e2d.support.programs import find_program, run_program
+from e2d.text_files import text_of
 
 
 @implementer(IDiscovery)

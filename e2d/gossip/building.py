@@ -38,7 +38,6 @@ from e2d.gossip.rejoin.service import RejoinService
 from e2d.gossip.service import GossipService, UnreachedPeers
 from e2d.interfaces import IDaemonReactor
 from e2d.model import Address, Announcement, NodeID, NodeName, NodeStatus
-from e2d.model.text_files import text_of
 from e2d.support.files import RunInPool
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import ShrinkingThreadPool
@@ -46,6 +45,7 @@ from e2d.support.services import ResourceService
 from e2d.support.tree import Feature
 from e2d.swim.encryption import Keyring
 from e2d.swim.settings import LAN, LOCAL, WAN
+from e2d.text_files import text_of
 
 MAX_THREADS = 2
 """

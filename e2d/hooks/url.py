@@ -17,10 +17,10 @@ from e2d.config.secret import Secret
 from e2d.config.sections.hooks import MAX_URL_LENGTH, Hook, url_problem
 from e2d.hooks.delivery import HookFailed
 from e2d.interfaces import IDaemonReactor
-from e2d.model.text_files import first_line
 from e2d.status.events import Event, event_document, one_line
 from e2d.support.files import RunInPool
 from e2d.support.web import RequestFailed, Servers
+from e2d.text_files import first_line
 
 
 def chat_text(event: Event) -> str:

@@ -25,7 +25,7 @@ from e2d.config.problems import Findings
 from e2d.etcd.certs.pem_files import read_pem
 from e2d.etcd.process.command_line import LAUNCH_VARIABLE
 from e2d.etcd.process.procfs import Processes, stat_in_root
-from e2d.model.text_files import text_of
+from e2d.text_files import text_of
 
 _ETCD = re.compile(r"etcd([-_.]?v?\d.*)?")
 _PROXIES = {"gateway", "grpc-proxy"}

@@ -29,13 +29,13 @@ from e2d.config.sections.certificates import (
     USED_NEXT_PREFIX,
 )
 from e2d.interfaces import StoreError
-from e2d.model.text_files import MAX_SECRET_BYTES, SecretLine, bytes_of, text_of
 from e2d.pki.derived_keys import (
     CAKeyError,
     KeyUse,
     derive_key,
     derive_original_key,
 )
+from e2d.text_files import MAX_SECRET_BYTES, SecretLine, bytes_of, text_of
 
 _CACHED_FILES = 16
 """
