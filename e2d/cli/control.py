@@ -15,12 +15,13 @@ from e2d.cli.daemon.access import (
     ask_at,
     ask_daemon,
     daemon_options,
+    read_status,
     save_snapshot_first,
     socket_candidates,
 )
 from e2d.cli.daemon.following import Pending, follow_order, poll_status
 from e2d.cli.rolling_restart import RESTART, cancel_round, restart_all, upgrade_progress
-from e2d.cli.terminal import Failed, confirm, print_result, understood
+from e2d.cli.terminal import Failed, confirm, print_result, require_terminal, understood
 from e2d.cli.times import parse_time
 from e2d.cluster.wording import duration_text
 from e2d.model.summary import Paused
@@ -91,10 +92,9 @@ def _restart_rolling(where: DaemonLocation, *, yes: bool, as_json: bool) -> None
 def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
     candidates = socket_candidates(where)
     if not yes:
-        confirm(
-            "restarting etcd interrupts its clients",
-            "Restart etcd on this node? Its clients will be disconnected.",
-        )
+        reason = "restarting etcd interrupts its clients"
+        require_terminal(reason)
+        confirm(reason, _restart_question(read_status(where)))
     status, not_applied = ask_at(candidates, _restart)
     print_result(status.sent, "etcd was restarted and serves", as_json=as_json)
     if progress := upgrade_progress(status):
@@ -102,6 +102,13 @@ def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
     if not_applied and not as_json:
         keys = printable(", ".join(not_applied))
         click.echo(f"these changed settings apply only once you restart e2d: {keys}")
+
+
+def _restart_question(status: Status) -> str:
+    """Name the node, since advice that is meant for another node may be pasted here."""
+    name = printable(status.node.name or "this node")
+    risk = "" if status.safe_to_stop else " There may be no quorum without it."
+    return f"Restart etcd on {name}? Its clients will be disconnected.{risk}"
 
 
 async def _restart(daemon: DaemonClient) -> tuple[Status, Sequence[str]]:

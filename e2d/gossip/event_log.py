@@ -109,6 +109,8 @@ def log_event(event: Event, own_name: bytes, log: Logger) -> None:
             _log_peer(
                 peer, f"does not answer gossip, as reported by {name_of(by)}", log
             )
+        case ReachedByStream(peer=peer) if peer.stream_only_probes > 1:
+            pass  # if it lasts, the status warns
         case ReachedByStream():
             _log_peer(
                 event.peer,

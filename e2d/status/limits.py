@@ -81,7 +81,7 @@ RESOURCES = {
         "processes and threads", "raise TasksMax or the container's limit of PIDs"
     ),
     "etcd_descriptors": Resource(
-        "etcd's file descriptors",
+        "etcd's file descriptors for clients",
         "look for a client that leaks connections, or raise LimitNOFILE",
     ),
     "e2d_descriptors": Resource(

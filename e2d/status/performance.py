@@ -167,7 +167,8 @@ class Performance:
             ("quota_bytes", *_QUOTA, 0),
         ):
             if used in metrics and (limit := int(metrics.get(most, 0)) - reserved) > 0:
-                yield Usage(name, int(metrics[used]), limit)
+                # The count of descriptors includes some of those that etcd keeps.
+                yield Usage(name, min(int(metrics[used]), limit), limit)
 
     def judge(
         self, observation: Observation, nodes: Sequence[Peer], election: float

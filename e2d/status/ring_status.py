@@ -76,8 +76,7 @@ def ring_warnings(report: RingReport | None) -> Iterator[StatusWarning]:
             WarningCode.UDP_BLOCKED,
             f"gossip with {list_names(report.tcp_only)} works over TCP but not over"
             " UDP, probably because of a firewall",
-            remedy="open the gossip port for UDP in both directions, there and on this"
-            " node",
+            remedy="open the gossip port for UDP in both directions, at both ends",
         )
     for clash in (clash for clash in report.clashes if clash.ours):
         yield StatusWarning(

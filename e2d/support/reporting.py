@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from attrs import evolve, field, frozen
 
 from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
 
 from e2d.interfaces import IFeature
 from e2d.model import Job, JobKind
@@ -22,6 +23,11 @@ from e2d.support.loop_state import LoopState
 
 if TYPE_CHECKING:
     from e2d.status.timeline import Timeline
+
+_log = Logger(namespace="e2d.status")
+
+_LOGGED = {WarningCode.STALLED, WarningCode.UDP_BLOCKED, WarningCode.RUNNING_OUT}
+"""The warnings that are derived in a report, so that no service has logged them."""
 
 
 @frozen(eq=False, repr=False, kw_only=True)
@@ -107,4 +113,6 @@ class BaseReporter:
             earlier = None if is_setting else ended.get(code)
             since = before.get(key) or earlier or report.at.replace(microsecond=0)
             self._warned_at[key] = since
+            if warning.code in _LOGGED and key not in before and earlier is None:
+                _log.warn("{code}: {text}", code=code, text=warning.text)
             yield evolve(warning, since=since)

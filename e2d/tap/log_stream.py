@@ -14,8 +14,9 @@ import os
 import select
 import stat
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from math import inf
 from threading import Condition, Thread
 from typing import TextIO
 
@@ -25,11 +26,15 @@ from twisted.logger import Logger
 
 from e2d.model.warning_codes import WarningCode
 from e2d.status.warnings import StatusWarning
+from e2d.support.machine.clock import boottime
 from e2d.support.machine.heap import share_one_arena
 from e2d.support.tree import Feature
 
 MAX_QUEUED_BYTES = 1 << 20
 """Room for some thousand lines."""
+
+STALL_SECONDS = 30.0
+"""How long a line may wait for the reader before the status warns."""
 
 DRAIN_SECONDS = 2.0
 """How long the last lines may delay the end of the process."""
@@ -41,12 +46,14 @@ class LogStream(io.TextIOBase):
     until the queue is empty, and then logs their number.
 
     :ivar dropped: the number of lines that were dropped, and not yet reported.
+    :ivar writing_since: the `boottime` at which the current write began, if any.
     """
 
     _log = Logger()
 
     def __init__(self, stream: TextIO) -> None:
         self.dropped = 0
+        self.writing_since = inf
         self._stream = stream
         self._queue: deque[bytes] = deque()
         self._queued_bytes = 0
@@ -81,8 +88,10 @@ class LogStream(io.TextIOBase):
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._queue)
+            self.writing_since = boottime()
             with suppress(OSError):  # the reader is gone
                 self._send(self._queue[0])
+            self.writing_since = inf
             with self._changed:
                 self._queued_bytes -= len(self._queue.popleft())
                 if self.dropped and not self._queue:
@@ -117,15 +126,17 @@ def queued(stream: TextIO) -> LogStream | None:
 
 @define(eq=False, repr=False, kw_only=True)
 class LogCheck(Feature):
-    """Warns in the status while lines are dropped, since the log cannot say so."""
+    """Warns in the status while the reader stalls, since the log cannot say so."""
 
     _stream: LogStream
+    _seconds: Callable[[], float] = boottime
 
     def warnings(self) -> Iterator[StatusWarning]:
-        """Yield the warning, if lines are being dropped."""
-        if count := self._stream.dropped:
+        """Yield the warning, if a line waits for long or lines are being dropped."""
+        count = self._stream.dropped
+        if count or self._seconds() > self._stream.writing_since + STALL_SECONDS:
             yield StatusWarning(
                 WarningCode.LOG_STALLED,
-                f"e2d's log is not being read, and {count} lines were dropped",
+                f"e2d's log is not being read ({count} lines dropped so far)",
                 remedy="check journald, or the container's log driver",
             )

@@ -3,6 +3,7 @@
 from attrs import define, evolve
 
 from twisted.internet.defer import Deferred
+from twisted.logger import capturedLogs
 from zope.interface.verify import verifyObject
 
 from e2d.advice import Advice, Command
@@ -51,6 +52,16 @@ class FeatureTests(NodeCase):
         report = node.view.report()
         self.assertEqual(report.discovery, FOUND)
         self.assertEqual(list(map(str, report.warnings)), ["E2D-W41: it is slow"])
+
+    def test_logged_once(self) -> None:
+        """A scarce resource is logged when it begins, and not as its figures change."""
+        node = self.node()
+        with capturedLogs() as events:
+            for text in ("81 of 100", "82 of 100"):
+                warning = StatusWarning(WarningCode.RUNNING_OUT, text)
+                node.features[:] = [Warns(warning=warning)]
+                node.view.report()
+        self.assertEqual([event["text"] for event in events], ["81 of 100"])
 
     def test_failure_of_etcd(self) -> None:
         """It does not have the code of a setting."""

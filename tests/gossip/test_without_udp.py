@@ -70,6 +70,7 @@ class FirewallTests(RingTestCase):
             self.network.advance(20)
             self.assertRegex(warnings(one), r"E2D-W74.*\.2:7980.*\.3:7980.*UDP")
             self.assertRegex(warnings(two), r"E2D-W74.* with 10.0.0.1:7980 works")
+            self.assertEqual(len(two.said("not over UDP")), 1)
             self.network.no_udp = set()
             self.network.advance(5)
             self.assertEqual(warnings(one) + warnings(two), "")

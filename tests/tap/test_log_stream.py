@@ -5,6 +5,7 @@ import os
 from twisted.logger import Logger
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.support.machine.clock import boottime
 from e2d.tap.log_stream import LogCheck, LogStream, queued
 from tests.options import scaled
 
@@ -32,10 +33,20 @@ class LogStreamTests(SynchronousTestCase):
         self.stream.writelines(LINES)
         lost = self.stream.dropped
         (warning,) = self.check.warnings()
-        self.assertIn(f" {lost} lines", warning.text)
+        self.assertIn(f"({lost} lines", warning.text)
         expected = [*LINES[:-lost], f"lost {lost}\n"]
         self.assertEqual([self.reader.readline() for _ in expected], expected)
         self.assertEqual(list(self.check.warnings()), [])
+
+    def test_few_lines(self) -> None:
+        """A write that waits for long causes the warning before any line is dropped."""
+        self.stream.write("".join(LINES))
+        self.reader.readline()
+        later = LogCheck(stream=self.stream, seconds=lambda: boottime() + 31)
+        self.assertIn("(0 lines", next(later.warnings()).text)
+        self.reader.close()
+        self.stream.drain(scaled(10))
+        self.assertEqual(list(later.warnings()), [])
 
     def test_non_blocking(self) -> None:
         """That also holds if another process has made the pipe non-blocking."""
