@@ -201,6 +201,7 @@ def own_state(
         change_log=observation.change_log,
         summary=summary,
         ignores_new_clients=observation.ignores_new_clients,
+        copies_database=observation.space.copies_database,
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()

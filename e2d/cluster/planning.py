@@ -198,7 +198,7 @@ def conditions(situation: Situation) -> Sequence[Condition]:
         *quorum_conditions(observation),
         *cut_off_conditions(situation),
         *twin_conditions(situation),
-        *behind_conditions(observation),
+        *behind_conditions(situation),
         *health_conditions(observation),
         *rollback_conditions(situation),
         *hearing_conditions(situation),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 
@@ -28,6 +28,12 @@ The name prefix of the database's temporary copy during a defragmentation.
 See ``defrag`` in etcd's ``backend/backend.go``.
 """
 
+_RECEIVED_PREFIX = "tmp"
+"""The prefix of an arriving snapshot: ``SaveDBFrom`` in etcd's ``snap/db.go``."""
+
+_LEAST_COPY_BYTES = 1024 * 1024
+"""Less is no progress: a transfer that stalls starts a new file again and again."""
+
 
 @implementer(IDefragmenter)
 @define(eq=False, repr=False, kw_only=True)
@@ -49,6 +55,7 @@ class Defragmenter:
     _log: Logger = field(factory=Logger)
     counts: Counter[str] = field(factory=Counter, init=False)
     _running: int = field(default=0, init=False)
+    _copies: dict[str, int] = field(factory=dict, init=False)
 
     @property
     def _snap_directory(self) -> str:
@@ -61,13 +68,18 @@ class Defragmenter:
         space and the quota.
         """
         snap = self._snap_directory
-        free, leftovers, fullest = await self._run_in_pool(
-            lambda: (free_bytes(snap), _leftovers(snap), fullest_disk(self._data_dir))
+        free, copies, fullest = await self._run_in_pool(
+            lambda: (free_bytes(snap), _copies(snap), fullest_disk(self._data_dir))
         )
+        before, self._copies = self._copies, copies
         return Space(
             quota_bytes=self._server.running_quota_bytes(),
             free_bytes=free,
-            leftover_bytes=sum(leftovers.values()),
+            leftover_bytes=sum(copies[path] for path in _leftovers(copies)),
+            copies_database=any(
+                size > max(before.get(path, 0), _LEAST_COPY_BYTES)
+                for path, size in copies.items()
+            ),
             snapshot_open=self._client.snapshot_open,
             defragmenting=self._running > 0,
             in_window=self._in_window(),
@@ -128,7 +140,9 @@ class Defragmenter:
             await self._remove(paths)
 
     async def _list(self) -> Sequence[str]:
-        return list(await self._run_in_pool(lambda: _leftovers(self._snap_directory)))
+        return _leftovers(
+            await self._run_in_pool(lambda: _copies(self._snap_directory))
+        )
 
     async def _remove(self, paths: Sequence[str]) -> None:
         for path in paths:
@@ -140,14 +154,21 @@ class Defragmenter:
                 )
 
 
-def _leftovers(directory: str) -> dict[str, int]:
+def _leftovers(paths: Iterable[str]) -> list[str]:
+    """Those temporary files that are from a defragmentation."""
+    return [
+        path for path in paths if os.path.basename(path).startswith(_TEMPORARY_PREFIX)
+    ]
+
+
+def _copies(directory: str) -> dict[str, int]:
     """The temporary files beside etcd's database, with the bytes that each takes."""
     try:
         with os.scandir(directory) as entries:
             return {
                 entry.path: entry.stat().st_blocks * 512
                 for entry in entries
-                if entry.name.startswith(_TEMPORARY_PREFIX)
+                if entry.name.startswith((_TEMPORARY_PREFIX, _RECEIVED_PREFIX))
             }
     except OSError:
         return {}

@@ -54,6 +54,8 @@ class Space:
     :param free_bytes: the free bytes on the database's disk; None if they are not
         known.
     :param leftover_bytes: the bytes in temporary files of a defragmentation.
+    :param copies_database: whether a snapshot from the leader, or the copy that any
+        defragmentation makes, has grown since the last look.
     :param snapshot_open: whether e2d is reading a snapshot from this member.
     :param defragmenting: whether e2d is defragmenting this member.
     :param in_window: whether it is the time for maintenance.
@@ -63,6 +65,7 @@ class Space:
     quota_bytes: int
     free_bytes: int | None = None
     leftover_bytes: int = 0
+    copies_database: bool = False
     snapshot_open: bool = False
     defragmenting: bool = False
     in_window: bool = True

@@ -212,6 +212,7 @@ class PeerState:
     :param knows_reservations: whether its e2d respects another node's turn to stop.
     :param confirmations: the confirmed values of e2d's keys; None from an older e2d.
     :param ignores_new_clients: whether its etcd answers only on old connections.
+    :param copies_database: whether its etcd is receiving a snapshot or defragmenting.
     """
 
     data: DataKind | None
@@ -238,6 +239,7 @@ class PeerState:
     knows_reservations: bool = False
     confirmations: tuple[Confirmation, ...] | None = None
     ignores_new_clients: bool = False
+    copies_database: bool = False
 
 
 @frozen(kw_only=True)

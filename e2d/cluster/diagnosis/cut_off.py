@@ -153,6 +153,13 @@ def _unless_quorum_is_near(step: Wait | Halt, situation: Situation) -> Wait | Ha
     """Advise no restore while gossip or the local member shows signs of a quorum."""
     names = _majority_with_quorum(situation)
     lasted = seconds_without_quorum(situation.observation)
+    if names and situation.observation.space.copies_database:
+        return evolve(
+            step,
+            reason="this member is receiving a snapshot or being defragmented; the"
+            f" cluster still serves on {list_names(names)}",
+            remedy="wait until it has finished",
+        )
     if names and lasted >= _REPORT_SECONDS:
         serves = (
             f"the cluster still serves on {list_names(names)}, but this member is cut"

@@ -12,7 +12,6 @@ from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Behind
 from e2d.cluster.membership.members import title
-from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Plan, Step, Wait
 
@@ -28,11 +27,17 @@ NO_NEW_CLIENTS = Wait(
 )
 
 
-def behind_conditions(observation: Observation) -> Iterator[Behind]:
-    """Yield a condition for each member that is behind and has applied nothing."""
-    for member_id in observation.unmoved:
-        if answer := observation.answers.get(member_id):
-            yield Behind(member_id, answer.applied_index)
+def behind_conditions(situation: Situation) -> Iterator[Behind]:
+    """
+    Yield a condition for each member that is behind and makes no progress.
+
+    A copy of its database that grows is progress too, which only its node can see.
+    """
+    membership = situation.membership
+    for view in membership.members if membership else ():
+        copies = view.peer and view.peer.state and view.peer.state.copies_database
+        if view.unmoved and view.answer and not copies:
+            yield Behind(view.member_id, view.answer.applied_index)
 
 
 def stalled_warnings(membership: Membership) -> Iterator[str]:
@@ -43,13 +48,12 @@ def stalled_warnings(membership: Membership) -> Iterator[str]:
         if view.answer.raft_index > view.answer.applied_index:
             yield (
                 f"{title(view.member)} does not apply the entries that it has received;"
-                " unless it is being defragmented, check its disk"
+                " check its disk"
             )
         else:
             yield (
                 f"{title(view.member)} answers, but gets no entries from the leader;"
-                " unless it is receiving a snapshot, check the link between them: its"
-                " MTU, and firewalls on the peer port"
+                " check the link between them: its MTU, and firewalls on the peer port"
             )
 
 

@@ -167,6 +167,7 @@ def _optional_values(state: PeerState) -> Sequence[object]:
         state.knows_reservations,
         None if confirmed is None else [one.values() for one in confirmed],
         state.ignores_new_clients,
+        state.copies_database,
     ]
     while values and (values[-1] is None or values[-1] is False):
         values.pop()
@@ -209,6 +210,7 @@ def read_peer_state(value: object) -> PeerState:
         knows_reservations=fields.pull() is True,
         confirmations=read_confirmations(fields.pull()),
         ignores_new_clients=fields.pull() is True,
+        copies_database=fields.pull() is True,
     )
 
 

@@ -19,8 +19,10 @@ from tests.cluster.builders import (
     member_id,
     member_ids,
     membership,
+    report,
     status,
     step,
+    voter_list,
     with_learner,
 )
 
@@ -31,6 +33,17 @@ def behind(received: int, applied: int) -> Observation:
     answer = evolve(status(2), raft_index=received, raft_applied_index=applied)
     answers = {**seen.answers, member_id(2): answer}
     return evolve(seen, answers=answers, unmoved=member_ids(2))
+
+
+def reporting(seen: Observation, **state: bool) -> Observation:
+    """Let the node of member 2 report something."""
+    reports = (
+        evolve(each, state=evolve(each.state, **state))
+        if each == report(2, each.state)
+        else each
+        for each in seen.reports
+    )
+    return evolve(seen, reports=tuple(reports))
 
 
 def warning(seen: Observation) -> str:
@@ -63,6 +76,21 @@ class BehindTests(SynchronousTestCase):
         seen = behind(20, 10)
         keys = evolve(seen.keys, restart=RestartRecord(holder=member_id(2)))
         self.assertEqual(warning(lasting(evolve(seen, keys=keys), 60)), "")
+
+    def test_copying(self) -> None:
+        """A growing copy starts the time again, but nothing relies on the member."""
+        seen = lasting(reporting(behind(10, 10), copies_database=True), 600)
+        self.assertEqual(warning(seen), "")
+        self.assertFalse(safe_to_stop(Situation(seen, THREE)))
+        self.assertEqual(warning(evolve(behind(10, 10), since=seen.since)), "")
+
+    def test_copying_here(self) -> None:
+        """The member's own node does not blame the network."""
+        seen = evolve(
+            cluster(3), members=None, keys=None, voter_list=voter_list(1, 2, 3)
+        )
+        seen = evolve(seen, space=evolve(seen.space, copies_database=True))
+        self.assertIn("receiving a snapshot", step(lasting(seen, 60), THREE).reason)
 
     def test_learner(self) -> None:
         """A learner that stands still has not caught up, however small the gap."""

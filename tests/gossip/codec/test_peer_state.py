@@ -177,9 +177,15 @@ class ReadingTests(SynchronousTestCase):
         )
 
     def test_ignores_new_clients(self) -> None:
-        """It is the last value, and false from a node that does not send it."""
+        """It is false from a node that does not send it."""
         sent = [*peer_state_values(evolve(PEER_STATE, ignores_new_clients=True))]
         self.assertTrue(read_peer_state(sent).ignores_new_clients)
+        self.assertEqual(read_peer_state(sent[:-1]), PEER_STATE)
+
+    def test_copies_database(self) -> None:
+        """It is false from a node that does not send it."""
+        sent = [*peer_state_values(evolve(PEER_STATE, copies_database=True))]
+        self.assertTrue(read_peer_state(sent).copies_database)
         self.assertEqual(read_peer_state(sent[:-1]), PEER_STATE)
 
     def test_knows_reservations(self) -> None:
