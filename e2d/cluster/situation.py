@@ -323,15 +323,20 @@ class Membership:
         """
         Count the voters that would remain if the member ``without`` were removed.
 
+        A voter that accepts no new clients still votes. It counts if the removed member
+        is silent, whose clients may be the very cause.
+
         :return: how many of them serve and have been connected for long enough to allow
             a membership change, and how many there are in all.
         """
         left = [view for view in self.voters if view.member_id != without]
+        is_lost = without is not None and self.is_silent(without)
         steady = self.policy.linked_for
         serving = [
             view
             for view in left
-            if not view.in_doubt and (self.linked_for(view.member_id) or 0.0) >= steady
+            if (not view.in_doubt or (is_lost and not view.unmoved))
+            and (self.linked_for(view.member_id) or 0.0) >= steady
         ]
         return len(serving), len(left)
 

@@ -11,10 +11,13 @@ from e2d.cluster.diagnosis.unserved import stalled_warnings
 from e2d.cluster.observation import Observation
 from e2d.cluster.restarts.record import RestartRecord
 from e2d.cluster.situation import Situation
+from e2d.cluster.steps import RemoveMember
 from e2d.cluster.stopping import safe_to_stop, successor
 from tests.cluster.builders import (
     THREE,
+    change,
     cluster,
+    dead,
     lasting,
     member_id,
     member_ids,
@@ -103,3 +106,17 @@ class BehindTests(SynchronousTestCase):
         """A member that still has a leader advises no restore, even without gossip."""
         seen = lasting(evolve(cluster(3), members=None, keys=None, gossip=()), 10)
         self.assertRegex(step(seen, THREE).remedy, "MTU.*Do not restore")
+
+
+class SaturatedTests(SynchronousTestCase):
+    """Member 2 accepts no new clients."""
+
+    def test_dead_member_goes(self) -> None:
+        """That does not prevent the replacement of a dead member."""
+        seen = reporting(dead(cluster(3), 3), ignores_new_clients=True)
+        self.assertIsInstance(change(lasting(seen, 3600)), RemoveMember)
+
+    def test_live_member_stays(self) -> None:
+        """It does not count when a live member is to be removed."""
+        seen = lasting(reporting(cluster(3), ignores_new_clients=True), 60)
+        self.assertEqual(membership(seen).voters_without(member_id(3)), (1, 2))
