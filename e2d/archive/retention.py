@@ -21,6 +21,12 @@ NO_ROOM_ADVICE = (
 )
 """The advice for an operator whose snapshot store is full."""
 
+MAX_LOG_OBJECTS = 25_000
+"""
+The most change log objects that are listed to merge, expire or check them: nearly three
+years of merged hours. A snapshot store that denies deletions may have millions.
+"""
+
 KEPT_SPANS = 3
 """
 How many of the change log's newest gapless revision ranges stay restorable.

@@ -122,12 +122,12 @@ class LossTests(Case):
 
     def test_too_many_to_list(self) -> None:
         """The log says that a large store is not checked."""
-        self.patch(check, "_MAX_LOG_OBJECTS", 1)
+        self.patch(check, "MAX_LOG_OBJECTS", 1)
         self.assertIn("has too many objects to list", self.log_of(self.restart))
 
     def test_listing_is_measured(self) -> None:
         """The counts of a listing are reported until another node has taken over."""
-        self.patch(check, "_MAX_LOG_OBJECTS", 1)
+        self.patch(check, "MAX_LOG_OBJECTS", 1)
         self.restart()
         inventory = self.saving.taker.inventory
         snapshots, log = inventory.usage()

@@ -30,6 +30,7 @@ from e2d.archive.contents import Table
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.names import ClusterFolder
 from e2d.archive.retention import (
+    MAX_LOG_OBJECTS,
     LogNeeds,
     expired_revision,
     kept_hours,
@@ -48,8 +49,6 @@ from e2d.snapshots.stores.listing import snapshots_in
 from e2d.snapshots.stores.objects import completing, exists
 from e2d.snapshots.stores.read_ahead import NARROW
 from e2d.support.files import RunInPool
-
-_MAX_OBJECTS_PER_PASS = 20_000
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -347,10 +346,10 @@ async def _oldest(store: ISnapshotStore, folder: ClusterFolder) -> list[LogObjec
     """
     List a change log from its start, up to a limit.
 
-    The limit is only reached if merging has failed for hours.
+    It is reached if merging has failed for hours, or if the log is kept for years.
     """
     return await BackupStore(store).log(
-        folder, 0, lambda found: len(found) >= _MAX_OBJECTS_PER_PASS
+        folder, 0, lambda found: len(found) >= MAX_LOG_OBJECTS
     )
 
 

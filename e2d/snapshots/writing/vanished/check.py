@@ -19,7 +19,7 @@ from e2d.advice import Command
 from e2d.archive.change_log import LogObject
 from e2d.archive.errors import ArchiveError, LaterFormat
 from e2d.archive.names import ClusterFolder, SnapshotName
-from e2d.archive.retention import KEPT_SPANS
+from e2d.archive.retention import KEPT_SPANS, MAX_LOG_OBJECTS
 from e2d.cluster.backups.inventory import Inventory, Rules
 from e2d.cluster.etcd_keys import INVENTORY
 from e2d.interfaces import (
@@ -45,11 +45,6 @@ A listing may miss an object during a merge.
 """
 
 _MAX_SNAPSHOTS = 900
-_MAX_LOG_OBJECTS = 25_000
-"""
-The maximum number of change log objects to list: nearly three years of merged hours. A
-snapshot store that denies deletions may have millions.
-"""
 
 _USAGE_SECONDS = 1800.0
 """The age at which a listing's counts are dropped: another node checks by then."""
@@ -250,7 +245,7 @@ class InventoryCheck:
         self._listed_at = self._clock.seconds()
         self._usage = (
             Usage("checked_snapshots", len(names), _MAX_SNAPSHOTS),
-            Usage("checked_log_objects", len(log), _MAX_LOG_OBJECTS),
+            Usage("checked_log_objects", len(log), MAX_LOG_OBJECTS),
         )
         if after is not None or _is_too_long(log):
             self._log_unchecked(f"{self._store.url} has too many objects to list")
@@ -336,4 +331,4 @@ def _last_snapshot(state: ClusterState) -> set[SnapshotName]:
 
 
 def _is_too_long(log: Sequence[LogObject]) -> bool:
-    return len(log) >= _MAX_LOG_OBJECTS
+    return len(log) >= MAX_LOG_OBJECTS
