@@ -9,11 +9,15 @@ from attrs import define, evolve
 
 from e2d.agent.client import AgentClient
 from e2d.agent.key_check import KeyCheck
+from e2d.cluster.diagnosis.unserved import NO_NEW_CLIENTS
 from e2d.config.configuration import Configuration
+from e2d.etcd.client.access import own_etcd_address
 from e2d.etcd.client.certificate_monitor import CertificateMonitor
+from e2d.etcd.client.new_connections import NewConnectionCheck
 from e2d.etcd.performance_watch import PerformanceWatch
 from e2d.etcd.role_check import RoleCheck
 from e2d.interfaces import ILoop
+from e2d.model import Absent, ChildState
 from e2d.model.warning_codes import WarningCode
 from e2d.snapshots.feature import Backups
 from e2d.snapshots.reading.encryption_keys import load_keys
@@ -29,13 +33,14 @@ from e2d.support.tree import Feature
 class Checks(Feature):
     """
     Adds early warnings to a backup agent's status: about its certificates, its keys for
-    backups, and etcd's disk and roles.
+    backups, and etcd's disk, roles and connections.
     """
 
     _certificates: CertificateMonitor
     _keys: KeyCheck
     disk: AgentPerformance
     _roles: RoleCheck
+    _connections: NewConnectionCheck
 
     def report(self, report: Report) -> Report:
         """Add etcd's metrics, the certificates' dates and a problem with the keys."""
@@ -52,6 +57,13 @@ class Checks(Feature):
         """The warnings of all checks."""
         yield from self.disk.warnings or ()
         yield from self._roles.warnings()
+        if self._connections.fails():
+            yield StatusWarning(
+                NO_NEW_CLIENTS.code,
+                NO_NEW_CLIENTS.reason,
+                remedy="restart the client that holds the most connections (`ss -tn`),"
+                " or raise that limit",
+            )
         findings = self._certificates.findings()
         yield from coded(WarningCode.CERTIFICATE, *map(str, findings))
         if (problem := self._keys.problem) is not None:
@@ -86,10 +98,27 @@ def make_checks(
         performance=disk,
     )
     roles = RoleCheck(clock=reactor, loop=loop, client=client)
+    connections = NewConnectionCheck(
+        clock=reactor,
+        child=partial(_etcd_state, loop),
+        addresses=[own_etcd_address(configuration)],
+        probe=client.ignores_new_connections,
+    )
     return Checks(
-        {"keys": keys, "performance": watch, "roles": roles},
+        {
+            "keys": keys,
+            "performance": watch,
+            "roles": roles,
+            "new-connections": connections,
+        },
         certificates=files,
         keys=keys,
         disk=disk,
         roles=roles,
+        connections=connections,
     )
+
+
+def _etcd_state(loop: ILoop) -> ChildState:
+    last = loop.last_situation()
+    return Absent() if last is None else last.observation.child
