@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import resource
 import signal
 import socket
 import ssl
@@ -15,6 +16,7 @@ from e2d.cluster.membership.members import STALLED_SECONDS
 from tests.harness.clients.load import Writers
 from tests.harness.machines.case import NetworkTestCase
 from tests.harness.machines.network import translation_missing
+from tests.harness.nodes.agents import SECONDS, AgentTestCase
 from tests.harness.nodes.certificates import await_warning, give_ca
 from tests.harness.nodes.cluster_node import Node, Places
 from tests.harness.nodes.clusters import FORMING, POLL, ClusterTestCase
@@ -84,6 +86,29 @@ class FaultTests(NetworkTestCase):
         cluster.write(stalled)
 
     @long
+    def test_slow_snapshot(self) -> None:
+        """A snapshot that stands still is reported, and one that trickles in is not."""
+        short_log = {"snapshot-count": 10, "snapshot-catchup-entries": 10}
+        machines = map(self.network.machine, (1, 2, 3))
+        cluster, _ = self.found(*machines, etcd={"extraArgs": short_log})
+        leader, _, late = cluster.leader_first()
+        large = "iifname eth0 meta length > 1400"
+        self.network.firewall(late.places.machine, input=f"{large} drop")
+        for number in range(120):
+            leader.ctl("put", f"large/{number}", "x" * 120_000)
+        await_warning(leader, "E2D-W72")
+        slow = f"{large} limit rate over 250 kbytes/second drop"
+        self.network.firewall(late.places.machine, input=slow)
+        await_code(late, "E2D-W05", "receiving a snapshot")
+        until("the warning ends", lambda: standing(leader, late) != "stalled", FORMING)
+
+        def has_arrived() -> bool:
+            self.assertNotEqual(standing(leader, late), "stalled")
+            return late.status()["cluster"]["member"]["db_size_bytes"] > 2**20
+
+        until("it has arrived", has_arrived, 3 * FORMING, POLL)
+
+    @long
     def test_leaked_connections(self) -> None:
         """With TLS, the node is not ready until ``e2d restart`` closes them."""
         cluster = self.cluster()
@@ -135,3 +160,16 @@ class LoadTests(ClusterTestCase):
             await_safe(other)
         for node in nodes:
             self.assertNotRegex(node.log(), "E2D-W7[23]")
+
+
+class AgentTests(AgentTestCase):
+    """An agent's etcd has no descriptors left."""
+
+    @long
+    def test_warns(self) -> None:
+        """The agent says that new clients get no answer."""
+        (member,) = self.plain(max_snapshots="0", max_wals="0")  # a purge would fail
+        (agent,) = self.guarded(member)
+        self.assertNotIn("E2D-W73", agent.get("/status")[1])
+        resource.prlimit(member.process.pid, resource.RLIMIT_NOFILE, (3, 3))
+        until("it warns", lambda: "E2D-W73" in agent.get("/status")[1], SECONDS, POLL)
