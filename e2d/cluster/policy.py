@@ -17,6 +17,8 @@ class Policy:
 
     :param required_size: ``requiredClusterSize``: how many members are wanted.
     :param peer_url: where this node's peers would reach it.
+    :param numbered_urls: the peer URL of each ordinal, if the nodes are numbered; see
+        `e2d.cluster.membership.ordinals`.
     :param cluster_name: ``cluster.name``.
     :param discovery_keys: the configuration keys (seeds, discovery) that name other
         nodes which may hold this cluster. Those nodes must be reached before a
@@ -83,6 +85,7 @@ class Policy:
 
     required_size: int
     peer_url: str
+    numbered_urls: tuple[str, ...] = ()
     cluster_name: str = "e2d"
     discovery_keys: tuple[str, ...] = ()
     unlisted_address: str | None = None

@@ -9,9 +9,11 @@ from hashlib import sha256
 
 from attrs import evolve
 
+from e2d.cluster.membership.ordinals import numbered_urls
 from e2d.cluster.policy import Policy
 from e2d.config.configuration import Configuration
 from e2d.config.host_addresses import ChosenAddress
+from e2d.config.own_name import HOST
 from e2d.config.sections.gossip import parse_ring_key
 from e2d.config.sections.maintenance import OnNoSpace
 from e2d.config.sections.membership import Eviction
@@ -101,9 +103,12 @@ def policy_of(configuration: Configuration) -> Policy:
     if discovery.is_asked:
         listens_for.append("discovery.type")
     own = configuration.address
+    peer_url = configuration.etcd_url(configuration.peer.advertise)
+    is_named_by_host = (configuration.advertise or "").startswith(HOST)
     return Policy(
         required_size=configuration.required_cluster_size,
-        peer_url=configuration.etcd_url(configuration.peer.advertise),
+        peer_url=peer_url,
+        numbered_urls=numbered_urls(peer_url) if is_named_by_host else (),
         switches_to_tls=configuration.tls_stage.is_mixed,
         cluster_name=configuration.cluster_name,
         discovery_keys=tuple(listens_for),

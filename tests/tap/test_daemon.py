@@ -130,6 +130,13 @@ class PolicyTests(SynchronousTestCase):
             ),
         )
 
+    def test_numbered(self) -> None:
+        """Only a name that is made of the host's gives the nodes ordinals."""
+        named = configured("apiVersion: e2d.crit.sh/v1beta1\nadvertise: db-1.shop\n")
+        self.assertEqual(policy_of(named).numbered_urls, ())
+        policy = policy_of(evolve(named, advertise="{host}.shop"))
+        self.assertEqual(policy.numbered_urls[0], "http://db-0.shop:2380")
+
     def test_discovery_that_is_not_asked(self) -> None:
         """Who cannot be asked may know better than an empty disk, too."""
         policy = policy_of(

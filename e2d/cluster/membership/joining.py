@@ -39,6 +39,7 @@ from e2d.cluster.codes import Code
 from e2d.cluster.conditions import AwaitsNextSeat, Condition
 from e2d.cluster.guards import two_clusters
 from e2d.cluster.membership.members import added_for, title
+from e2d.cluster.membership.ordinals import ordinal_of
 from e2d.cluster.peers import Peer, may_still_bootstrap, own_lineage
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Halt
@@ -134,9 +135,13 @@ def _name(name: str, member_id: MemberID, offer: Offer) -> NodeName:
 def candidates(membership: Membership) -> tuple[Peer, ...]:
     """The nodes that may be added as members, in order of preference."""
     taken = {url for view in membership.members for url in view.member.peer_urls}
+    peers = sorted(
+        membership.peers,
+        key=lambda peer: (ordinal_of(peer.meta.peer_url, membership), peer.node_id),
+    )
     return tuple(
         peer
-        for peer in sorted(membership.peers, key=lambda peer: peer.node_id)
+        for peer in peers
         if _wants_to_join(peer, membership)
         and peer.meta.peer_url not in taken
         and not _is_in_backoff(peer, membership)

@@ -8,7 +8,8 @@ must not depend on which of them leads. The cluster grows when the coordinator a
 majority of the live nodes are configured for the new size. It shrinks when all are, and
 every member's node is reachable: the configuration of a node that is down is unknown. A
 size that an operator set with ``e2d scale`` overrides the configuration until the
-configured number changes.
+configured number changes. For the pods of a StatefulSet, see Note [Numbered nodes] in
+`e2d.cluster.membership.ordinals`.
 """
 
 from __future__ import annotations
@@ -16,6 +17,12 @@ from __future__ import annotations
 from e2d.advice import Advice, Command
 from e2d.cluster.etcd_keys import SizeInForce
 from e2d.cluster.guards import paused_anywhere
+from e2d.cluster.membership.ordinals import (
+    declared_size,
+    may_run_unseen,
+    member_ordinals,
+    runs_exactly,
+)
 from e2d.cluster.peers import own_lineage
 from e2d.cluster.situation import Membership
 from e2d.cluster.steps import RecordCluster, RecordLineage
@@ -26,20 +33,24 @@ def removal_order(membership: Membership) -> tuple[MemberID, ...]:
     """
     The voters in the order in which they are removed while there are too many.
 
-    Voters that an operator chose come first, then the least useful voters, and the
-    coordinator last. The leader stays unless it was chosen.
+    Voters that an operator chose come first, then the highest ordinals, then the least
+    useful voters, and the coordinator last. The leader stays unless it was chosen, or
+    the nodes are numbered.
     """
     in_force = membership.observation.keys and membership.observation.keys.size
     chosen = frozenset() if in_force is None else in_force.leaving
+    ordinals = member_ordinals(membership)
     leaving = [
         view
         for view in membership.voters
-        if view.member_id != membership.leader or view.member_id in chosen
+        if view.member_id != membership.leader or view.member_id in chosen or ordinals
     ]
     coordinator = membership.coordinator
     leaving.sort(
         key=lambda view: (
             view.member_id in chosen,
+            # Among the ordinals that all have to go, a failed voter goes first.
+            min(ordinals.get(view.member_id, 0), membership.size),
             view.member_id != membership.leader,
             not view.member.started,
             view.answer is None,
@@ -75,7 +86,8 @@ def size_to_record(membership: Membership) -> RecordCluster | RecordLineage | No
         )
     before = membership.recorded_size
     wanted = keys.size if before is None else agreed_size(membership, keys.size)
-    if wanted is None:
+    # Only the coordinator knows whom the leader hears, so `agreed_size` cannot ask.
+    if wanted is None or (before and may_run_unseen(wanted.size, membership)):
         return None
     return RecordCluster(
         lineage=lineage, size=wanted.size, configured=wanted.configured, before=before
@@ -85,7 +97,14 @@ def size_to_record(membership: Membership) -> RecordCluster | RecordLineage | No
 def agreed_size(membership: Membership, present: SizeInForce) -> SizeInForce | None:
     """The new size that the configurations agree on; None if they ask for none."""
     wanted = membership.policy.required_size
-    if wanted == present.configured or not _is_agreed(membership, wanted, present.size):
+    declared = declared_size(membership)
+    if declared is not None and runs_exactly(declared, membership):
+        wanted = declared
+    elif declared not in (None, wanted) or not _is_agreed(
+        membership, wanted, present.size
+    ):
+        return None
+    if wanted == present.configured:
         return None
     return SizeInForce(size=wanted, configured=wanted)
 
