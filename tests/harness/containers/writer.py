@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import ssl
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, closing
@@ -29,6 +30,7 @@ class Writer:
 
     :param endpoints: gives the current ones, each as ``HOST:PORT``.
     :param password: that of ``root``, if authentication is on.
+    :param tls: the context, and the name that the servers must have.
     """
 
     def __init__(
@@ -36,10 +38,12 @@ class Writer:
         podman: Podman,
         endpoints: Callable[[], Sequence[str]],
         password: str | None = None,
+        tls: tuple[ssl.SSLContext, str] | None = None,
     ) -> None:
         self._podman = podman
         self._endpoints = endpoints
         self._password = password
+        self._tls = tls
         self._headers: dict[str, str] = {}
         self._failures = 0
         self._numbers = count()
@@ -98,6 +102,12 @@ class Writer:
     def _post(self, endpoint: str, method: str, body: object) -> dict[str, Any]:
         connection = http.client.HTTPConnection(endpoint, timeout=scaled(2))
         with self._podman.entered(), closing(connection):
+            if self._tls:
+                context, name = self._tls
+                connection.connect()
+                connection.sock = context.wrap_socket(
+                    connection.sock, server_hostname=name
+                )
             connection.request("POST", f"/v3/{method}", json.dumps(body), self._headers)
             response = connection.getresponse()
             if response.status != http.client.OK:

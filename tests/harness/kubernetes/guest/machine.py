@@ -51,6 +51,7 @@ kind: KubeletConfiguration
 authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
 authorization: {mode: AlwaysAllow}
 cgroupDriver: cgroupfs
+clusterDomain: cluster.local
 localStorageCapacityIsolation: false
 runtimeRequestTimeout: 10m
 staticPodPath: /etc/kubernetes/manifests

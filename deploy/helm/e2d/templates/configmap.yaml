@@ -1,0 +1,9 @@
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ quote .Release.Name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "e2d.labels" . }}
+data:
+  e2d.yaml: |
+    {{- include "e2d.config" . | nindent 4 }}

@@ -1,0 +1,28 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ quote .Release.Name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "e2d.labels" . }}
+spec:
+  selector: {{ include "e2d.labels" . }}
+  ports:
+    - {name: client, port: 2379}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-peers
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "e2d.labels" . }}
+spec:
+  clusterIP: None
+  # The pods must find each other to become ready.
+  publishNotReadyAddresses: true
+  selector: {{ include "e2d.labels" . }}
+  ports:
+    - {name: client, port: 2379}
+    - {name: peer, port: 2380}
+    - {name: gossip, port: 7980}
+    - {name: gossip-udp, port: 7980, protocol: UDP}
+    - {name: api, port: 7981}
