@@ -388,7 +388,11 @@ class _Builder:
         if ca_cert is None or self.settings.is_agent:
             return certs
         issued = issued_directory(str(self.settings.get("dataDir")))
-        if self.settings.get("caKey") and self.host.issues_into(issued, str(ca_cert)):
+        # A node that names both has always served beside a read-only CA, and a new
+        # client certificate could make e2d another user of etcd.
+        names_both = certs.server_cert and certs.peer_cert
+        must_issue = self.settings.get("caKey") and not names_both
+        if must_issue and self.host.issues_into(issued, str(ca_cert)):
             return certs.within(issued)
         return certs.next_to(str(ca_cert))
 

@@ -87,6 +87,16 @@ class RenewerTests(SynchronousTestCase):
         }
         self.assertEqual(days, {"ca": 1000, "server": 365, "peer": 365, "client": 365})
 
+    def test_named_certificates(self) -> None:
+        """A node that names its other two keeps the client's beside a read-only CA."""
+        text = (
+            "caCert: /pki/ca.crt\ncaKey: /pki/ca.key\n"
+            "certs: {server: {cert: /s, key: /sk}, peer: {cert: /p, key: /pk}}"
+        )
+        facts = HostFacts(host_ip="10.0.0.9", issues_into=lambda *_: True)
+        certs = load(text, source="test", host=facts).configuration.certs
+        self.assertEqual(certs.client_cert, "/pki/client.crt")
+
     def test_in_data_directory(self) -> None:
         """Certificates there follow another CA, but only at a start."""
         issued = self.pki / "data/e2d/pki"
