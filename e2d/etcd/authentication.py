@@ -17,7 +17,10 @@ from e2d.rpc.methods import Fields, Method, Reply
 from e2d.support.files import RunInPool
 
 _MAX_PASSWORD_BYTES = 72
-"""Go's bcrypt, which etcd uses, refuses more (``ErrPasswordTooLong``) or ignores it."""
+"""
+Go's bcrypt, which etcd uses, refuses more. Until December 2022 it ignored the rest:
+https://go.googlesource.com/crypto/+/bc7d1d1eb54b3530da4f5ec31625c95d7df40231
+"""
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -56,18 +59,41 @@ class Authentication:
 
         :raises EtcdError: it failed, or a user or a password is unusable.
         """
-        for name, password in (await self._run_in_pool(self._passwords)).items():
-            await self._add_user(name, password)
+        passwords = await self._run_in_pool(self._passwords)
+        root = {"name": ROOT, "password": passwords.pop(ROOT)}
+        await self._ensure(methods.USER_ADD, root)
+        await self._require_root_role(ROOT, may_grant=True)  # etcd demands it
+        for name, password in passwords.items():
+            await self._add_own_user(name, password)
         await self._call(methods.AUTH_ENABLE, {})
 
-    async def _add_user(self, name: str, password: str) -> None:
+    async def _add_own_user(self, name: str, password: str) -> None:
+        """
+        Create e2d's user, unless it exists.
+
+        That takes two requests. An empty role exists meanwhile, so that the next
+        attempt can tell an unfinished user from one that an operator has created.
+        """
+        marker = f"e2d-creates-{name}"
+        if name not in (await self._call(methods.USER_LIST, {})).users:
+            await self._ensure(methods.ROLE_ADD, {"name": marker})
+            await self._ensure(methods.USER_ADD, {"name": name, "password": password})
+        is_new = marker in (await self._call(methods.ROLE_LIST, {})).roles
+        await self._require_root_role(name, may_grant=is_new)
+        if is_new:
+            await self._ensure(methods.ROLE_DELETE, {"role": marker})
+
+    async def _ensure(self, method: Method, fields: Fields) -> None:
+        """Add or delete a user or a role, unless that has been done."""
         try:
-            await self._call(methods.USER_ADD, {"name": name, "password": password})
+            await self._call(method, fields)
         except EtcdRefused as refusal:
-            if "user name already exists" not in refusal.message:
+            if not refusal.message.endswith(("name already exists", "name not found")):
                 raise
+
+    async def _require_root_role(self, name: str, *, may_grant: bool) -> None:
         roles = (await self._call(methods.USER_GET, {"name": name})).roles
-        if not roles:  # it is new, or an earlier attempt got no further
+        if may_grant and not roles:
             await self._call(methods.USER_GRANT_ROLE, {"user": name, "role": ROOT})
         elif ROOT not in roles:
             raise EtcdError(

@@ -10,7 +10,7 @@ from typing import Any
 
 from attrs import evolve
 
-from twisted.internet.defer import maybeDeferred
+from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.steps import RestartMember
@@ -21,7 +21,7 @@ from e2d.convergence.observe import Observer
 from e2d.etcd.authentication import Authentication
 from e2d.etcd.client.access import etcd_login
 from e2d.etcd.client.session import Login
-from e2d.interfaces import EtcdRefused, IEtcdClient
+from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient
 from e2d.rpc import methods
 from e2d.rpc.methods import Fields, Method
 from simulation.cluster.daemon import Host
@@ -63,6 +63,61 @@ class KeyTests(SynchronousTestCase):
         head = "kind: BackupAgent\nsnapshot: {file: 'file:///b/'}\n"
         with self.assertRaisesRegex(ConfigurationError, "enable` does not apply"):
             configured("enable: true, rootPasswordFile: /r", head)
+
+
+class OwnUserTests(SynchronousTestCase):
+    """``etcd.auth.user`` gets the role root only if e2d has created it."""
+
+    def setUp(self) -> None:
+        """Begin without users and roles."""
+        password = Path(self.mktemp()).absolute()
+        password.write_text("secret")
+        self.configuration = configured(
+            f"enable: true, rootPasswordFile: {password}, user: e2d, password: own"
+        )
+        self.users: dict[str, list[str]] = {}
+        self.roles: set[str] = set()
+
+    def enable(self, lost: Method | None = None) -> Deferred[None]:
+        """Make an attempt, in which the answer to a request about e2d may be lost."""
+
+        async def call(method: Method, fields: Fields) -> object:
+            match method:
+                case methods.USER_GET:
+                    return SimpleNamespace(roles=self.users[fields["name"]])
+                case methods.USER_ADD:
+                    self.users.setdefault(fields["name"], [])
+                case methods.USER_GRANT_ROLE:
+                    self.users[fields["user"]].append(fields["role"])
+                case methods.ROLE_ADD:
+                    self.roles.add(fields["name"])
+                case methods.ROLE_DELETE:
+                    self.roles.remove(fields["role"])
+            if method is lost and "e2d" in str(fields):
+                raise EtcdError("no answer")
+            return SimpleNamespace(users=self.users, roles=self.roles)
+
+        authentication = Authentication(
+            configuration=lambda: self.configuration,
+            call=call,
+            is_on=lambda: False,
+            run_in_pool=maybeDeferred,
+        )
+        return Deferred.fromCoroutine(authentication.enable())
+
+    def test_existing(self) -> None:
+        """An operator's user without a role is refused, and stays as it is."""
+        self.users["e2d"] = []
+        failure = self.failureResultOf(self.enable(), EtcdError)
+        self.assertIn("without the role root", str(failure.value))
+        self.assertEqual((self.users["e2d"], self.roles), ([], set()))
+
+    def test_interrupted(self) -> None:
+        """A later attempt finishes the user, and leaves no role behind."""
+        for lost in (methods.ROLE_ADD, methods.USER_ADD, methods.USER_GRANT_ROLE):
+            self.failureResultOf(self.enable(lost), EtcdError)
+        self.successResultOf(self.enable())
+        self.assertEqual((self.users["e2d"], self.roles), (["root"], set()))
 
 
 def stored(machine: Machine, key: bytes) -> bytes | None:

@@ -188,6 +188,7 @@ class LineTests(DeclaredAuthCase):
         old = str(node.root / "old.db")
         node.ctl("snapshot", "save", old)
         node.ctl("user", "add", "keeper:kept")
+        node.ctl("user", "grant-role", "keeper", "root")
         node.crash()
         self.declare(node, user="keeper", password="kept")
         with never_answered(node):
@@ -196,6 +197,7 @@ class LineTests(DeclaredAuthCase):
             done = command(node, "snapshot", "restore", old, "--yes")
             self.assertNotIn("OFF", done.out + done.err)
             self.assert_restored(cluster, node)
+        self.assertEqual(node.ctl("role", "list").split(), [])
 
     def test_three(self, etcd: EtcdLine) -> None:
         """No founder, restorer or joiner answers."""
