@@ -65,7 +65,16 @@ OWN = {
 }
 """e2d's own names and suffixes, which the search cannot tell from a library's."""
 
-STANDARD = {"_Hash", "_asdict", "_exit", "_fields", "_make", "_replace", "_typeshed"}
+STANDARD = {
+    "_Hash",
+    "_asdict",
+    "_exit",
+    "_fields",
+    "_make",
+    "_replace",
+    "_thread",
+    "_typeshed",
+}
 """Python documents these, or only type checkers see them."""
 
 PRIVATE = re.compile(r"\b_[A-Za-z]\w*")

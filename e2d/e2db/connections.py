@@ -15,6 +15,7 @@ from e2d.e2db.kv.client import Client
 from e2d.e2db.kv.connection import Connection
 from e2d.e2db.kv.runtime import Async, Blocking, Runtime, Twisted
 from e2d.e2db.kv.settings import Path, Settings, parse_endpoints
+from e2d.e2db.kv.threads import prepare_green_threads
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorFromThreads
@@ -110,7 +111,8 @@ def open_database(
     known = fields_dict(Settings)
     if unknown := options.keys() - known.keys():
         raise UsageError(f"there is no option {min(unknown)!r}: use {', '.join(known)}")
-    settings = Settings(**options)
+    settings = Settings(**options).with_absolute_paths()
+    prepare_green_threads()
     connection = Connection(parse_endpoints(endpoints, settings), settings)
     return Database(Client(connection, runtime, random))
 

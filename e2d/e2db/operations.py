@@ -32,7 +32,7 @@ from typing import (
 
 from typing_extensions import TypeVar
 
-from e2d.e2db.errors import UsageError
+from e2d.e2db.errors import Error, UsageError
 from e2d.e2db.kv.client import Client
 from e2d.e2db.kv.runtime import Async, Blocking, Runtime, Twisted
 from e2d.e2db.kv.scopes import Explicit, Scope
@@ -169,20 +169,43 @@ class Block(Connected[Mode], ABC):
     @abstractmethod
     async def _exit(self, error: BaseException | None) -> None: ...
 
+    def _interrupted(self) -> None:
+        """Give up what the block holds, without waiting. Idempotent."""
+
     def __enter__(self) -> Self:
-        self._blocking("with").run(self._enter())
+        try:
+            self._blocking("with").run(self._enter())
+        except BaseException as failure:
+            self._failed(failure)
+            raise
         return self
 
     def __exit__(
         self, kind: object, error: BaseException | None, trace: object
     ) -> None:
-        self._blocking("with").run(self._exit(error))
+        try:
+            self._blocking("with").run(self._exit(error))
+        except BaseException as failure:
+            self._failed(failure)
+            raise
+
+    def _failed(self, failure: BaseException) -> None:
+        if not isinstance(failure, Error):  # see Note [Exceptions from signals]
+            self._interrupted()
 
     async def __aenter__(self) -> Self:
-        await self._enter()
+        try:
+            await self._enter()
+        except BaseException as failure:
+            self._failed(failure)
+            raise
         return self
 
     async def __aexit__(
         self, kind: object, error: BaseException | None, trace: object
     ) -> None:
-        await self._exit(error)
+        try:
+            await self._exit(error)
+        except BaseException as failure:
+            self._failed(failure)
+            raise

@@ -11,6 +11,7 @@ from e2d.e2db.errors import Error, MultipleFound, NotFound, UsageError
 from e2d.e2db.kv.scopes import Autocommit, Scope, outside_transaction
 from e2d.e2db.kv.settings import check_count
 from e2d.e2db.models.model import Field
+from e2d.e2db.models.results import also_dataclass
 from e2d.e2db.models.values import Value
 from e2d.e2db.operations import InScope, Mode, Row, flatten, next_batch, operation
 from e2d.e2db.queries.conditions import All, Column, Condition, Order
@@ -21,6 +22,7 @@ from e2d.e2db.tables.state import TableState
 from e2d.e2db.watch import Watch
 
 
+@also_dataclass
 @frozen
 class Page(Generic[Row]):
     """

@@ -25,6 +25,7 @@ from e2d.e2db.kv.scopes import Autocommit
 from e2d.e2db.kv.settings import check_count, check_timeout
 from e2d.e2db.kv.stm import Entry
 from e2d.e2db.models.layout import Layout
+from e2d.e2db.models.results import also_dataclass
 from e2d.e2db.operations import (
     Block,
     Mode,
@@ -40,6 +41,7 @@ from e2d.e2db.tables.state import TableState
 from e2d.rpc.methods import Reply
 
 
+@also_dataclass
 @frozen
 class Inserted(Generic[Row]):
     """The watch event for a row that is new, or has begun to match the query."""
@@ -48,6 +50,7 @@ class Inserted(Generic[Row]):
     revision: int
 
 
+@also_dataclass
 @frozen
 class Updated(Generic[Row]):
     """The watch event for a row that was written again."""
@@ -57,6 +60,7 @@ class Updated(Generic[Row]):
     revision: int
 
 
+@also_dataclass
 @frozen
 class Deleted(Generic[Row]):
     """
@@ -67,6 +71,7 @@ class Deleted(Generic[Row]):
     revision: int
 
 
+@also_dataclass
 @frozen
 class Reset:
     """
@@ -145,20 +150,18 @@ class Watch(Block[Mode], Generic[Row, Mode]):
             yield [change]
 
     async def _next(self, seconds: float) -> Change[Row] | None:
-        if not self._reading.acquire(blocking=False):
+        if self._reading.locked():
             raise UsageError(
                 "this watch already has a reader: make a watch for each reader"
             )
-        try:
+        with self._reading:
             return await self._take(self._client.runtime.now() + seconds)
-        finally:
-            self._reading.release()
 
     async def _take(self, deadline: float) -> Change[Row] | None:
         await self._enter()
         while not self._changes and not self._is_closed():
-            await self._fill(deadline)
-            if self._client.runtime.now() >= deadline:
+            has_more = await self._fill(deadline)
+            if not has_more and self._client.runtime.now() >= deadline:
                 break
         if self._is_closed():
             return None
@@ -174,29 +177,36 @@ class Watch(Block[Mode], Generic[Row, Mode]):
     def _is_closed(self) -> bool:
         return self._closed or self._client.connection.closed.is_set
 
-    async def _fill(self, deadline: float) -> None:
+    async def _fill(self, deadline: float) -> bool:
+        """Take a step towards more changes. Return whether another is due at once."""
+        stream = self._stream
         try:
             if self._listing is not None:
                 await self._continue_listing(self._listing)
-            elif self._stream is None:
+            elif stream is None:
                 await self._start()
+            elif stream.revision != self._received:  # a signal's exception lost events
+                self._start_again(self._received or 0)
             else:
-                await self._receive(self._stream, deadline)
+                await self._receive(stream, deadline)
+                return False
         except Unavailable:
-            pass  # it has tried for a whole timeout already
+            return False  # it has tried for a whole timeout already
         except Conflict:
             self._start_again(0)
+            return stream is not None
         except Error:
             self._start_again(self._received or 0)
             # Earlier changes come first. The new stream meets the error again.
             if not self._changes and not self._is_closed():
                 raise
+        return True
 
     def _start_again(self, after: int) -> None:
-        self._close_stream()
         self._stream = None
         self._listing = None
         self._received = after
+        self._close_stream()
 
     async def _start(self) -> None:
         """
@@ -207,10 +217,11 @@ class Watch(Block[Mode], Generic[Row, Mode]):
             rows = await self._present_rows()
             self._layout = rows.layout
             if self._received is None or self._received < rows.layout.revision:
-                self._received = rows.stm.revision
+                revision = rows.stm.revision
                 self._restores = rows.stm.restores
-                self._changes.append(Reset(self._received))
+                self._changes.append(Reset(revision))
                 self._listing = Selection(rows, Clauses(self._condition)).batches()
+                self._received = revision
         keys = (self._state.keys.rows, self._state.keys.schema + b"\0")
         self._stream = EventStream(self._client, keys, self._received, self._restores)
         # The stream's thread would outlast a loop that is cancelled outside a block.
@@ -231,13 +242,13 @@ class Watch(Block[Mode], Generic[Row, Mode]):
     async def _continue_listing(self, listing: AsyncIterator[Batch]) -> None:
         try:
             batch = await next_batch(listing)
+            revision = self._received or 0
+            self._changes.extend(Inserted(row, revision) for _, row in batch or ())
         except BaseException:
             self._start_again(0)  # a generator that has raised can't go on
             raise
         if batch is None:
             self._listing = None
-        else:
-            self._changes.extend(Inserted(row, self._received or 0) for _, row in batch)
 
     async def _receive(self, stream: EventStream, deadline: float) -> None:
         """
@@ -257,13 +268,8 @@ class Watch(Block[Mode], Generic[Row, Mode]):
                 None,
             )
             if schema is None:
-                self._changes.extend(
-                    [
-                        change
-                        for change in map(self._change, events)
-                        if change is not None
-                    ]
-                )
+                # Unlike extend(), this lets no signal in before the revision is noted.
+                self._changes += list(filter(None, map(self._change, events)))
             elif schema.version == 0:
                 raise self._state.dropped()
             else:

@@ -12,11 +12,14 @@ makes the channel, and the generated messages.
 
 from __future__ import annotations
 
+import operator
 import os
 import sys
 from collections.abc import Callable, Sequence
+from functools import partial
 from pkgutil import resolve_name
 from threading import Lock
+from typing import Any
 
 from attrs import define, field
 
@@ -60,12 +63,16 @@ A callback for the end of a gRPC call. It gets the name of the status (None for
 success), its text, and the reply.
 """
 
+Run = Callable[[Callable[[], Any]], Any]
+"""Calls a function that takes gRPC's locks, in any thread, and returns its result."""
+
 
 @define(eq=False, repr=False)
 class GrpcStream:
     """The messages with which etcd answers one request, read one at a time."""
 
     _call: Reply
+    _run: Run = operator.call
     _reading: Lock = field(factory=Lock, init=False)
 
     def next_message(self) -> Reply | None:
@@ -78,7 +85,7 @@ class GrpcStream:
         """
         try:
             with self._reading:
-                return next(self._call)
+                return None if (call := self._call) is None else next(call)
         except StopIteration:
             return None
         except grpc.RpcError as error:
@@ -86,7 +93,16 @@ class GrpcStream:
 
     def cancel(self) -> None:
         """End the gRPC stream and a pending `next_message`. Thread-safe."""
-        self._call.cancel()
+        self._run(lambda: _cancel(self._call))
+
+    def discard(self) -> None:
+        """Like `cancel`, and drop gRPC's object, whose ``__del__`` takes a lock too."""
+
+        def drop() -> None:
+            _cancel(self._call)
+            self._call = None
+
+        self._run(drop)
 
     def release(self) -> None:
         """
@@ -109,6 +125,7 @@ class GrpcChannel:
 
     _client: Reply
     _channel: Reply
+    _run: Run = operator.call
 
     def call(
         self,
@@ -128,9 +145,13 @@ class GrpcChannel:
         """
         procedure = self._procedure(method)
         request = message_class(method.request)(**fields)
-        future = procedure.future(request, timeout=seconds, metadata=metadata)
-        future.add_done_callback(lambda done: _report_reply(done, on_reply))
-        return lambda: _cancel(future)
+
+        def start() -> Reply:
+            future = procedure.future(request, timeout=seconds, metadata=metadata)
+            future.add_done_callback(lambda done: _report_reply(done, on_reply))
+            return future
+
+        return partial(self._run, partial(_cancel, self._run(start)))
 
     def call_blocking(
         self,
@@ -146,8 +167,9 @@ class GrpcChannel:
         :raises ValueError: the channel is closed.
         """
         request = message_class(method.request)(**fields)
+        call = partial(self._procedure(method), timeout=seconds, metadata=metadata)
         try:
-            return self._procedure(method)(request, timeout=seconds, metadata=metadata)
+            return self._run(partial(call, request))
         except grpc.RpcError as error:
             raise CallError(_status_name(error), error.details() or "") from None
 
@@ -173,7 +195,8 @@ class GrpcChannel:
             response_deserializer=message_class(method.response).FromString,
         )
         request = message_class(method.request)(**fields)
-        return GrpcStream(procedure(request, timeout=seconds, metadata=metadata))
+        start = partial(procedure, request, timeout=seconds, metadata=metadata)
+        return GrpcStream(self._run(start), self._run)
 
     def has_lost_connection(self) -> bool:
         """
@@ -183,7 +206,8 @@ class GrpcChannel:
         ``_channel.py``. Where the private one has changed, the answer is no.
         """
         try:
-            state = self._channel._channel.check_connectivity_state(False)  # noqa: SLF001 - see above
+            check = self._channel._channel.check_connectivity_state  # noqa: SLF001 - see above
+            state = self._run(lambda: check(False))
         except (AttributeError, TypeError):
             return False
         except ValueError:  # it is closed
@@ -193,7 +217,7 @@ class GrpcChannel:
     def close(self) -> None:
         """End all gRPC calls and close the connection. May block for a moment."""
         if not sys.is_finalizing():  # it would wait for a thread that no longer runs
-            self._client.close()
+            self._run(self._client.close)
 
     def _procedure(self, method: Method) -> Reply:
         return self._channel.unary_unary(
@@ -233,6 +257,7 @@ def open_channel(
     name: str | None = None,
     sockets: str | None = None,
     options: Sequence[tuple[str, int]] = (),
+    run: Run = operator.call,
 ) -> GrpcChannel:
     """
     Read the credentials and make a channel, which connects at its first call.
@@ -244,6 +269,7 @@ def open_channel(
     :param sockets: a directory in which ``host:port`` is the name of a Unix socket, as
         etcd makes it for ``unix://host:port``; None for TCP.
     :param options: more of gRPC's channel arguments.
+    :param run: for a program whose signal handlers may raise exceptions.
     :raises OSError: a file can't be read.
     :raises ValueError: a file does not have valid credentials.
     """
@@ -260,11 +286,12 @@ def open_channel(
         cert_key=key,
         grpc_options=list(dict([*_OPTIONS, *override, *options]).items()),
     )
-    return GrpcChannel(client, client.channel)
+    return GrpcChannel(client, client.channel, run)
 
 
 def _cancel(future: Reply) -> None:
-    future.cancel()
+    if future is not None:
+        future.cancel()
 
 
 def _report_reply(future: Reply, on_reply: OnReply) -> None:

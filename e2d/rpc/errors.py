@@ -129,6 +129,12 @@ def is_handshake_refusal(details: str) -> bool:
     return "ALERT_HANDSHAKE_FAILURE" in details
 
 
+def is_certificate_refusal(details: str) -> bool:
+    """Whether etcd refused the client's certificate, or the lack of one."""
+    alerts = "unwrap failed|alert_bad_certificate|certificate_required"
+    return re.search(alerts, details, re.IGNORECASE) is not None
+
+
 def is_closed_at_once(details: str) -> bool:
     """Whether the port accepted a connection, and closed it without an answer."""
     ended = "Socket closed|(recvmsg:)?Connection reset|End of TCP stream"

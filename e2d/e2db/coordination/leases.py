@@ -60,12 +60,16 @@ class Session:
             await session._renew(client)
         client.connection.leases.add(session.id)
         blocking = client.blocking()
-        threading.Thread(
-            target=blocking.runtime.run,
-            args=(session._keep_alive(blocking),),
+        thread = threading.Thread(
+            target=lambda: blocking.runtime.run(session._keep_alive(blocking)),
             name="e2db-lease",
             daemon=True,
-        ).start()
+        )
+        try:
+            client.connection.workers.run(thread.start)
+        except BaseException:
+            session.ended.set()
+            raise
         return session
 
     @property
@@ -171,6 +175,10 @@ class Lease(Block[Mode]):
 
     async def _exit(self, _error: BaseException | None) -> None:
         await self._started().end()
+
+    def _interrupted(self) -> None:
+        if self._session is not None:
+            self._session.ended.set()
 
     def _started(self) -> Session:
         if self._session is None:

@@ -138,6 +138,13 @@ class Lock(Block[Mode]):
             if error is None:
                 raise
 
+    def _interrupted(self) -> None:
+        if self._fence is not None:
+            self._fence.active = False
+        if self._holder is not None:
+            self._holder.session.ended.set()
+        self._in_use = False
+
     async def _acquire(self) -> None:
         if self._in_use:
             raise UsageError(
@@ -145,8 +152,8 @@ class Lock(Block[Mode]):
             )
         self._in_use = True
         self._holder = None
-        deadline = self._client.runtime.now() + self._timeout
         try:
+            deadline = self._client.runtime.now() + self._timeout
             while self._holder is None:
                 # A contender that loses its lease while it waits queues up again.
                 with suppress(LeaseExpired):
@@ -159,11 +166,12 @@ class Lock(Block[Mode]):
         try:
             contender = await self._queue_up(session)
             await self._wait_for_turn(contender, deadline)
-        except LockTimeout:
-            await session.end()
-            raise
-        except BaseException:
-            session.ended.set()  # its thread revokes it: a cancelled task can't wait
+        except BaseException as error:
+            try:
+                if isinstance(error, LockTimeout):
+                    await session.end()
+            finally:
+                session.ended.set()  # its thread revokes it: a cancelled task can't
             raise
         return contender
 

@@ -26,6 +26,8 @@ from e2d.rpc.errors import (
     KEY_REMEDY,
     CallError,
     is_auth_disabled,
+    is_certificate_refusal,
+    is_closed_at_once,
     is_denial,
     is_handshake_refusal,
     is_learner_refusal,
@@ -244,20 +246,11 @@ class Client:
             self.connection.fail_over(channel)
             self.connection.close_unused()
             self.mutexes.failures += 1
-            if is_handshake_refusal(text):
-                cause = f"{KEY_CAUSE}; {KEY_REMEDY}"
-                return Unavailable(f"etcd at {self.connection}: {cause}")
-            if reason := tls_error_in(text):
-                return Unavailable(
-                    f"TLS with etcd at {self.connection} failed ({reason}): check"
-                    " ca_cert, cert_cert, and that etcd's certificate names the host"
-                )
-            return Unavailable(
-                f"etcd at {self.connection} did not answer ({text}):"
-                " check the address, TLS, and that the cluster has a quorum"
-            )
+            return Unavailable(self._why_unavailable(text))
         self.mutexes.answers += 1
         if is_denial(text) or is_token_refusal(text):
+            if self.settings.user is None:
+                text += " (connect() was given no user)"
             return Denied(
                 f"{text}: check user and password, and the user's rights"
                 f" for the prefix {self.prefix.decode()}"
@@ -266,6 +259,32 @@ class Client:
             if words in text:
                 return kind(f"{text}: {remedy}")
         return Refused(f"etcd at {self.connection} refused: {text}")
+
+    def _why_unavailable(self, text: str) -> str:
+        etcd = f"etcd at {self.connection}"
+        has_certificate = self.settings.cert_cert is not None
+        remedy = "check the address, TLS, and that the cluster has a quorum"
+        if is_handshake_refusal(text):
+            return f"{etcd}: {KEY_CAUSE}; {KEY_REMEDY}"
+        if is_certificate_refusal(text) and not has_certificate:
+            return (
+                f"{etcd} requires a TLS client certificate, and connect() was given"
+                " none: give cert_cert and cert_key"
+            )
+        if reason := tls_error_in(text):
+            remedy = (
+                "check that cert_cert has not expired, and that etcd trusts its CA"
+                if is_certificate_refusal(text)
+                else "check ca_cert, and that etcd's certificate names the host"
+            )
+            return f"TLS with {etcd} failed ({reason}): {remedy}"
+        if (is_closed_at_once(text) or "Broken pipe" in text) and not has_certificate:
+            remedy = (
+                "if it requires a TLS client certificate, give cert_cert and cert_key"
+                if self.connection.uses_tls
+                else "if it requires TLS, give ca_cert"
+            ) + "; otherwise check the address"
+        return f"{etcd} did not answer ({text}): {remedy}"
 
     async def back_off(self, failures: int) -> None:
         """

@@ -15,6 +15,7 @@ from e2d.e2db.kv.restores import Restores
 from e2d.e2db.kv.runtime import Event
 from e2d.e2db.kv.search import Search
 from e2d.e2db.kv.settings import Endpoint, Settings
+from e2d.e2db.kv.threads import Workers
 from e2d.rpc.channel import GrpcChannel, open_channel
 from e2d.rpc.methods import Metadata, Reply
 
@@ -48,6 +49,7 @@ class Connection:
     leases: set[int] = field(factory=set, init=False)
     closed: Event = field(factory=Event, init=False)
     restores: Restores = field(factory=Restores, init=False)
+    workers: Workers = field(factory=Workers, init=False)
     _failures: int = field(default=0, init=False)
     _channel: GrpcChannel | None = field(default=None, init=False)
     _users: dict[GrpcChannel, set[object]] = field(factory=dict, init=False)
@@ -61,7 +63,7 @@ class Connection:
     @_search.default
     def _new_search(self) -> Search:
         seconds = self.settings.timeout / ATTEMPTS_IN_TIMEOUT
-        opener = partial(_open, self.settings)
+        opener = partial(_open, self.settings, self.workers)
         return Search(self._endpoints, opener, seconds, self.closed)
 
     def __str__(self) -> str:
@@ -71,6 +73,11 @@ class Connection:
     def is_inherited(self) -> bool:
         """Whether the connection was made before a fork, and so is the parent's."""
         return self._pid != os.getpid()
+
+    @property
+    def uses_tls(self) -> bool:
+        """Whether any of the given endpoints is reached with TLS."""
+        return any(endpoint.ca is not None for endpoint in self._endpoints)
 
     def check_open(self) -> None:
         """Raise ``UsageError`` if the connection is closed, or from before a fork."""
@@ -97,7 +104,8 @@ class Connection:
         with self._guard:
             self.check_open()
             if self._channel is None and self._members.differ_from(self._endpoints):
-                return self._search.begin(self._members, seconds)
+                begin = partial(self._search.begin, self._members, seconds)
+                return self.workers.run(begin)
         return None
 
     def channel(self) -> GrpcChannel:
@@ -129,11 +137,15 @@ class Connection:
         :param work: the function that this thread calls repeatedly.
         :param pause: seconds before the first call.
         """
-        if cluster_id not in (0, self._members.cluster_id):
+
+        def record() -> None:
             with self._guard:
                 self._members = Members(cluster_id)
                 if self._follower is None and not self.closed.is_set:
                     self._follower = Follower(self, work, pause)
+
+        if cluster_id not in (0, self._members.cluster_id):
+            self.workers.run(record)
 
     def learn(self, reply: Reply) -> None:
         """
@@ -193,6 +205,7 @@ class Connection:
         self._search.close()
         if self._follower is not None:
             self._follower.stop()
+        self.workers.close()
 
     def _next_given(self) -> tuple[Endpoint, GrpcChannel]:
         if self._members.differ_from(self._endpoints):
@@ -208,10 +221,10 @@ class Connection:
                 " check the addresses, TLS, and that the cluster has a quorum"
             )
         endpoint = self._endpoints[self._failures % len(self._endpoints)]
-        return endpoint, _open(self.settings, endpoint)
+        return endpoint, _open(self.settings, self.workers, endpoint)
 
 
-def _open(settings: Settings, endpoint: Endpoint) -> GrpcChannel:
+def _open(settings: Settings, workers: Workers, endpoint: Endpoint) -> GrpcChannel:
     paths = (settings.cert_cert, settings.cert_key)
     cert, key = (None if path is None else os.fspath(path) for path in paths)
     try:
@@ -222,6 +235,7 @@ def _open(settings: Settings, endpoint: Endpoint) -> GrpcChannel:
             cert=cert,
             key=key,
             options=[_PING_TIMEOUT],
+            run=workers.run,
         )
     except OSError as error:
         raise Unavailable(f"can't read the certificates: {error}") from None

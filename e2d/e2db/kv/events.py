@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from attrs import define, field
 
-from e2d.e2db.errors import Compacted, TooLarge, Unavailable
+from e2d.e2db.errors import Compacted, Error, TooLarge, Unavailable
 from e2d.e2db.kv.client import Client
 from e2d.e2db.kv.ranges import Range, request_for
 from e2d.e2db.kv.runtime import Event
@@ -19,53 +19,78 @@ from e2d.rpc.methods import Reply
 
 _LEAST_OPEN_SECONDS = 3.0
 
+_CATCH_UP_SECONDS = 0.3
+"""
+How long a new watch waits for past events, even after its caller's deadline. Etcd sends
+them every 100 ms (``syncWatchersLoop``), and says nothing if there are none.
+"""
+
+_READ_AHEAD_BYTES = 4 * 1024 * 1024
+"""The messages that a watch keeps for a reader who is busy. The rest wait in etcd."""
+
 
 @define(eq=False)
 class _Read:
-    """The next message of a stream, which a thread waits for."""
+    """
+    The messages of a stream, which a thread receives until too many are unread.
 
-    done: Event = field(factory=Event)
-    outcome: Reply | CallError = None
+    :ivar news: set after each message, and at the end. The reader replaces it.
+    :ivar error: why the stream has ended, after the messages.
+    """
+
+    messages: list[Reply] = field(factory=list)
+    news: Event = field(factory=Event)
+    error: CallError | Compacted | None = None
+    has_ended: bool = False
 
     def run(self, stream: GrpcStream, closed: Event) -> None:
+        unread = 0
         try:
             with closed.calling(stream.cancel):
-                self.outcome = stream.next_message()
-        except CallError as error:
-            self.outcome = error
-        except ValueError:  # another thread has closed the channel
-            self.outcome = None
+                while unread < _READ_AHEAD_BYTES:
+                    message = _next_message(stream)
+                    unread = message.ByteSize() + (unread if self.messages else 0)
+                    self.messages.append(message)
+                    self.news.set()
+        except (CallError, Compacted) as error:
+            self.error = error
         finally:
-            self.done.set()
+            self.has_ended = True
+            self.news.set()
 
-    def message(self) -> Reply:
-        if isinstance(self.outcome, CallError):
-            raise self.outcome
-        if self.outcome is None:
-            raise CallError("UNAVAILABLE", "the watch has ended")
-        if self.outcome.compact_revision:
-            raise Compacted("the events were compacted")
-        if self.outcome.canceled:
-            raise CallError(*split_status(self.outcome.cancel_reason))
-        return self.outcome
+
+def _next_message(stream: GrpcStream) -> Reply:
+    try:
+        message = stream.next_message()
+    except ValueError:  # another thread has closed the channel
+        message = None
+    if message is None:
+        raise CallError("UNAVAILABLE", "the watch has ended")
+    if message.compact_revision:
+        raise Compacted("the events were compacted")
+    if message.canceled:
+        raise CallError(*split_status(message.cancel_reason))
+    return message
 
 
 @define(eq=False)
 class EventStream:
     """
-    A watch on a range of keys that delivers each event after a revision once. Events
-    are received only as they are asked for.
+    A watch on a range of keys that delivers each event after a revision once.
 
-    :param revision: 0 for the revision at which etcd creates the watch.
+    :param revision: 0 for the revision at which etcd creates the watch. It moves on
+        with the events that are delivered.
     :param restores: how many restores the connection had noticed at that revision.
     """
 
     _client: Client
     _keys: Range
-    _revision: int
+    revision: int
     _restores: int
     _open: tuple[GrpcChannel, GrpcStream] | None = field(default=None, init=False)
     _read: _Read | None = field(default=None, init=False)
+    _opened_revision: int = field(default=0, init=False)
+    _catch_up_deadline: float = field(default=0.0, init=False)
     _closed: bool = field(default=False, init=False)
 
     async def next(self, deadline: float) -> Sequence[Reply]:
@@ -77,7 +102,7 @@ class EventStream:
         :raises Compacted: some events can't be had any more.
         """
         failures = 0
-        before = self._revision
+        before = self.revision
         while not self._closed:
             try:
                 events = await self._receive(deadline)
@@ -87,9 +112,14 @@ class EventStream:
                 events = []
             except TooLarge as error:
                 raise Compacted(str(error)) from None
-            if self._revision > before or self._client.runtime.now() >= deadline:
+            now = self._client.runtime.now()
+            if self.revision > before or now >= self._extended(deadline):
                 return events
         return []
+
+    def _extended(self, deadline: float) -> float:
+        is_behind = 0 < self.revision < self._opened_revision
+        return max(deadline, self._catch_up_deadline) if is_behind else deadline
 
     def close(self) -> None:
         """End the watch, and wake a caller that waits for events. Thread-safe."""
@@ -102,7 +132,7 @@ class EventStream:
         self._read = None
         if opened is not None and not self._client.connection.is_inherited:
             channel, stream = opened
-            stream.cancel()
+            stream.discard()
             self._client.connection.users_of(channel).discard(stream)
 
     async def _receive(self, deadline: float) -> Sequence[Reply]:
@@ -110,35 +140,54 @@ class EventStream:
         client.connection.check_open()
         channel, stream = self._open or await self._connect(deadline)
         read = self._read or self._start_read(stream)
-        await client.runtime.wait(read.done, deadline - client.runtime.now())
-        if self._closed or not read.done.is_set:
+        read.news = Event()
+        if not (read.messages or read.has_ended):
+            seconds = self._extended(deadline) - client.runtime.now()
+            await client.runtime.wait(read.news, seconds)
+        if self._closed:
             return []
-        self._read = None
-        try:
-            message = read.message()
-        except CallError as error:
+        has_ended = read.has_ended
+        events = self._take(read.messages)
+        if has_ended and read.error is None:
+            self._start_read(stream)
+        elif has_ended and read.error is not None and not events:
             self._disconnect()
-            if is_denial(error.details) or is_token_refusal(error.details):
-                # Etcd may deny a watch for a token that has just expired. A read logs
-                # in again, or raises the error for a right that is missing.
-                request = request_for(self._keys, keys_only=True, limit=1)
-                await client.call(methods.RANGE, request)
-                raise Unavailable(error.details) from None
-            raise client.failed(channel, error) from None
-        self._revision = self._revision or message.header.revision
-        events = [
-            event for event in message.events if event.kv.mod_revision > self._revision
-        ]
-        if events:
-            self._revision = events[-1].kv.mod_revision
+            raise await self._failure(channel, read.error)
         return events
 
+    def _take(self, messages: list[Reply]) -> list[Reply]:
+        taken = messages.copy()
+        events: list[Reply] = []
+        for message in taken:
+            after = self.revision or message.header.revision
+            events += (new for new in message.events if new.kv.mod_revision > after)
+            self.revision = events[-1].kv.mod_revision if events else after
+        del messages[: len(taken)]
+        return events
+
+    async def _failure(self, channel: GrpcChannel, error: CallError | Error) -> Error:
+        if isinstance(error, Error):
+            return error
+        if is_denial(error.details) or is_token_refusal(error.details):
+            # Etcd may deny a watch for a token that has just expired. A read logs in
+            # again, or raises the error for a right that is missing.
+            request = request_for(self._keys, keys_only=True, limit=1)
+            await self._client.call(methods.RANGE, request)
+            return Unavailable(error.details)
+        return self._client.failed(channel, error)
+
     def _start_read(self, stream: GrpcStream) -> _Read:
-        self._read = read = _Read()
+        read = _Read()
         arguments = (stream, self._client.connection.closed)
-        threading.Thread(
+        thread = threading.Thread(
             target=read.run, args=arguments, name="e2db-watch", daemon=True
-        ).start()
+        )
+        try:
+            self._client.connection.workers.run(thread.start)
+        except BaseException:  # the thread may or may not read the stream
+            self._disconnect()
+            raise
+        self._read = read
         return read
 
     async def _connect(self, deadline: float) -> tuple[GrpcChannel, GrpcStream]:
@@ -150,13 +199,13 @@ class EventStream:
             methods.RANGE, {"key": client.prefix}, timeout, channel
         )
         if (
-            reply.header.revision < self._revision
+            reply.header.revision < self.revision
             or client.restores.count != self._restores
         ):
             raise Compacted("etcd was restored")
         # One revision early: a watch that starts at the revision of a compaction can
         # miss its deletions (etcd-io/etcd#18089).
-        request = request_for(self._keys, start_revision=self._revision, prev_kv=True)
+        request = request_for(self._keys, start_revision=self.revision, prev_kv=True)
         metadata = (*(client.connection.metadata or ()), methods.REQUIRE_LEADER)
         try:
             stream = channel.stream(
@@ -166,6 +215,9 @@ class EventStream:
             client.connection.check_in_use(channel)
             raise
         client.connection.users_of(channel).add(stream)
+        if not self._opened_revision:
+            self._opened_revision = reply.header.revision
+            self._catch_up_deadline = client.runtime.now() + _CATCH_UP_SECONDS
         self._open = (channel, stream)
         if self._closed:
             self._disconnect()

@@ -32,7 +32,11 @@ def add_fence(client: Client, expectation: Expectation) -> Fence:
     being held, for as long as the returned `Fence` is active.
     """
     fence = Fence(client, expectation)
-    _FENCES.set((*(other for other in _FENCES.get() if other.active), fence))
+    try:
+        _FENCES.set((*(other for other in _FENCES.get() if other.active), fence))
+    except BaseException:  # see Note [Exceptions from signals]
+        fence.active = False
+        raise
     return fence
 
 

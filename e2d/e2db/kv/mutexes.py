@@ -57,11 +57,11 @@ class Mutexes:
         """
         request = _Request()
         failure = None
-        with self._guard:
-            queue = self._queues.setdefault(name, deque())
-            queue.append(request)
-            is_first = len(queue) == 1
         try:
+            with self._guard:
+                queue = self._queues.setdefault(name, deque())
+                queue.append(request)
+                is_first = len(queue) == 1
             if not is_first:
                 self._refuse_deadlock(request, queue)
                 await self._wait(request)
@@ -70,15 +70,25 @@ class Mutexes:
             failure = error
             raise
         finally:
-            with self._guard:
-                self._awaited.pop(request.thread, None)
-                was_first = queue[0] is request
+            try:
+                self._leave(name, request, failure)
+            except BaseException:  # see Note [Exceptions from signals]
+                self._leave(name, request, failure)
+                raise
+
+    def _leave(self, name: Hashable, request: _Request, failure: Error | None) -> None:
+        """Take a request out of its queue, and wake the next holder. Idempotent."""
+        with self._guard:
+            self._awaited.pop(request.thread, None)
+            queue = self._queues.get(name, deque())
+            if len(queue) > 1 and queue[0] is request:
+                queue[1].earlier_failure = failure
+            if request in queue:
                 queue.remove(request)
-                if not queue:
-                    del self._queues[name]
-                elif was_first:
-                    queue[0].earlier_failure = failure
-                    queue[0].granted.set()
+            if queue:
+                queue[0].granted.set()
+            else:
+                self._queues.pop(name, None)
 
     def _refuse_deadlock(self, request: _Request, queue: deque[_Request]) -> None:
         """

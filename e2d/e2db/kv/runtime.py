@@ -118,9 +118,16 @@ class Blocking(Runtime):
 
     async def wait(self, event: Event, seconds: float) -> None:
         """Block the thread until the event is set or the time has passed."""
-        woken = threading.Event()
-        with event.calling(woken.set):
-            woken.wait(None if seconds > threading.TIMEOUT_MAX else seconds)
+        asleep = threading.Lock()  # see Note [Exceptions from signals]
+        asleep.acquire()
+
+        def wake() -> None:
+            with suppress(RuntimeError):  # it was called before
+                asleep.release()
+
+        timeout = -1 if seconds > threading.TIMEOUT_MAX else max(seconds, 0)
+        with event.calling(wake):
+            asleep.acquire(timeout=timeout)
 
     async def call(
         self,
@@ -184,8 +191,9 @@ class Async(Runtime):
         )
         try:
             code, details, reply = await future
-        finally:
+        except BaseException:
             cancel()
+            raise
         if code is not None:
             raise CallError(code, details)
         return reply

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import os
+import pathlib
 import re
 import ssl
 from collections.abc import Sequence
@@ -11,7 +12,7 @@ from contextlib import suppress
 from typing import TypeAlias
 from urllib.parse import quote, urlsplit
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from e2d.e2db.errors import UsageError
 from e2d.support.machine.host_cas import host_ca_file
@@ -63,6 +64,21 @@ class Settings:
             raise UsageError("give both cert_cert and cert_key, or neither")
         if {type(self.user), type(self.password)} not in ({str}, {type(None)}):
             raise UsageError("give both user and password as text, or neither")
+
+    def with_absolute_paths(self) -> Settings:
+        """The same settings, whatever the working directory is later."""
+        if self.cert_cert is None or self.cert_key is None:
+            return self
+        cert, key = _absolute(self.cert_cert), _absolute(self.cert_key)
+        return evolve(self, cert_cert=cert, cert_key=key)
+
+
+def _absolute(path: Path) -> str:
+    """Make a path absolute, but keep its symbolic links: a renewal may change them."""
+    try:
+        return str(pathlib.Path(path).absolute())
+    except FileNotFoundError:
+        raise UsageError(f"can't use {path}: the working directory is gone") from None
 
 
 def _check_path(name: str, path: object) -> None:
@@ -150,7 +166,7 @@ def _checked_ca(settings: Settings) -> str:
         raise UsageError(
             f"can't use {files} ({error.strerror}): give PEM files without a password"
         ) from None
-    return os.path.abspath(ca)
+    return _absolute(ca)
 
 
 def key_segment(what: str, name: object) -> bytes:

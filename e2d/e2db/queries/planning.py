@@ -15,6 +15,7 @@ from e2d.e2db.kv.ranges import Range, Ranges, intersection, prefixed, union
 from e2d.e2db.models.layout import Layout
 from e2d.e2db.models.model import Field
 from e2d.e2db.models.ordering import NONE, TERMINATOR
+from e2d.e2db.models.results import also_dataclass
 from e2d.e2db.queries.conditions import All, AnyOf, Condition, InRanges, Order
 
 
@@ -58,6 +59,7 @@ class Access(NamedTuple):
         return wanted in ([*self.fields], [*self.fields, primary])
 
 
+@also_dataclass
 @frozen(kw_only=True)
 class Plan:
     """

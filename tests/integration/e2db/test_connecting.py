@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
+import os
 import shutil
 import socket
 import threading
@@ -160,10 +162,22 @@ class TlsTests(ConcurrentTestCase):
         self.assert_fails(
             "check ca_cert", endpoint, ca_cert=self.other.authority.ca, **client
         )
-        self.assert_fails("tls", endpoint, **ca)
-        self.assert_fails("tls", endpoint)
+        self.assert_fails("give cert_cert", endpoint, **ca)
+        self.assert_fails("give ca_cert", endpoint)
         own.authority.issue("server", names=["other.example"])  # etcd reads it anew
         self.assert_fails("name", endpoint, **ca, **client)
+
+    def test_relative_paths(self, line) -> None:
+        """The files are found after the program has changed its directory."""
+        endpoint, own = self.serve(line, {})
+        with contextlib.chdir(os.path.dirname(own.root.cert)):
+            db = self.connect_to(
+                endpoint,
+                ca_cert=os.path.relpath(own.authority.ca),
+                cert_cert=os.path.relpath(own.root.cert),
+                cert_key=os.path.relpath(own.root.key),
+            )
+        self.assertEqual(1, db.counter("a").add())
 
     def test_server_only(self, line) -> None:
         """The CA is enough for an etcd that asks for no certificate."""
@@ -196,6 +210,8 @@ class UserTests(UserTestCase):
             self.log_in(None, None).counter("a").get,
         ):
             self.assert_refused(e2db.Denied, "check user and password", denied)
+        anonymous = self.log_in(None, None).counter("a")
+        self.assert_refused(e2db.Denied, "no user", anonymous.get)
 
     def test_revoked_token(self, line) -> None:
         """A holder and a watch log in again. Setting a password revokes tokens."""

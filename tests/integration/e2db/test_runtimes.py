@@ -13,6 +13,7 @@ from unittest import skipIf
 from twisted.internet import defer, reactor, task  # noqa: TID251 - trial runs it
 
 from e2d import e2db
+from e2d.e2db.kv import events
 from e2d.rpc.channel import grpc
 from tests.harness.e2db.database_users import LONG_TTL, ConcurrentTestCase, in_thread
 from tests.harness.e2db.databases import PATIENCE, User
@@ -111,6 +112,24 @@ class EventLoopTests(ConcurrentTestCase):
             with self.assertRaises(e2db.UniqueViolation):
                 await users.insert(User(0, "ann"))
         self.assertEqual([], self.blocking.table(User).all())
+
+    async def test_drain(self, _loop, db) -> None:
+        """Reads without a wait get the rows of a reset, and the changes after it."""
+        self.patch(events, "_CATCH_UP_SECONDS", PATIENCE)
+        users = await db.table(User)
+        ann = await users.insert(User(0, "ann"))
+        async with users.watch(after=0) as watch:
+            self.assertIsInstance(await watch.next(0), e2db.Reset)
+            bob = await users.insert(User(0, "bob"))
+            self.assertEqual([ann, bob], [(await watch.next(0)).row for _ in "ab"])
+            self.assertIsNone(await watch.next(0))
+
+    async def test_one_table_taken_for_two(self, _loop, db) -> None:
+        """A class can't stand for a table that the transaction has by another name."""
+        archive = await db.table(User, name="archive")
+        async with db.transaction() as tx:
+            tx.table(archive)
+            self.assert_refused(e2db.UsageError, "another way", tx.table, User)
 
     async def test_forgotten_await(self, _loop, db) -> None:
         """A transaction is discarded if one of its operations has not ended."""
