@@ -75,7 +75,7 @@ def may_run_unseen(size: int, membership: Membership) -> bool:
 def _live_sizes(membership: Membership) -> dict[int, int | None]:
     """The configured size of each live node, member or not, by its ordinal."""
     sizes = {
-        peer.meta.peer_url: peer.state and peer.state.required_size
+        peer.meta.peer_url: peer.state.required_size if peer.state else None
         for peer in membership.peers
         if peer.alive
     }

@@ -255,7 +255,9 @@ class ChartTests(SynchronousTestCase):
         stored = self.writer.next_write().revision
         self.podman("exec", "etcd-0", "e2d", "wait", "--for=backed-up")
         self.lose(*pods())
-        self.assertNotEqual(self.healed(), self.cluster_id)
+        old, self.cluster_id = self.cluster_id, self.healed()
+        self.assertNotEqual(self.cluster_id, old)
         for write in self.writer.lost():
-            self.assertEqual(write.cluster_id, self.cluster_id)
+            self.assertEqual(write.cluster_id, old)
             self.assertGreater(write.revision, stored)
+            self.writer.writes.remove(write)
