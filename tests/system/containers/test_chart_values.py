@@ -48,7 +48,8 @@ class ValuesTests(SynchronousTestCase):
             for mount in ("/etc/e2d-auth", "/var/lib/e2d", "/var/backups/e2d"):
                 text = text.replace(mount, str(here))
             (here / "e2d.yaml").write_text(text)
-            must(run(E2D, "config", "check", "-c", here / "e2d.yaml"))
+            done = must(run(E2D, "config", "check", "-c", here / "e2d.yaml"))
+            self.assertNotIn("survivor", done.out + done.err)
 
     def test_further_keys(self) -> None:
         """They override the chart's, but add to its sections and its two lists."""

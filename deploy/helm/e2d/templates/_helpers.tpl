@@ -22,8 +22,8 @@ api: {addr: "0.0.0.0:7981"}
 acknowledged: [E2D-W33 api.addr]
 # Pods return sooner than machines, and `kubectl scale` tells e2d nothing.
 membership: {keepSeat: 5m}
-recovery: {mode: survivor}
 {{- if or .Values.store.url .Values.store.claim }}
+recovery: {mode: survivor}
 snapshot:
   file: {{ .Values.store.url | default "file:///var/backups/e2d/" | quote }}
   {{- if .Values.tls.secret }}

@@ -9,8 +9,8 @@ spec:
   serviceName: {{ .Release.Name }}-peers
   # A lone pod has no quorum, so it never becomes ready.
   podManagementPolicy: Parallel
-  # Clients and the other members reconnect before the next pod stops.
-  minReadySeconds: 15
+  # Before the next pod stops, clients reconnect, and e2d removes the members of pods that are gone.
+  minReadySeconds: 30
   selector:
     matchLabels: {{ include "e2d.labels" . }}
   template:
