@@ -62,6 +62,8 @@ OWN = {
     "e2d.snapshots.stores.s3.client": {"_at"},
     "e2d.snapshots.stores.wrappers": {"_upload"},
     "e2d.status.histograms": {"_bucket", "_sum"},
+    "e2d.status.limits": {"_bytes", "_certificate_seconds"},
+    "e2d.support.machine.usage": {"_bytes", "_inodes"},
 }
 """e2d's own names and suffixes, which the search cannot tell from a library's."""
 

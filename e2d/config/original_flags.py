@@ -52,6 +52,7 @@ _OTHER_VARIABLES = frozenset(
         "DIST",
         "ETCD",
         "ETCD_LINES",
+        "IMAGE",
         "LONG",
         "LOSSES",
         "PICTURES",

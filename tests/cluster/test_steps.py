@@ -32,6 +32,7 @@ from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
     ClearLeaving,
+    EnableAuth,
     EndDaemon,
     FinishSwap,
     ForgetMembers,
@@ -95,6 +96,7 @@ RESTARTING = EtcdMember(member_id=MemberID(1), name="n1")
 OFFLINE = DefragRequest(offline=True, order=None, rest_seconds=1.0)
 
 LINES: dict[Step, str] = {
+    EnableAuth(): "enabling authentication in etcd (etcd.auth.enable)",
     StopForRestart(
         member=RESTARTING,
         pid=7,

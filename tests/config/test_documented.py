@@ -51,8 +51,9 @@ class DocumentedTests(SynchronousTestCase):
     def test_forming_a_cluster(self) -> None:
         """The example of three nodes, and the one behind NAT."""
         (three,) = shown(RST, "docs/guide/setup/forming-a-cluster.rst")
-        shared, translated = shown(RST, "docs/reference/network/addresses.rst")
+        shared, named, translated = shown(RST, "docs/reference/network/addresses.rst")
         self.assertEqual(str(shared.network), "10.9.0.0/24")
+        self.assertRegex(named.peer.advertise.host, r"\.etcd\.shop\.svc$")
         self.assert_three(three)
         self.assertEqual(str(translated.gossip.advertise), "192.0.2.3:17980")
 

@@ -20,7 +20,7 @@ def auth_blocked(situation: Situation) -> Wait | None:
     effect = (
         "etcd stays closed to clients"
         if is_quarantined(situation)
-        else "etcd accepts clients without a login"
+        else "etcd accepts clients without a login, and this node replaces no members"
     )
     return Wait(
         code=Code.DENIED,
