@@ -40,6 +40,10 @@ class Client(FakeChangeSource, SnapshottingClient):
     def follow(self, _redirect) -> None:
         """A simulated etcd keeps its address."""
 
+    async def ignores_new_connections(self, *_arguments) -> bool:
+        """A simulated etcd has descriptors enough."""
+        return False
+
     async def metrics(self, names):
         """They never change."""
         return dict.fromkeys(names, 1.0)
