@@ -278,7 +278,9 @@ class Client:
                 else "check ca_cert, and that etcd's certificate names the host"
             )
             return f"TLS with {etcd} failed ({reason}): {remedy}"
-        if (is_closed_at_once(text) or "Broken pipe" in text) and not has_certificate:
+        # The second is all that gRPC 1.51 says about an alert after the handshake.
+        is_cut_off = "Broken pipe" in text or "Endpoint read failed" in text
+        if (is_closed_at_once(text) or is_cut_off) and not has_certificate:
             remedy = (
                 "if it requires a TLS client certificate, give cert_cert and cert_key"
                 if self.connection.uses_tls
