@@ -108,18 +108,16 @@ class SignalTests(ConcurrentTestCase):
                     written.append(notes.insert(Note(len(written) + 1)))
         """)
 
-    def test_event_loop(self) -> None:
+    def assert_takes_no_lock(self, start: str) -> None:
         """The thread of an event loop takes none of gRPC's locks."""
-        self.assert_survives("""
-            import asyncio
-
+        self.assert_survives(f"""
             def profile(frame, event, _argument):
                 if frame.f_code is threading.Condition.__enter__.__code__:
                     if frame.f_back.f_code.co_name != "__del__":  # of a finished call
                         print(frame.f_back)
 
-            async def main():
-                async with e2db.connect_asyncio(**where) as db:
+            async def main(db):
+                async with db:
                     sys.setprofile(profile)
                     notes = await db.table(Note)
                     async with db.lock("a"), notes.watch() as watch:
@@ -127,7 +125,26 @@ class SignalTests(ConcurrentTestCase):
                         await watch.next()
                     sys.setprofile(None)
 
-            asyncio.run(main())
+            {start}
+        """)
+
+    def test_asyncio(self) -> None:
+        """A signal finds no lock of gRPC held by asyncio's thread."""
+        self.assert_takes_no_lock("""
+            import asyncio
+
+            async def connected():
+                await main(e2db.connect_asyncio(**where))
+
+            asyncio.run(connected())
+        """)
+
+    def test_twisted(self) -> None:
+        """A signal finds no lock of gRPC held by the reactor's thread."""
+        self.assert_takes_no_lock("""
+            from twisted.internet.task import react
+
+            react(lambda reactor: main(e2db.connect_twisted(reactor, **where)))
         """)
 
     @long
