@@ -15,7 +15,7 @@ from e2d.e2db.kv.restores import Restores
 from e2d.e2db.kv.runtime import Event
 from e2d.e2db.kv.search import Search
 from e2d.e2db.kv.settings import Endpoint, Settings
-from e2d.e2db.kv.threads import Workers
+from e2d.e2db.kv.threads import Workers, late
 from e2d.rpc.channel import GrpcChannel, open_channel
 from e2d.rpc.methods import Metadata, Reply
 
@@ -53,7 +53,7 @@ class Connection:
     _failures: int = field(default=0, init=False)
     _channel: GrpcChannel | None = field(default=None, init=False)
     _users: dict[GrpcChannel, set[object]] = field(factory=dict, init=False)
-    _guard: threading.Lock = field(factory=threading.Lock, init=False)
+    _guard: threading.Lock = field(factory=late("Lock"), init=False)
     _pid: int = field(factory=os.getpid, init=False)
     _members: Members = field(factory=Members, init=False)
     _is_learned: bool = field(default=False, init=False)

@@ -12,6 +12,7 @@ from e2d.e2db.errors import Compacted, Error, TooLarge, Unavailable
 from e2d.e2db.kv.client import Client
 from e2d.e2db.kv.ranges import Range, request_for
 from e2d.e2db.kv.runtime import Event
+from e2d.e2db.kv.threads import check_can_watch
 from e2d.rpc import methods
 from e2d.rpc.channel import GrpcChannel, GrpcStream
 from e2d.rpc.errors import CallError, is_denial, is_token_refusal, split_status
@@ -191,6 +192,7 @@ class EventStream:
         return read
 
     async def _connect(self, deadline: float) -> tuple[GrpcChannel, GrpcStream]:
+        check_can_watch()
         client = self._client
         left = min(max(deadline - client.runtime.now(), 0), client.settings.timeout)
         channel = await client.channel(left)  # a search goes on after the deadline

@@ -15,6 +15,7 @@ may be the only voter before the next list.
 
 from __future__ import annotations
 
+import queue
 import sys
 import threading
 import weakref
@@ -22,13 +23,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 from itertools import islice
-from queue import Empty, SimpleQueue
 from typing import TypeVar
 
 from attrs import frozen
 
 from e2d.e2db.errors import UsageError
 from e2d.e2db.kv.settings import Endpoint, split_endpoint
+from e2d.e2db.kv.threads import new_queue
 from e2d.rpc.methods import Reply
 
 _Owner = TypeVar("_Owner")
@@ -134,7 +135,7 @@ class Follower:
 
         :param work: returns the next pause.
         """
-        self._stop: SimpleQueue[object] = SimpleQueue()  # safe in the garbage collector
+        self._stop = new_queue()  # safe in the garbage collector
         self._thread = threading.Thread(
             target=_repeat,
             args=(weakref.ref(owner, self._stop.put), work, pause, self._stop),
@@ -153,10 +154,10 @@ def _repeat(
     reference: Callable[[], _Owner | None],
     work: Callable[[_Owner], float],
     pause: float,
-    stop: SimpleQueue[object],
+    stop: queue.SimpleQueue[object],
 ) -> None:
     while True:
-        with suppress(Empty):
+        with suppress(queue.Empty):
             stop.get(timeout=pause)
             return
         if (owner := reference()) is None:

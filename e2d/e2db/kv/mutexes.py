@@ -11,6 +11,7 @@ from attrs import define, field
 
 from e2d.e2db.errors import Conflict, Error, OutcomeUnknown, Unavailable, UsageError
 from e2d.e2db.kv.runtime import Blocking, Event, Runtime
+from e2d.e2db.kv.threads import late
 
 _R = TypeVar("_R")
 
@@ -23,7 +24,7 @@ class _Request:
     :ivar earlier_failure: the error with which the previous holder gave up.
     """
 
-    thread: int = field(factory=threading.get_ident)
+    thread: int = field(factory=late("get_ident"))
     granted: Event = field(factory=Event)
     earlier_failure: Error | None = None
 
@@ -46,7 +47,7 @@ class Mutexes:
     failures: int = field(default=0, init=False)
     _queues: dict[Hashable, deque[_Request]] = field(factory=dict, init=False)
     _awaited: dict[int, deque[_Request]] = field(factory=dict, init=False)
-    _guard: threading.RLock = field(factory=threading.RLock, init=False)
+    _guard: threading.RLock = field(factory=late("RLock"), init=False)
 
     async def run(self, name: Hashable, work: Callable[[], Awaitable[_R]]) -> _R:
         """

@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from attrs import define, field
 
+from e2d.e2db.kv.threads import late
 from e2d.rpc.methods import Reply
 
 ERA = 500_000_000
@@ -65,7 +66,7 @@ class Restores:
     put_back: set[bytes] = field(factory=set, init=False)
     least_key: dict[int, int] = field(factory=dict, init=False)
     _cluster_id: int = field(default=0, init=False)
-    _guard: threading.RLock = field(factory=threading.RLock, init=False)
+    _guard: threading.RLock = field(factory=late("RLock"), init=False)
 
     @property
     def count(self) -> int:

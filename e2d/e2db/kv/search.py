@@ -24,6 +24,7 @@ from e2d.e2db.errors import Unavailable
 from e2d.e2db.kv.members import Members, join
 from e2d.e2db.kv.runtime import Blocking, Event
 from e2d.e2db.kv.settings import Endpoint
+from e2d.e2db.kv.threads import late
 from e2d.rpc import methods
 from e2d.rpc.channel import GrpcChannel
 from e2d.rpc.errors import CallError, is_denial, one_line
@@ -79,7 +80,7 @@ class Search:
     _found: tuple[Endpoint, GrpcChannel] | None = field(default=None, init=False)
     _failures: dict[Endpoint, str] = field(factory=dict, init=False)
     _probes: dict[Endpoint, threading.Thread] = field(factory=dict, init=False)
-    _guard: threading.RLock = field(factory=threading.RLock, init=False)
+    _guard: threading.RLock = field(factory=late("RLock"), init=False)
 
     def begin(self, members: Members, seconds: float) -> Event:
         """

@@ -10,12 +10,19 @@ and ``threading.Event`` and ``Thread.start`` use one too.
 
 So the main thread leaves these to a `Worker`. It uses only ``SimpleQueue`` and plain
 locks in ``with`` statements, which are written in C.
+
+Note [Green threads]
+--------------------
+gevent may patch ``threading`` and ``queue`` after e2db is imported, as with gunicorn's
+``--preload``. So locks and queues are looked up there when they are made. It may also
+patch only ``queue``, and its queues do not work between native threads.
 """
 
 from __future__ import annotations
 
 import _thread
 import os
+import queue
 import sys
 import threading
 import weakref
@@ -29,15 +36,13 @@ from e2d.e2db.errors import UsageError
 
 _R = TypeVar("_R")
 
-_LOCK_AT_IMPORT = threading.Lock
-
 
 class Worker:
     """A thread that calls functions. It ends when this object is garbage collected."""
 
     def __init__(self) -> None:
-        self.jobs: SimpleQueue[Any] = SimpleQueue()
-        self.outcomes: SimpleQueue[list[Any]] = SimpleQueue()
+        self.jobs = new_queue()
+        self.outcomes = new_queue()
         end = weakref.ref(self, self.jobs.put)
         _thread.start_new_thread(_work, (self.jobs, self.outcomes, end))
 
@@ -57,14 +62,12 @@ class Workers:
     def __init__(self) -> None:
         self._idle: list[Worker] = []
         self._pid = os.getpid()
-        # gevent.Timeout and kill() raise in any greenlet.
-        self._for_all_threads = _uses_gevent()
+        self._gevent_thread = threading.get_native_id() if _uses_gevent() else None
 
     def run(self, job: Callable[[], _R]) -> _R:
         """Call a function, which runs to its end even if the caller is interrupted."""
-        is_main = threading.get_ident() == threading.main_thread().ident
         are_gone = sys.is_finalizing() or self._pid != os.getpid()
-        if are_gone or not (is_main or self._for_all_threads):
+        if are_gone or not self._serves_caller():
             return job()
         try:
             worker = self._idle.pop() if self._idle else Worker()
@@ -84,19 +87,44 @@ class Workers:
         """End the idle threads."""
         self._idle.clear()
 
+    def _serves_caller(self) -> bool:
+        if _uses_gevent():  # gevent.Timeout and kill() raise in any greenlet
+            return threading.get_native_id() == self._gevent_thread
+        is_main = threading.get_ident() == threading.main_thread().ident
+        return is_main and not _uses_eventlet()
+
+
+def late(name: str) -> Callable[[], Any]:
+    """A function of ``threading``, found at each call; see Note [Green threads]."""
+    return lambda: getattr(threading, name)()  # noqa: PLW0108 - it must be late
+
+
+def new_queue() -> SimpleQueue[Any]:
+    """A queue for the kind of threads in use; see Note [Green threads]."""
+    kind: type[SimpleQueue[Any]] = queue.SimpleQueue
+    if (monkey := sys.modules.get("gevent.monkey")) and not _uses_gevent():
+        kind = monkey.get_original("queue", "SimpleQueue")
+    return kind()
+
 
 def prepare_green_threads() -> None:
-    """Turn on gRPC's support for gevent if need be, and refuse what would hang."""
-    eventlet = sys.modules.get("eventlet.patcher")
-    if eventlet is not None and eventlet.is_monkey_patched("thread"):
-        raise UsageError("gRPC does not work with eventlet: use gevent or threads")
+    """Turn on gRPC's support for gevent if need be."""
     if _uses_gevent():
-        if threading.Lock is not _LOCK_AT_IMPORT:
-            raise UsageError(
-                "e2db was imported before gevent patched Python: call"
-                " gevent.monkey.patch_all() first, or run gunicorn without --preload"
-            )
         _init_gevent()
+
+
+def check_can_watch() -> None:
+    """Refuse under eventlet, where an open gRPC stream stops all threads."""
+    if _uses_eventlet():
+        raise UsageError(
+            "under eventlet, gRPC hangs in a watch or a wait for a lock: use gevent or"
+            " threads"
+        )
+
+
+def _uses_eventlet() -> bool:
+    patcher = sys.modules.get("eventlet.patcher")
+    return patcher is not None and bool(patcher.is_monkey_patched("thread"))
 
 
 def _uses_gevent() -> bool:

@@ -7,6 +7,7 @@ import re
 import sys
 from importlib.util import find_spec
 from pathlib import Path
+from textwrap import dedent
 from unittest import skipUnless
 from urllib.request import ProxyHandler, build_opener
 
@@ -43,11 +44,8 @@ def use(db):
 
 def application(_environment, start):
     start("200 OK", [])
-    try:
-        with e2db.connect(**where) as db:
-            return [b"%d" % use(db)]
-    except e2db.UsageError as error:
-        return [str(error).encode()]
+    with e2db.connect(**where) as db:
+        return [b"%d" % use(db)]
 """
 
 
@@ -90,21 +88,44 @@ class FrameworkTests(ConcurrentTestCase):
 
     @needs("gunicorn", "gevent")
     def test_preload(self) -> None:
-        """An import before gevent's patches is refused, with advice."""
-        self.assertIn("patch_all", self.answer_of_gunicorn("--preload"))
+        """An import before gevent's patches works too."""
+        self.assertEqual("105", self.answer_of_gunicorn("--preload"))
+
+    def output_after(self, patch: str, source: str) -> str:
+        """Run a program that patches Python first, and has the connection ``db``."""
+        connect = f"e2db.connect({self.etcd.endpoint!r}, namespace={self.namespace!r})"
+        program = f"{patch}\nfrom e2d import e2db\ndb = {connect}\n{dedent(source)}"
+        process = self.start(sys.executable, "-u", "-Wignore", "-c", program)
+        return process.communicate(timeout=PATIENCE)[0]
+
+    @needs("gevent")
+    def test_native_threads(self) -> None:
+        """A program may keep gevent from patching threads."""
+        patch = "from gevent import monkey; monkey.patch_all(thread=False)"
+        self.assertEqual(
+            "1\n", self.output_after(patch, "print(db.counter('a').add())")
+        )
+
+    @needs("gevent")
+    def test_thread_pool(self) -> None:
+        """A program may make a call in one of gevent's native threads."""
+        patch = "from gevent import get_hub, monkey; monkey.patch_all()"
+        source = """
+            db.counter("a").add()
+            print(get_hub().threadpool.apply(db.counter("a").add))
+        """
+        self.assertEqual("2\n", self.output_after(patch, source))
 
     @needs("eventlet")
     def test_eventlet(self) -> None:
-        """It is refused."""
-        process = self.program("""
-            import warnings
-            warnings.simplefilter("ignore")
-            import eventlet
-            eventlet.monkey_patch()
-            e2db.connect(**where)
-        """)
-        printed, _ = process.communicate(timeout=PATIENCE)
-        self.assertRegex(printed, "UsageError: .*eventlet")
+        """Writes and a free lock work. A wait, which would hang, is refused."""
+        source = """
+            with db.lock("a"):
+                print(db.counter("a").add())
+                db.lock("a").acquire()
+        """
+        printed = self.output_after("import eventlet; eventlet.monkey_patch()", source)
+        self.assertRegex(printed, r"(?s)^1\n.*UsageError: under eventlet")
 
     @needs("fastapi")
     def test_fastapi(self) -> None:
