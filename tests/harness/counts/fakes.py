@@ -36,6 +36,7 @@ class Client(FakeChangeSource, SnapshottingClient):
 
     snapshot_open = False
     tls_error = ""
+    call = None  # only declared authentication uses it
 
     def follow(self, _redirect) -> None:
         """A simulated etcd keeps its address."""
