@@ -50,6 +50,7 @@ podSecurityContext:
   runAsUser: 7980
   runAsGroup: 7980
   fsGroup: 7980
+  fsGroupChangePolicy: OnRootMismatch
   runAsNonRoot: true
   seccompProfile: {type: RuntimeDefault}
 podAnnotations: {}

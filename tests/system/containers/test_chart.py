@@ -173,6 +173,11 @@ class ChartTests(SynchronousTestCase):
         self.kube.kubectl(*budget.split())
         refusal = self.assertRaises(AssertionError, self.upgrade, "tls.secret=")
         self.assertIn("switch TLS", str(refusal))
+        earlier = "--from-literal=e2d.yaml=requiredClusterSize: 3"
+        self.kube.kubectl("-n=shop", "create", "configmap", "open", earlier)
+        added = ("install", "open", CHART, "--dry-run=server", "--set=auth.secret=root")
+        refusal = self.assertRaises(AssertionError, self.helm, *added)
+        self.assertIn("lock the others out", str(refusal))
 
     @step
     def kill_one(self) -> None:

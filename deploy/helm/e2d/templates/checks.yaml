@@ -28,6 +28,10 @@
 {{- if and $old (ne (empty $old.caCert) (empty $.Values.tls.secret)) (not $migrates) }}
 {{- fail "this upgrade would switch TLS on or off, and restarted pods could not reach the others: keep tls.secret as it was, or follow docs/guide/security/switching-to-tls.rst with config.certs.migration" }}
 {{- end }}
+{{- $enables := include "e2d.config" $ | fromYaml | dig "etcd" "auth" "enable" false }}
+{{- if and $old $enables (not (dig "etcd" "auth" "" $old)) }}
+{{- fail "the first restarted pod would switch authentication on, and lock the others out: upgrade with --set config.etcd.auth.enable=false, wait for the rollout, and then set it to true" }}
+{{- end }}
 {{- end }}
 
 {{- /* Only a voter is ready. Kubernetes would stop these pods together with one that stays. */}}
