@@ -36,6 +36,14 @@ from e2d.e2db.errors import UsageError
 
 _R = TypeVar("_R")
 
+_POOL_SECONDS = 0.25
+"""
+The longest wait for gRPC's task in gevent's pool, which ends after the last channel.
+If the process forks meanwhile, the child hangs in ``gevent_increment_channel_count``.
+"""
+
+_OPEN_UNDER_GEVENT: weakref.WeakSet[Workers] = weakref.WeakSet()
+
 
 class Worker:
     """A thread that calls functions. It ends when this object is garbage collected."""
@@ -63,6 +71,8 @@ class Workers:
         self._idle: list[Worker] = []
         self._pid = os.getpid()
         self._gevent_thread = threading.get_native_id() if _uses_gevent() else None
+        if _uses_gevent():
+            _OPEN_UNDER_GEVENT.add(self)
 
     def run(self, job: Callable[[], _R]) -> _R:
         """Call a function, which runs to its end even if the caller is interrupted."""
@@ -86,6 +96,12 @@ class Workers:
     def close(self) -> None:
         """End the idle threads."""
         self._idle.clear()
+        is_last = set(_OPEN_UNDER_GEVENT) == {self}
+        _OPEN_UNDER_GEVENT.discard(self)
+        if is_last and not sys.is_finalizing() and self._serves_caller():
+            gevent = import_module("gevent")
+            with gevent.Timeout(_POOL_SECONDS, False):
+                gevent.get_hub().threadpool.join()
 
     def _serves_caller(self) -> bool:
         if _uses_gevent():  # gevent.Timeout and kill() raise in any greenlet

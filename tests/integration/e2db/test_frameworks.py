@@ -116,6 +116,29 @@ class FrameworkTests(ConcurrentTestCase):
         """
         self.assertEqual("2\n", self.output_after(patch, source))
 
+    @needs("gevent")
+    def test_fork_after_close(self) -> None:
+        """A child that is forked right after ``close()`` can connect."""
+        patch = "from gevent import monkey; monkey.patch_all()"
+        source = f"""
+            import os, signal
+
+            def use():
+                with e2db.connect({self.etcd.endpoint!r}) as db:
+                    db.counter("a").get()
+
+            e2db.kv.threads._POOL_SECONDS = {PATIENCE}
+            db.close()
+            for _ in range(5):
+                use()
+                if (child := os.fork()) == 0:
+                    signal.alarm({PATIENCE})
+                    use()
+                    os._exit(0)
+                print(os.waitpid(child, 0)[1], end="")
+        """
+        self.assertEqual("00000", self.output_after(patch, source))
+
     @needs("eventlet")
     def test_eventlet(self) -> None:
         """Writes and a free lock work. A wait, which would hang, is refused."""
