@@ -105,7 +105,7 @@ def make_checks(
         probe=client.ignores_new_connections,
     )
     return Checks(
-        {
+        children={
             "keys": keys,
             "performance": watch,
             "roles": roles,

@@ -64,7 +64,7 @@ def make_api(
     service = ApiService(
         reactor, view, commands, address, socket, links, target, refresh=refresh
     )
-    return Api({"http": service, "systemd": notifier}, api=service)
+    return Api(children={"http": service, "systemd": notifier}, api=service)
 
 
 def make_notifier(

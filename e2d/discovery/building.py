@@ -83,4 +83,4 @@ def make_discovery(reactor: IDaemonReactor, configuration: Configuration) -> Dis
         interval=configuration.discovery.interval,
         random=SystemRandom(),
     )
-    return Discovery({"threads": threads, "lookups": lookups}, lookups=lookups)
+    return Discovery(children={"threads": threads, "lookups": lookups}, lookups=lookups)

@@ -191,7 +191,7 @@ def make_etcd(
         probe=client.ignores_new_connections,
     )
     return Etcd(
-        {
+        children={
             "client": released(client.close),
             "peers": released(peers.close),
             # The first time before anything else goes on: etcd needs the files.

@@ -118,7 +118,12 @@ def make_space(
             still_full=lambda: repair.still_full,
         )
     return Space(
-        {"growth": watch, "recounts": recounts, "repair": repair, "prefixes": largest},
+        children={
+            "growth": watch,
+            "recounts": recounts,
+            "repair": repair,
+            "prefixes": largest,
+        },
         defragmenter=defragmenter,
         repair=repair,
         loop=loop,
@@ -164,7 +169,7 @@ def make_diagnosis(reactor: IDaemonReactor, etcd: Etcd, loop: ILoop) -> Diagnosi
     corruption = CorruptionCheck(clock=reactor, loop=loop, peers=etcd.peers)
     roles = RoleCheck(clock=reactor, loop=loop, client=etcd.client)
     return Diagnosis(
-        {"performance": watch, "corruption": corruption, "roles": roles},
+        children={"performance": watch, "corruption": corruption, "roles": roles},
         performance=performance,
         corruption=corruption,
         roles=roles,

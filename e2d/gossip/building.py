@@ -192,7 +192,7 @@ def make_gossip(
     _subscribe(rejoining, ring, lookups)
     threads = ResourceService(pool.start, pool.stop)
     return Gossip(
-        {"threads": threads, "ring": ring, "keys": keys, "rejoin": rejoining},
+        children={"threads": threads, "ring": ring, "keys": keys, "rejoin": rejoining},
         ring=ring,
         keys=keys,
         keyring=keyring,

@@ -120,7 +120,7 @@ def make_hooks(
         failed_at = datetime.fromtimestamp(marker.stat().st_mtime, UTC)
     threads = ResourceService(pool.start, pool.stop_without_waiting)
     feature = Hooks(
-        {"threads": threads, "delivery": hooks},
+        children={"threads": threads, "delivery": hooks},
         events=EventLog(configuration.cluster_name, secrets.token_hex(6)),
         hooks=hooks,
         target=target,

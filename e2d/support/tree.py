@@ -90,6 +90,7 @@ class Feature(OrderedServices):
     A branch of the tree that takes part in the status and in reloads.
 
     By default, each method passes the call on to the children that are features.
+    Give a subclass its ``children`` by keyword, as attrs 25.3 requires.
     """
 
     def report(self, report: Report) -> Report:

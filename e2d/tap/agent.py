@@ -60,7 +60,8 @@ def agent_tree(process: Process) -> Children:
         "process": process_service(process),
         "hooks": hooks_service(process, view.report, lambda: checks.disk.warnings),
         "etcd": _Etcd(
-            {"threads": threads, "client": released(client.close)}, client=client
+            children={"threads": threads, "client": released(client.close)},
+            client=client,
         ),
         # The monitor hands over to another agent only after the last writes are stored.
         "loop": Feature({"monitor": monitor, "last-writes": backups.last_writes}),

@@ -128,7 +128,7 @@ def make_loop(
         may_act=partial(_may_act, process),
     )
     return Loop(
-        {"jobs": released(jobs.stop), "turns": service},
+        children={"jobs": released(jobs.stop), "turns": service},
         observer=observer,
         step_runner=step_runner,
         recovery=recovery,

@@ -202,7 +202,7 @@ def process_service(process: Process) -> Feature:
         "limits": make_limits(process.reactor, process.configuration),
         **process.own_services,
     }
-    return _ProcessService(children, settings=process.settings)
+    return _ProcessService(children=children, settings=process.settings)
 
 
 def hooks_service(

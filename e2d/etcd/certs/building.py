@@ -86,7 +86,7 @@ def make_rotation(
         accept_keys=_nothing if keys is None else keys.accept,
         use_key=_nothing if keys is None else keys.use,
     )
-    return Rotation({"rotator": rotator}, rotator=rotator, etcd=etcd)
+    return Rotation(children={"rotator": rotator}, rotator=rotator, etcd=etcd)
 
 
 async def _nothing(*_ignored: object) -> None:

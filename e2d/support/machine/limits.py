@@ -68,7 +68,9 @@ def make_limits(reactor: IDaemonReactor, configuration: Configuration) -> Featur
     if stores:  # separately, since a network file system may hang
         watches["stores"] = watch(measure=partial(store_usage, data_dir, stores))
     threads = ResourceService(pool.threads.start, pool.stop)
-    return _Limits({"threads": threads, **watches}, watches=list(watches.values()))
+    return _Limits(
+        children={"threads": threads, **watches}, watches=list(watches.values())
+    )
 
 
 def _machine_usage(data_dir: str) -> Iterator[Usage]:
