@@ -22,7 +22,8 @@ x-node: &node
     start_period: 5m
 
 x-mounts:
-  - &configuration ./e2d.yaml:/etc/e2d/e2d.yaml:ro,z
+  # A directory, since a mounted file misses the edits of programs that save by renaming.
+  - &configuration ./config:/etc/e2d:ro,z
   - &backups ${E2D_BACKUPS:-backups}:/var/backups/e2d
 
 services:

@@ -19,8 +19,9 @@ from e2d.config.host_addresses import (
     MissingAddress,
 )
 from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded
-from e2d.config.problems import ConfigurationError
+from e2d.config.problems import ConfigurationError, Problem
 from e2d.config.writing import changed_keys
+from e2d.etcd.client.access import password_file_warnings
 from e2d.host import host_with, this_host
 from e2d.interfaces import (
     ConfigurationRefused,
@@ -178,6 +179,7 @@ class Reloader:
         host = this_host() if address is None else host_with(address)
         fresh = read_file(path if was_there else self._path, self._flags, host)
         if not isinstance(address, MissingAddress):
+            self._check_login(fresh)
             return self._apply(fresh)
         # Nothing runs yet, so every key can change.
         if (fresh.configuration, fresh.address_settings) == (
@@ -190,6 +192,16 @@ class Reloader:
         else:
             _log.warn("Not reloaded: e2d was upgraded since it started. Restart e2d")
         return ()
+
+    def _check_login(self, fresh: Loaded) -> None:
+        """Refuse a new login whose password cannot be read: every call would fail."""
+        wanted = fresh.configuration
+        is_new = wanted.etcd.auth != self._loaded.configuration.etcd.auth
+        if is_new and (texts := password_file_warnings(wanted)):
+            raise ConfigurationError(
+                Problem(source=fresh.source, place=None, key="", message=text)
+                for text in texts
+            )
 
     def _apply(self, fresh: Loaded) -> Sequence[str]:
         root, settings = self._process().root, self._process().settings

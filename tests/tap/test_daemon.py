@@ -237,6 +237,13 @@ class RereadTests(SynchronousTestCase):
         self.assertIn("`evictAftr`", str(refused))
         self.assertIn("and 1 more: `e2d config check`", str(refused))
 
+    def test_unreadable_password(self) -> None:
+        """A new login that cannot work is refused."""
+        self.write("etcd: {auth: {rootPasswordFile: /nowhere/password}}")
+        reload = self.daemon._reloader._reload_or_refuse
+        refused = self.assertRaises(ConfigurationRefused, reload)
+        self.assertIn("/nowhere/password could not be read", str(refused))
+
     def test_gone(self) -> None:
         """A file that is gone is no wish for the defaults."""
         os.unlink(self.path)

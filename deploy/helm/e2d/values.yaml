@@ -23,7 +23,7 @@ resources:
 
 # Where the backups go. Each release needs a place of its own.
 store:
-  # Such as s3://bucket/path/ or az://container/path/.
+  # Such as s3://bucket/path/ or az://container/path/, with the final slash.
   url: ""
   # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID.
   secret: ""

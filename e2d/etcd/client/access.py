@@ -63,8 +63,8 @@ def password_file_warnings(configuration: Configuration) -> tuple[str, ...]:
         return ()
     key = "passwordFile" if auth and auth.password_file else "rootPasswordFile"
     return (
-        f"etcd.auth.{key}: {path} could not be read when e2d started, so e2d"
-        " cannot log in to etcd; make the file readable by e2d's user, and restart e2d",
+        f"etcd.auth.{key}: {path} could not be read, so e2d cannot log in to etcd or"
+        " back it up; make the file readable by e2d's user, and reload e2d",
     )
 
 
