@@ -441,8 +441,8 @@ MUTANTS = (
     ClusterMutant(
         name="learners are promoted when they have nine tenths",
         module="cluster.membership.evidence",
-        old="return leader_answer.raft_index - applied <= membership.policy.promote_gap",
-        new="return applied >= 0.9 * leader_answer.raft_index",
+        old="return gap <= membership.policy.promote_gap",
+        new="return answer.applied_index >= 0.9 * leader_answer.raft_index",
         properties={"quorum"},
         scenario=LARGE,
     ),
@@ -522,8 +522,8 @@ MUTANTS = (
     ClusterMutant(
         name="the size follows whoever leads",
         module="cluster.membership.size",
-        old="    if wanted == present.configured or not _is_agreed(membership, wanted, present.size):",
-        new="    if wanted == present.configured:",
+        old="or not _is_agreed(",
+        new="or False and not _is_agreed(",
         properties={"size"},
         scenario=GROWTH,
         took=3,

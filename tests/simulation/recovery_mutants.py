@@ -400,6 +400,6 @@ MUTANTS = (
     _mutant(
         "a replacement that starts early halts for good",
         ("twin_replaces", 0, "comeback"),
-        ("cluster.diagnosis.twins", "_OVERLAP_INTERVALS * interval", "0.0"),
+        ("cluster.diagnosis.twins", "return _OVERLAP_INTERVALS *", "return 0.0 *"),
     ),
 )
