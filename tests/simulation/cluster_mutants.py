@@ -514,7 +514,7 @@ MUTANTS = (
         name="every cluster has the same token",
         defect="one token for all clusters",
         module="convergence.act",
-        old="token=token",
+        old="token=proposal.proposal_id",
         new='token="etcd-cluster"',
         properties={"token"},
         scenario=QUIET,
