@@ -155,7 +155,7 @@ class Defragmenter:
 
 
 def _leftovers(paths: Iterable[str]) -> list[str]:
-    """Those temporary files that are from a defragmentation."""
+    """The temporary files that are from a defragmentation."""
     return [
         path for path in paths if os.path.basename(path).startswith(_TEMPORARY_PREFIX)
     ]

@@ -17,7 +17,8 @@ storage:
   # Empty: the default class.
   className: ""
 
-# There is no limit, since etcd's memory grows with its data.
+# There is no limit, since etcd's memory grows with its data. Do not limit the processor
+# tightly either: on a starved etcd, logins with a password time out and pile up.
 resources:
   requests: {cpu: 100m, memory: 384Mi}
 
