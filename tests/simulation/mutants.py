@@ -137,7 +137,7 @@ MUTANTS = (
         self._emit""",
         new="        self._emit",
         properties={"detection", "convergence", "move"},
-        took=2,
+        scenario=RingScenario(size=3),  # in a larger ring, confirmations set the timer
     ),
     Mutant(
         name="deaths are told nobody",
