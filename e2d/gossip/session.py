@@ -492,8 +492,9 @@ class RingSession:
         self._warn(
             claimed,
             "name",
-            f"it claims the name {name}, which the node at {held} already has; node"
-            " names must be unique: check overrideName, and whether a disk was copied",
+            f"the name {name} is announced both for this address and for {held}; unless"
+            " that node has just moved, check overrideName, and whether a disk was"
+            " copied",
         )
 
     def _warn(self, source: PeerAddress, kind: str, reason: str) -> None:

@@ -84,6 +84,12 @@ def view(*members: GossipMember) -> RingView:
     )
 
 
+def clashing(clash: NameClash) -> RingView:
+    """A ring in which the holder of a disputed name has been alive for a minute."""
+    holder = evolve(member(clash.name), address=clash.held, since=NOW - 60)
+    return evolve(view(holder), clashes=(clash,))
+
+
 class RingReportTests(SynchronousTestCase):
     """`ring_report`."""
 
@@ -224,8 +230,7 @@ class RingReportTests(SynchronousTestCase):
             last=NOW - 5,
         )
         told = evolve(
-            view(),
-            clashes=(clash,),
+            clashing(clash),
             unreached_addresses=(Address("n9", 7980),),
             health_score=2,
             queue_length=4,
@@ -291,7 +296,7 @@ class WarningsTests(SynchronousTestCase):
 
     def test_own_name(self) -> None:
         """So is another node of our name, with its address and what to do."""
-        report = ring_report(evolve(view(), clashes=(self.CLASH,)), NOW, LOCAL)
+        report = ring_report(clashing(self.CLASH), NOW, LOCAL)
         (warning,) = ring_warnings(report)
         self.assertRegex(str(warning), "10.0.0.8:7980.* n1.*overrideName")
         self.assertIn("overrideName", warning.remedy)
@@ -299,5 +304,5 @@ class WarningsTests(SynchronousTestCase):
     def test_names_of_others(self) -> None:
         """Others' names are theirs to put right."""
         clash = evolve(self.CLASH, ours=False)
-        report = ring_report(evolve(view(), clashes=(clash,)), NOW, LOCAL)
+        report = ring_report(clashing(clash), NOW, LOCAL)
         self.assertEqual(list(ring_warnings(report)), [])

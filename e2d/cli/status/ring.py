@@ -105,10 +105,11 @@ def ring_remarks(ring: RingReport) -> Iterator[str]:
     if unmet:
         yield f"unreachable peers: {format_list(unmet, len(unmet), MAX_SHOWN)}"
     for clash in ring.clashes[:MAX_SHOWN]:
+        doubt = "" if clash.ours else " (unless it has just moved there)"
         yield (
             f"two nodes use the name {truncated(clash.name, NAME_WIDTH)}: one at"
             f" {clash.held} and, {duration_text(clash.seconds_ago)} ago, one at"
-            f" {clash.claimed}"
+            f" {clash.claimed}{doubt}"
         )
     if ring.health_score >= SLOW_HEALTH_SCORE:
         yield _health_text(ring)

@@ -23,7 +23,7 @@ from e2d.gossip.rejoin.peer_cache import PeerCache, PeerCacheFile
 from e2d.gossip.rejoin.resolver import NameResolver
 from e2d.gossip.rejoin.scheduler import KnownAddresses, RejoinRound, RejoinScheduler
 from e2d.gossip.service import GossipService
-from e2d.model import Address, GossipMember, GossipState
+from e2d.model import Address, GossipMember, GossipState, NodeName
 from e2d.support.deadlines import finishes_within
 from e2d.support.services import PeriodicService, Repeater, shielded, start_logged
 from e2d.swim.messages import PeerAddress
@@ -82,6 +82,7 @@ class RejoinService(PeriodicService):
     _label: str | None
     _log: Logger
     _peer_cache: PeerCache | None = field(default=None, init=False)
+    _names: dict[Address, NodeName] = field(factory=dict, init=False)
     _loading: bool = field(default=False, init=False)
     _last_round: float | None = field(default=None, init=False)
     _quiet_until: float | None = field(default=None, init=False)
@@ -119,7 +120,8 @@ class RejoinService(PeriodicService):
         if problem is None:
             self._scheduler.exchange_succeeded(address, self._clock.seconds())
             if self._peer_cache is not None:
-                self._peer_cache.peer_answered(address, None, self._wall_clock())
+                name = self._names.get(address)
+                self._peer_cache.peer_answered(address, name, self._wall_clock())
         else:
             self._scheduler.exchange_failed(address, problem)
         self._log_seed_changes()
@@ -130,9 +132,18 @@ class RejoinService(PeriodicService):
         """
         The gossip addresses that did not answer the latest attempt to join them.
 
+        The former addresses of the ring's members are left out, unless they are seeds.
+        They are still contacted, since a second node of that name may be there.
+
         See `RingView.unreached_addresses`.
         """
-        return self._scheduler.unreached_addresses()
+        unreached = self._scheduler.unreached_addresses()
+        if not unreached or self._peer_cache is None:
+            return unreached
+        names = set(self._names.values())
+        known = {one.address for one in self._peer_cache.peers() if one.name in names}
+        former = known.difference(self._names, self._scheduler.seeds.addresses)
+        return tuple(address for address in unreached if address not in former)
 
     def unreached_seeds(self) -> tuple[Address, ...]:
         """
@@ -147,6 +158,7 @@ class RejoinService(PeriodicService):
         members = self._gossip.view().members
         if members is None:
             return
+        self._names = {member.address: member.name for member in members}
         next_round = self._scheduler.members_changed(
             _addresses_and_states(members), self._clock.seconds()
         )

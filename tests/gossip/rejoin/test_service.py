@@ -21,6 +21,7 @@ from e2d.gossip.rejoin.service import (
     RejoinService,
 )
 from e2d.model import Address, GossipState
+from e2d.status.ring_status import ring_report
 from e2d.swim.settings import LAN
 from simulation.contracts.membership import announcement
 from simulation.network.reactor import MemoryNames
@@ -361,3 +362,73 @@ class HealedPartitionTests(RejoinTestCase):
         nodes = self.parted(joiners=False)
         self.network.advance(120.0)
         self.assertEqual([len(node.alive()) for node in nodes], [2, 2, 2, 2])
+
+
+@slow
+class MovedTests(RejoinTestCase):
+    """The name ``n2`` appears at a second address."""
+
+    timings = LAN
+
+    def setUp(self) -> None:
+        """Two nodes, which find each other by name."""
+        super().setUp()
+        self.hosts["n2.example"] = ["10.0.0.2"]
+        self.two = self.start(2)
+        self.one = self.joining(1, Address("n2.example", PORT))
+
+    def appear(self) -> Node:
+        """Start ``n2`` at the second address."""
+        self.hosts["n2.example"] = ["10.0.0.3"]
+        node = self.joining(3, seed(1), gossips=False).node
+        node.service.startService()
+        node.service.announce(announcement("n2", number=2))
+        return node
+
+    def clashes(self, node: Node) -> list[str]:
+        """The names that a node's status shows as used twice."""
+        view = node.service.view()
+        report = ring_report(view, node.reactor.seconds(), view.local)
+        return [clash.name for clash in report.clashes]
+
+    def test_killed(self) -> None:
+        """A node that returns before it is missed is not reported as two."""
+        self.network.advance(40.0)
+        self.network.cut([self.two.host], ["10.0.0.1", "10.0.0.3"])
+        moved = self.appear()
+        for seconds in (5.0, 60.0):
+            self.network.advance(seconds)
+            for node in (self.one.node, moved):
+                self.assertTrue(node.service.view().clashes)
+                self.assertEqual(self.clashes(node), [])
+
+    def test_former_address(self) -> None:
+        """It is still contacted but not listed, even if it was only briefly in use."""
+        self.network.advance(0.5)
+        self.end(self.two)
+        self.appear()
+        self.network.advance(70.0)
+        self.assertIn(
+            self.two.address, [to for to, why in self.one.node.outcomes if why]
+        )
+        self.assertEqual(self.one.joiner.unreached_addresses(), ())
+
+    def test_only_each_other(self) -> None:
+        """A node that is alone reports at once that its copy has contacted it."""
+        first, second = self.start(4), self.make(5)
+        second.service.startService()
+        second.service.announce(announcement("n4", number=4))
+        second.service.join([first.address])
+        self.network.advance(1.0)
+        self.assertEqual(self.clashes(first), ["n4"])
+
+    def test_copy(self) -> None:
+        """If both run, that is reported: at once by the ring, and later by the copy."""
+        self.network.advance(40.0)
+        copy = self.appear()
+        self.network.advance(1.0)
+        self.assertEqual(self.clashes(self.one.node), ["n2"])
+        for seconds in (60.0, 300.0):
+            self.network.advance(seconds)
+            for node in (self.one.node, copy):
+                self.assertEqual(self.clashes(node), ["n2"])
