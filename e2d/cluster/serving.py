@@ -216,8 +216,8 @@ def _name_missing_voters(situation: Situation) -> Wait:
         missing = missing_voters(situation)
     return Wait(
         code=Code.NO_QUORUM,
-        reason="etcd has no quorum: this member answers, but a majority of the voters"
-        " does not" + ("" if missing is None else f"; {missing}"),
+        reason="this member answers, but cannot confirm a quorum"
+        + ("" if missing is None else f"; {missing}"),
         remedy=Advice(
             "start the other members. If they are gone for good, ",
             Command("e2d recover"),

@@ -73,11 +73,12 @@ class UnservedTests(SynchronousTestCase):
             self.assertIn("behind", cluster.why_needed())
             self.assertNotIn("E2D-W72", str(view.report().warnings))
             cluster.run(90.0)
-            self.assertRegex(str(view.report().warnings), "E2D-W72.*MTU")
+            self.assertRegex(str(view.report().warnings), "W72.*no entries.*MTU")
             self.assertEqual(verdict_of(status_of(view.report())).state, "degraded")
             self.assertIn("MTU", daemon(cluster.bad).view.report().plan.remedy)
             for decision in daemon(cluster.bad).view.decisions():
                 self.assertNotIn("e2d recover", decision.plan.remedy or "")
+                self.assertNotIn("no quorum", decision.plan.reason)
             cluster.repair()
             self.assertIsNone(cluster.why_needed())
 
@@ -119,6 +120,7 @@ class UnservedTests(SynchronousTestCase):
         cluster.run(1200.0)
         self.assertEqual(cluster.simulation.world.membership_history(), before)
         self.assertNotIn("e2d recover", daemon(cluster.bad).view.report().plan.remedy)
+        self.assertIn("MTU", daemon(cluster.bad).view.report().plan.remedy)
 
     @thorough
     def test_mutant_stops(self) -> None:

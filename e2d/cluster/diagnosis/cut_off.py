@@ -169,7 +169,8 @@ def _unless_quorum_is_near(step: Wait | Halt, situation: Situation) -> Wait | Ha
     # A leader without a majority steps down within two election timeouts. In the first
     # turn, the status may be from before that.
     status = situation.observation.status
-    if status and status.leader is not None and lasted >= REPORTED_AFTER:
+    has_leader = status is not None and status.leader is not None
+    if has_leader and lasted >= REPORTED_AFTER:
         missing = missing_voters(situation)
         return evolve(
             step,
@@ -178,6 +179,8 @@ def _unless_quorum_is_near(step: Wait | Halt, situation: Situation) -> Wait | Ha
             remedy="start any stopped members. Check the links between the members and"
             " their MTU, and then the disks. Do not restore: a majority is running",
         )
+    if has_leader and not names and step.remedy:
+        return evolve(step, remedy="check the other members, and the links to them")
     if not names:
         return step
     remedy = Advice(

@@ -300,12 +300,12 @@ def no_quorum(situation: Situation) -> Halt | None:
         first += "if the leader has a new address, restart e2d on its node; "
     return Halt(
         code=Code.APART,
-        reason="etcd has had no quorum for ten minutes, although gossip shows that"
-        f" {presence.here} of the {presence.voters} voters are up and have their"
+        reason="this member has had no quorum for ten minutes, although gossip shows"
+        f" that {presence.here} of the {presence.voters} voters are up and have their"
         f" data{_moved_and_missing(presence)}",
         remedy=f"{first}check etcd's log to see why the members cannot reach each"
-        " other at their peer URLs (firewalls, DNS names, certificates), or why one"
-        " does not start; if that log has no warnings, set EtcdLogLevel: warn",
+        " other at their peer URLs (firewalls, MTU, DNS names, certificates), or why"
+        " one does not start; if that log has no warnings, set EtcdLogLevel: warn",
     )
 
 
@@ -315,8 +315,8 @@ def _too_few(situation: Situation, presence: _VoterPresence | None) -> Halt:
     recover = Command("e2d recover", *gone_option(unaccounted(fences(situation))))
     return Halt(
         code=Code.NOT_ENOUGH,
-        reason="etcd has had no quorum for ten minutes, because too few members are"
-        f" up; other nodes seen: {peers or 'none'}; unreachable:"
+        reason="this member has had no quorum for ten minutes, and reaches too few"
+        f" members; other nodes seen: {peers or 'none'}; unreachable:"
         f" {missing or 'no known member'}",
         remedy=Advice(
             "bring the missing members back with their disks; a node that has data"

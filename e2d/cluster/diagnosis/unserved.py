@@ -12,6 +12,7 @@ from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Behind
 from e2d.cluster.membership.members import title
+from e2d.cluster.peers import Peer
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Plan, Step, Wait
 
@@ -45,7 +46,13 @@ def stalled_warnings(membership: Membership) -> Iterator[str]:
     for view in membership.members:
         if not view.stalled or view.answer is None:
             continue
-        if view.answer.raft_index > view.answer.applied_index:
+        if not _reports_copies(view.peer):
+            yield (
+                f"{title(view.member)} is behind, and its e2d is too old or unreachable"
+                " to tell whether it is receiving a snapshot or being defragmented; if"
+                " neither, check its link to the leader (MTU, firewalls) and its disk"
+            )
+        elif view.answer.raft_index > view.answer.applied_index:
             yield (
                 f"{title(view.member)} does not apply the entries that it has received;"
                 " check its disk"
@@ -55,6 +62,13 @@ def stalled_warnings(membership: Membership) -> Iterator[str]:
                 f"{title(view.member)} answers, but gets no entries from the leader;"
                 " check the link between them: its MTU, and firewalls on the peer port"
             )
+
+
+def _reports_copies(peer: Peer | None) -> bool:
+    """Whether a node would report a growing copy of its database."""
+    state = peer.state if peer else None
+    # e2d 1.3 sends neither field, but only this one shows that it is absent.
+    return state is not None and state.confirmations is not None
 
 
 def explain_no_new_clients(decided: Step | Plan, situation: Situation) -> Step | Plan:

@@ -32,13 +32,13 @@ from tests.cluster.builders import (
 
 def behind(received: int, applied: int) -> Observation:
     """Member 2 stands still, while the others have applied entry 20."""
-    seen = cluster(3)
+    seen = reporting(cluster(3), confirmations=())
     answer = evolve(status(2), raft_index=received, raft_applied_index=applied)
     answers = {**seen.answers, member_id(2): answer}
     return evolve(seen, answers=answers, unmoved=member_ids(2))
 
 
-def reporting(seen: Observation, **state: bool) -> Observation:
+def reporting(seen: Observation, **state: object) -> Observation:
     """Let the node of member 2 report something."""
     reports = (
         evolve(each, state=evolve(each.state, **state))
@@ -61,6 +61,14 @@ class BehindTests(SynchronousTestCase):
         """Entries that do not arrive point to the link, and others to the disk."""
         self.assertIn("MTU", warning(lasting(behind(19, 19), 20)))
         self.assertIn("disk", warning(lasting(behind(20, 19), 20)))
+
+    def test_copy_unknown(self) -> None:
+        """An older or stopped e2d cannot report a copy, so the cause is left open."""
+        for seen, cause in ((behind(19, 19), "snapshot"), (behind(20, 19), "defrag")):
+            older = reporting(seen, confirmations=None)
+            self.assertNotIn(cause, warning(lasting(seen, 20)))
+            self.assertIn(cause, warning(lasting(older, 20)))
+            self.assertIn(cause, warning(lasting(evolve(seen, gossip=()), 20)))
 
     def test_brief(self) -> None:
         """A short standstill is not reported, but nothing relies on the member."""
@@ -106,6 +114,12 @@ class BehindTests(SynchronousTestCase):
         """A member that still has a leader advises no restore, even without gossip."""
         seen = lasting(evolve(cluster(3), members=None, keys=None, gossip=()), 10)
         self.assertRegex(step(seen, THREE).remedy, "MTU.*Do not restore")
+
+    def test_first_turn(self) -> None:
+        """While the leader may still be there, no loss is claimed."""
+        seen = evolve(cluster(3), members=None, keys=None, gossip=())
+        said = step(lasting(seen, 0), THREE)
+        self.assertNotRegex(f"{said.reason} {said.remedy}", "no quorum|e2d recover")
 
 
 class SaturatedTests(SynchronousTestCase):
