@@ -84,6 +84,7 @@ class Reloader:
             for problem in error.problems:
                 _log.error("{problem}", problem=str(problem))
             _log.error("The running configuration is kept")
+            process.settings.is_rejected = True
 
     def _file_version(self) -> tuple[int, ...] | None:
         """The configuration file's inode, size and ctime; None if there is no file."""
@@ -181,6 +182,7 @@ class Reloader:
         if not isinstance(address, MissingAddress):
             self._check_login(fresh)
             return self._apply(fresh)
+        self._process().settings.is_rejected = False
         # Nothing runs yet, so every key can change.
         if (fresh.configuration, fresh.address_settings) == (
             self._loaded.configuration,
@@ -244,6 +246,7 @@ class Reloader:
                     keys=", ".join(keys),
                     when="now" if is_now else later,
                 )
+        settings.is_rejected = False
         settings.not_applied = after_restart
         if after_restart:
             _log.warn(

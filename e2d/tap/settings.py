@@ -35,11 +35,13 @@ class Settings:
 
     :param loaded: the configuration, and the warnings of its reader.
     :ivar not_applied: the keys whose change the last reload could not apply.
+    :ivar is_rejected: whether a reload has found errors, and none has succeeded since.
     """
 
     _reactor: IDaemonReactor
     loaded: Loaded
     not_applied: Sequence[str] = field(default=(), init=False)
+    is_rejected: bool = field(default=False, init=False)
     _warnings: tuple[StatusWarning, ...] | None = field(default=None, init=False)
     _check: Deferred[None] = field(factory=lambda: succeed(None), init=False)
     _checking_since: float = field(default=inf, init=False)
@@ -89,6 +91,12 @@ class Settings:
         if self._warnings is None:
             self._warnings = tuple(self._find_warnings())
         warnings = list(self._warnings)
+        if self.is_rejected:
+            text = "the configuration was not reloaded because it has errors"
+            remedy = "correct the errors that e2d's log names, and reload again"
+            warnings.append(
+                StatusWarning(WarningCode.CONFIGURATION, text, remedy=remedy)
+            )
         if keys := ", ".join(self.not_applied):
             text = f"the change of {keys} applies once you restart e2d"
             warnings.append(StatusWarning(WarningCode.CONFIGURATION, text))

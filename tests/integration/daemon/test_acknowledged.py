@@ -42,3 +42,7 @@ class AcknowledgedTests(DaemonTestCase):
         reload("E2D-W54", acknowledged=["E2D-W54"])
         self.assertIn("NoFsync", warnings())
         self.assertNotIn("E2D-W54", node.get("/metrics")[1])
+        node.configure(acknowledged=["no such code"])
+        node.send(signal.SIGHUP)
+        until("the rejection is shown", lambda: "not reloaded" in warnings())
+        reload("not reloaded", acknowledged=[])
