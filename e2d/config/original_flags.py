@@ -47,6 +47,7 @@ _OTHER_VARIABLES = frozenset(
     for name in [
         "AZURE_CREDENTIALS_FILE",
         "CONFIG_ARGS",
+        "IN_IMAGE",
         "LAUNCH",
         "DIGITALOCEAN_PROVIDER",
         "DIST",
@@ -67,7 +68,7 @@ _OTHER_VARIABLES = frozenset(
 )
 """
 The ``E2D_`` variables that are not settings, and cause no warning. They belong to Go
-e2d's systemd unit, to etcd processes that e2d started, and to tests.
+e2d's systemd unit, to etcd processes that e2d started, to the image, and to tests.
 """
 
 

@@ -82,6 +82,18 @@ class InitTests(SynchronousTestCase):
             self.assertEqual("every machine" in text, not is_single)
             self.assertIn("EMPTY", readme)
 
+    def test_in_image(self):
+        """In the image, the steps are for containers, and its own files are no data."""
+        root = Path(__file__).parents[2]
+        self.assertIn("E2D_IN_IMAGE=1", (root / "packaging/Containerfile").read_text())
+        self.patch(instructions, "SERVICE_DATA", str(self.out))
+        runner = CliRunner(env={"E2D_IN_IMAGE": "1"})
+        said = runner.invoke(init, ["--out-dir", str(self.out)]).output
+        [page] = (word for word in said.split() if word.endswith(".rst"))
+        self.assertTrue((root / page).exists())
+        self.assertNotIn(f"WARNING: {self.out}", said)
+        self.assertNotIn("systemctl", said + (self.out / "keep/README").read_text())
+
     def test_readme_with_store(self):
         """With backups, it does not warn of an empty cluster."""
         members = settings.members(None, None, None)

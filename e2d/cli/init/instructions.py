@@ -22,6 +22,7 @@ from e2d.status.text import format_time, printable
 
 _COPY = "cp -r --backup=numbered"
 _VERIFY = "e2d snapshot verify -c node/e2d.yaml"
+_CONTAINERS = "docs/guide/setup/containers.rst"
 
 
 def _pasted(fixed: str, *values: str) -> str:
@@ -33,22 +34,32 @@ def wrapped(text: str) -> list[str]:
     return wrap(text, 80, break_long_words=False, break_on_hyphens=False)
 
 
+def _in_image() -> bool:
+    """Whether this is e2d's container image. Other containers may have the service."""
+    return "E2D_IN_IMAGE" in os.environ
+
+
 def _used_by_service() -> str | None:
     """
     A directory in which e2d's systemd service already has keys or data; None if this
     user can see none.
     """
+    # The image's working directory is the data volume.
+    written = ("node", "keep") if _in_image() else ()
     for path in (f"{SERVICE_DIRECTORY}/pki", SERVICE_DATA):
         with suppress(OSError):
-            if set(os.listdir(path)) - {"lost+found"}:
+            if set(os.listdir(path)) - {"lost+found", *written}:
                 return path
     return None
 
 
 def _needs(needs: ServiceNeeds) -> Iterator[str]:
-    text = f"The service has neither your variables nor your home. {needs.credentials}"
+    runner, place = "The service", "/etc/e2d.conf (mode 600)"
+    if _in_image():
+        runner, place = "A container", "its environment"
+    text = f"{runner} has neither your variables nor your home. {needs.credentials}"
     if needs.variables:
-        text += " Before you start it, put this into /etc/e2d.conf (mode 600)"
+        text += f" Before you start it, put this into {place}"
         has_secret = any(SECRET in value for value in needs.variables.values())
         text += f", and fill in each {SECRET}:" if has_secret else ":"
     yield from wrapped(text)
@@ -91,6 +102,25 @@ def next_steps(
         yield ""
     yield f"1. Move {keep}/ to a safe place, away from these machines and the store."
     yield "   You need it to add a machine, and to restore if all are lost."
+    if _in_image():
+        yield from _container_steps(node, configuration)
+    else:
+        yield from _machine_steps(node, configuration)
+    yield _pasted("e2d status")
+    yield "   Then delete unused copies of node/, but never the one in keep/."
+
+
+def _container_steps(node: Path, configuration: Configuration) -> Iterator[str]:
+    is_single = not (configuration.gossip_ring.enabled or configuration.is_agent)
+    which = "ONE" if is_single else "each"
+    yield "   Both directories end with this container, unless they are on a mount."
+    yield f"2. Mount {node}/ at {SERVICE_DIRECTORY} in {which} container."
+    yield "   Its user must be able to read the files. For the volume, Compose and"
+    yield f"   Kubernetes, see the manual: {_CONTAINERS}"
+    yield "3. Check it, in the running container:"
+
+
+def _machine_steps(node: Path, configuration: Configuration) -> Iterator[str]:
     if configuration.gossip_ring.enabled:
         yield f"2. Copy {node}/ to each new machine. Beside that copy, run as root:"
         node = Path("node")
@@ -104,8 +134,6 @@ def next_steps(
     yield "   Or, without the service:"
     yield _pasted("e2d run -c", f"{node}/e2d.yaml")
     yield "3. Check it:"
-    yield _pasted("e2d status")
-    yield "   Then delete unused copies of node/, but never the one in keep/."
 
 
 def client_step(hosts: Sequence[str]) -> Iterator[str]:
@@ -158,11 +186,14 @@ To test the backups:
 
 def after_a_loss(configuration: Configuration) -> str:
     """The part of a cluster's ``keep/README`` about the loss of all machines."""
+    start = f"""copy node/ to each new machine, and run there:
+{_pasted(_COPY, "node/.", SERVICE_DIRECTORY)}
+{_pasted("systemctl enable --now --no-block", "e2d")}"""
+    if _in_image():
+        start = f"and start new containers with node/ at {SERVICE_DIRECTORY}."
     text = f"""
 If all machines are lost, do not run `e2d init` again. Correct the addresses in
-node/e2d.yaml, copy node/ to each new machine, and run there:
-{_pasted(_COPY, "node/.", SERVICE_DIRECTORY)}
-{_pasted("systemctl enable --now --no-block", "e2d")}
+node/e2d.yaml, {start}
 They restore the cluster, or `e2d status` says what they need.
 """
     if not configuration.gossip_ring.enabled:
