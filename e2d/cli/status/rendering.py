@@ -264,7 +264,8 @@ def _etcd(etcd: ChildReport) -> list[str]:
     text = f"{etcd.version or 'version not known yet'}, "
     text += CHILD_WORDS.get(etcd.state, etcd.state)
     if etcd.for_seconds is not None:
-        least = "at least " if etcd.state == "not-answering" else ""
+        began_unseen = etcd.adopted or etcd.state == "not-answering"
+        least = "at least " if began_unseen else ""
         text += f" for {least}{duration_text(etcd.for_seconds)}"
     if etcd.failures_in_a_row:
         text += f", failed {format_count(etcd.failures_in_a_row, 'time')} in a row"

@@ -138,6 +138,13 @@ class TroubleTests(SynchronousTestCase):
         )
         self.assertIn("members   not known", " ".join(lines))
 
+    def test_adopted(self) -> None:
+        """An adopted etcd has served for longer than this e2d has seen."""
+        report = serving_report()
+        adopted = evolve(report, child=evolve(report.child, adopted=True))
+        self.assertIn("serving for at least", shown(adopted))
+        self.assertNotIn("serving for at least", shown(report))
+
     def test_failing_loop(self) -> None:
         """A loop that fails or hangs is mentioned."""
         report = serving_report()
