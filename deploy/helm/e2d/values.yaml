@@ -17,8 +17,7 @@ storage:
   # Empty: the default class.
   className: ""
 
-# There is no limit, since etcd's memory grows with its data. Do not limit the processor
-# tightly either: on a starved etcd, logins with a password time out and pile up.
+# There is no limit, since etcd's memory grows with its data.
 resources:
   requests: {cpu: 100m, memory: 384Mi}
 

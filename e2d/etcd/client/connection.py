@@ -38,10 +38,10 @@ header makes it ignore the certificate, at the price of a warning in its log. Se
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakSet
 
 from attrs import define, evolve, field, frozen
@@ -117,11 +117,15 @@ class Timeouts:
         quorum ends by this limit.
     :param slow: for calls that read or rewrite the whole database, if that is small.
     :param stall: between two pieces of a snapshot.
+    :param login: for a login, which goes on after its callers have given up. Etcd
+        finishes hashing the password even for a cancelled one (``Authenticate`` in its
+        ``v3_server.go``), so repeated logins would pile up on a busy member.
     """
 
     request: float = 5.0
     slow: float = 600.0
     stall: float = 60.0
+    login: float = 120.0
 
 
 @define(eq=False, repr=False)
@@ -230,7 +234,7 @@ class Connection:
         if session is None:
             return await self._call_once(method, fields, seconds, ())
         await self._open_channel()  # a new channel discards the token
-        await session.ensure_logged_in()
+        await self._within(self._timeouts.request, session.ensure_logged_in())
         used_token = session.token
         try:
             return await self._call_once(method, fields, seconds, session.metadata)
@@ -244,7 +248,7 @@ class Connection:
             if not (needs_login or is_token_refusal(refusal.message)):
                 raise
         # Etcd checks the token before anything else, so it is safe to repeat the call.
-        await session.renew(used_token)
+        await self._within(self._timeouts.request, session.renew(used_token))
         return await self._call_once(method, fields, seconds, session.metadata)
 
     async def auth_enabled(self) -> bool:
@@ -299,7 +303,7 @@ class Connection:
         """
         session = self._session
         if session is not None and (session.token or await self.auth_enabled()):
-            await session.renew(session.token)
+            await self._within(self._timeouts.stall, session.renew(session.token))
         metadata = () if session is None else session.metadata
         channel = await self._open_channel()
         stream = channel.stream(methods.SNAPSHOT, {}, metadata)
@@ -392,6 +396,11 @@ class Connection:
         cancel = channel.call(
             method, fields, seconds + GRPC_EXTRA_SECONDS, metadata, settled
         )
+        return await self._within(seconds, answer)
+
+    async def _within(
+        self, seconds: float, answer: Coroutine[Any, Any, _T] | Deferred[_T]
+    ) -> _T:
         try:
             return await within(self._reactor, seconds, answer)
         except TimedOut:
@@ -403,7 +412,7 @@ class Connection:
 
         def authenticate(password: str) -> Awaitable[Reply]:
             fields: Fields = {"name": login.user, "password": password}
-            seconds = self._timeouts.request
+            seconds = self._timeouts.login
             return self._call_once(methods.AUTHENTICATE, fields, seconds, ())
 
         passwords = await self._in_pool(login.read_passwords)

@@ -121,6 +121,49 @@ class LoginTestCase(SynchronousTestCase):
         return Deferred.fromCoroutine(member.call(methods.STATUS, {}, 5.0))
 
 
+class SlowLoginTests(LoginTestCase):
+    """A member that needs longer to check a password than a call waits."""
+
+    def test_late_answer(self) -> None:
+        """Calls give up in time, but their one login goes on, and its token is used."""
+        for _ in range(4):
+            asked = self.ask(self.voter)
+            self.reactor.advance(5.0)
+            self.failureResultOf(asked, EtcdUnavailable)
+        self.assertEqual(len(self.voter.channel.calls), 1)
+        self.answer(self.voter, None, "late")
+        self.ask(self.voter)
+        self.assertEqual(self.voter.channel.metadata, [(), (("token", "late"),)])
+
+    def test_renewal(self) -> None:
+        """A call whose token has expired gives up in time too."""
+        asked = self.ask(self.voter)
+        self.answer(self.voter, None, "old")
+        self.answer(self.voter, "UNAUTHENTICATED", "etcdserver: invalid auth token")
+        self.reactor.advance(5.0)
+        self.failureResultOf(asked, EtcdUnavailable)
+        self.assertEqual(self.voter.channel.cancelled, 0)
+
+    def test_snapshot(self) -> None:
+        """A snapshot waits longer, since each needs a login of its own."""
+        self.ask(self.voter)
+        self.answer(self.voter, None, "old")
+        self.answer(self.voter, None)
+        opening = Deferred.fromCoroutine(self.voter.open_snapshot())
+        self.reactor.advance(30.0)
+        self.assertNoResult(opening)
+        self.reactor.advance(30.0)
+        self.failureResultOf(opening, EtcdUnavailable)
+
+    def test_never_answered(self) -> None:
+        """In the end another login is tried."""
+        asked = self.ask(self.voter)
+        self.reactor.pump([5.0, 115.0])
+        self.failureResultOf(asked, EtcdUnavailable)
+        self.ask(self.voter)
+        self.assertEqual(len(self.voter.channel.calls), 2)
+
+
 class OldTokenTests(LoginTestCase):
     """Note [Tokens of another cluster]."""
 
