@@ -105,6 +105,7 @@ def check(path: str | None, *, as_json: bool) -> None:
             *_certificate_problems(loaded, errors=False),
             *tls_warnings,
             *snapshot_warnings(loaded),
+            *_password_warnings(loaded),
             *_hook_warnings(loaded),
             *_etcd_version_warnings(loaded),
         )
@@ -326,6 +327,23 @@ def _slash_warnings(loaded: Loaded) -> Iterator[Problem]:
         message = f"`{key}` has no final slash, and {where}"
         problem = _problem(loaded, key, message, remedy)
         yield evolve(problem, code=WarningCode.CONFIGURATION)
+
+
+def _password_warnings(loaded: Loaded) -> Iterator[Problem]:
+    """Find a password for etcd that is unusable here. Another machine may have it."""
+    if (auth := loaded.configuration.etcd.auth) is None:
+        return
+    from e2d.etcd.authentication import declared_passwords, usable_password
+    from e2d.etcd.client.access import etcd_login
+    from e2d.interfaces import EtcdError
+
+    try:
+        if auth.enable:
+            declared_passwords(loaded.configuration)
+        elif login := etcd_login(loaded.configuration):
+            usable_password(login)
+    except EtcdError as error:
+        yield _problem(loaded, "etcd.auth", f"etcd.auth: {error}")
 
 
 def _hook_warnings(loaded: Loaded) -> Iterator[Problem]:

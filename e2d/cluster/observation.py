@@ -149,6 +149,7 @@ class Observation:
     :param unmoved: the members that were behind this one in this turn, and had applied
         nothing more a moment later.
     :param ignores_new_clients: whether the local etcd answers only on old connections.
+    :param password_error: why e2d cannot read its password for etcd, or empty.
     :param silent_since: the members from which the leader receives nothing, and since
         when; None if unknown.
     :param ring_ends: by member, whether this e2d saw its absent node leave or die.
@@ -224,6 +225,7 @@ class Observation:
     answers: Mapping[MemberID, EtcdStatus | None] = field(factory=dict)
     unmoved: frozenset[MemberID] = frozenset()
     ignores_new_clients: bool = False
+    password_error: str = ""
     silent_since: Mapping[MemberID, float] | None = None
     ring_ends: Mapping[MemberID, GossipState] = field(factory=dict)
     may_have_missed_stops: bool = False

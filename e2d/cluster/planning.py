@@ -13,7 +13,11 @@ from typing import assert_never
 
 from e2d.cluster.announcement import health_conditions
 from e2d.cluster.backups.change_log import backup_conditions
-from e2d.cluster.bootstrap.authentication import auth_blocked, enable_auth
+from e2d.cluster.bootstrap.authentication import (
+    auth_blocked,
+    enable_auth,
+    explain_no_password,
+)
 from e2d.cluster.bootstrap.preconditions import listening_conditions
 from e2d.cluster.bootstrap.proposal import (
     abandon_withdrawn,
@@ -167,6 +171,7 @@ def plan(situation: Situation) -> Plan:
     answers = (answer for rule in rules if (answer := rule(situation)) is not None)
     decided = explain_no_new_clients(next(answers), situation)
     if isinstance(decided, Wait | Halt):
+        decided = explain_no_password(decided, situation)
         decided = explain_cut_off(explain_lost_majority(decided, situation), situation)
         decided = explain_twin(decided, situation)
     if not isinstance(decided, Plan):

@@ -117,6 +117,7 @@ class Observer:
     :param refuses_plaintext: whether etcd serves only TLS although it should also serve
         plain text, as in `Observation`.
     :param ignores_new_clients: whether etcd answers only on old connections.
+    :param password_error: why e2d cannot read its password for etcd, or empty.
     :param ca_file: this node's CA file, as it was last read.
     :param store: returns what was last read from the snapshot store, given a maximum
         age.
@@ -149,6 +150,7 @@ class Observer:
     _certificates: Callable[[], tuple[CertificateFinding, ...]] = tuple
     _refuses_plaintext: Callable[[], bool] = lambda: False
     _ignores_new_clients: Callable[[], bool] = lambda: False
+    _password_error: Callable[[], str] = str
     _ca_file: Callable[[], CAFile | None] = lambda: None
     _store: Callable[[float], StoreAnswer | None] = lambda _max_age: None
     _store_fails: Callable[[], bool] = lambda: False
@@ -269,6 +271,7 @@ class Observer:
             answers=answers.others,
             unmoved=answers.unmoved,
             ignores_new_clients=self._ignores_new_clients(),
+            password_error=self._password_error(),
             certificates=self._certificates(),
             refuses_plaintext=self._refuses_plaintext(),
             ca_file=self._ca_file(),

@@ -102,27 +102,37 @@ class Authentication:
             )
 
     def _passwords(self) -> dict[str, str]:
-        """The passwords of root and of e2d's own user, by name. Blocks."""
-        configuration = self._configuration()
-        auth = configuration.etcd.auth
-        own = etcd_login(configuration)
-        if auth is None or own is None or not auth.enable:
-            raise EtcdError("etcd.auth.enable has just been removed")
-        passwords = {ROOT: _password(Login(ROOT, auth.root_password_file))}
-        password = _password(own)
-        if passwords.setdefault(own.user, password) != password:
-            raise EtcdError("etcd.auth gives two different passwords for root")
-        return passwords
+        return declared_passwords(self._configuration())
 
 
-def _password(login: Login) -> str:
+def declared_passwords(configuration: Configuration) -> dict[str, str]:
+    """
+    The passwords of root and of e2d's own user, by name. Blocks.
+
+    :raises EtcdError: one is unusable.
+    """
+    auth = configuration.etcd.auth
+    own = etcd_login(configuration)
+    if auth is None or own is None or not auth.enable:
+        raise EtcdError("etcd.auth.enable has just been removed")
+    passwords = {ROOT: usable_password(Login(ROOT, auth.root_password_file))}
+    password = usable_password(own)
+    if passwords.setdefault(own.user, password) != password:
+        raise EtcdError("etcd.auth gives two different passwords for root")
+    return passwords
+
+
+def usable_password(login: Login) -> str:
+    """
+    Read a login's password. Blocks.
+
+    :raises EtcdError: it is unreadable, empty or too long.
+    """
     source = login.password_file or "etcd.auth.password"
     try:
         password = login.read_password()
-    except OSError as error:
-        raise EtcdError(f"cannot read {source}: {error.strerror}") from error
-    except ValueError as error:
-        raise EtcdError(str(error)) from error
+    except (OSError, ValueError) as error:
+        raise EtcdError(login.explain(error)) from error
     if not password.strip():
         raise EtcdError(f"the first line of {source} is empty")
     if len(password.encode()) > _MAX_PASSWORD_BYTES:

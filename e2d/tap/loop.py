@@ -203,6 +203,7 @@ def _make_observer(
         watch=(lambda _ids: None) if lookups is None else lookups.watch,
         certificates=etcd.certificates.findings,
         ignores_new_clients=etcd.new_connections.fails,
+        password_error=lambda: etcd.client.password_error,
         refuses_plaintext=etcd.server.refuses_plaintext,
         ca_file=(lambda: None) if rotation is None else rotation.ca_file,
         store=_no_store if backups is None else backups.store_check.current_answer,

@@ -176,6 +176,19 @@ class ConfigTests(SynchronousTestCase):
         self.assertIn("/nowhere/key: could not read", result.stderr)
         self.assertEqual(("ok\n", 0), (result.stdout, result.exit_code))
 
+    def test_password_files(self) -> None:
+        """One that cannot be used here is named in a warning."""
+        own = "enable: true, user: e2d, password: own"
+        for keys, words in (
+            ("user: e2d, passwordFile: /nowhere", "/nowhere: No such file"),
+            ("rootPasswordFile: /usr", "/usr: Is a directory"),
+            (f"{own}, rootPasswordFile: /dev/null", "/dev/null is empty"),
+        ):
+            text = f"{_EXPLICIT}etcd: {{auth: {{{keys}}}}}"
+            result = self.run_config("check", "-c", "-", text=text)
+            self.assertIn(words, result.stderr)
+            self.assertEqual(("ok\n", 0), (result.stdout, result.exit_code))
+
     def test_files_of_hooks(self) -> None:
         """Those that would fail here are warnings, which repeat nothing secret."""
         plain, good = Path(self.mktemp()), Path(self.mktemp())

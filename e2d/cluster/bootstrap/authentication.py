@@ -1,5 +1,5 @@
 """
-The rules for ``etcd.auth.enable``.
+The rules for ``etcd.auth``.
 
 See "Authentication comes before clients" in docs/internals/safety.rst.
 """
@@ -9,7 +9,22 @@ from __future__ import annotations
 from e2d.cluster.codes import Code
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import EnableAuth, Wait
+from e2d.cluster.steps import EnableAuth, Halt, Wait
+
+_REMEDY = "correct the password file; e2d reads it again by itself"
+_WITHOUT_LOGIN = frozenset({Code.STARTING, Code.NOT_ANSWERING, Code.NO_QUORUM})
+"""The codes that a healthy etcd gets if e2d cannot ask it anything."""
+
+
+def explain_no_password(decided: Wait | Halt, situation: Situation) -> Wait | Halt:
+    """Name an unreadable password file in place of its symptom."""
+    observation = situation.observation
+    error = observation.password_error
+    if not error or observation.status or decided.code not in _WITHOUT_LOGIN:
+        return decided
+    return Wait(
+        code=Code.DENIED, reason=f"e2d cannot log in to etcd: {error}", remedy=_REMEDY
+    )
 
 
 def auth_blocked(situation: Situation) -> Wait | None:
@@ -25,7 +40,7 @@ def auth_blocked(situation: Situation) -> Wait | None:
     return Wait(
         code=Code.DENIED,
         reason=f"cannot enable authentication, so {effect}: {auth.problem}",
-        remedy="correct the password file; e2d reads it again by itself",
+        remedy=_REMEDY,
     )
 
 

@@ -59,7 +59,7 @@ def password_file_warnings(configuration: Configuration) -> tuple[str, ...]:
     auth = configuration.etcd.auth
     login = etcd_login(configuration)
     path = None if login is None else login.password_file
-    if path is None or os.access(path, os.R_OK):
+    if path is None or (os.access(path, os.R_OK) and not os.path.isdir(path)):
         return ()
     key = "passwordFile" if auth and auth.password_file else "rootPasswordFile"
     return (

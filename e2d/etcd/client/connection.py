@@ -149,6 +149,7 @@ class Connection:
     :param grpc: channel arguments, which replace the usual ones.
     :param sockets: see `e2d.rpc.channel.open_channel`. Not for `open_http2`.
     :ivar tls_error: why TLS failed at the last call; empty if it did not.
+    :ivar password_error: why the last login could not read its password file, or empty.
     """
 
     _reactor: IDaemonReactor
@@ -162,6 +163,7 @@ class Connection:
     _grpc: tuple[tuple[str, int], ...] = ()
     _sockets: str | None = None
     tls_error: str = field(default="", init=False)
+    password_error: str = field(default="", init=False)
     _channel: GrpcChannel | None = field(default=None, init=False)
     _channel_address: Address | None = field(default=None, init=False)
     _channel_lock: DeferredLock = field(factory=DeferredLock, init=False)
@@ -181,6 +183,7 @@ class Connection:
         if self._session is not None:
             self._session.close()
         self._session = None
+        self.password_error = ""
         if login is not None:
             log_in = partial(self._log_in, login)
             self._session = Session(self._reactor, log_in, self._sessions)
@@ -415,7 +418,12 @@ class Connection:
             seconds = self._timeouts.login
             return self._call_once(methods.AUTHENTICATE, fields, seconds, ())
 
-        passwords = await self._in_pool(login.read_passwords)
+        try:
+            passwords = await self._in_pool(login.read_passwords)
+        except NoCredentials as error:
+            self.password_error = login.explain(error.__cause__ or error)
+            raise
+        self.password_error = ""
         reply = await first_accepted(passwords, authenticate)
         before = self._cluster_id
         self._cluster_id = reply.header.cluster_id

@@ -147,6 +147,11 @@ class EtcdClient:
         """The reason why TLS failed at the last call; empty if it did not fail."""
         return self._connection.tls_error
 
+    @property
+    def password_error(self) -> str:
+        """Why the last login could not read its password file; empty if it could."""
+        return self._connection.password_error
+
     def follow(self, redirect: Redirect) -> None:
         """Follow this node's etcd into quarantine and back."""
         self._connection.follow(redirect)

@@ -109,6 +109,12 @@ class Login:
         whole = text.removesuffix("\n").removesuffix("\r")
         return [line] if whole == line else [line, whole]
 
+    def explain(self, error: BaseException) -> str:
+        """Describe an error of `read_passwords`, with the name of the file."""
+        if isinstance(error, OSError):
+            return f"cannot read {self.password_file}: {error.strerror}"
+        return str(error)
+
 
 async def first_accepted(
     passwords: Sequence[str], authenticate: Callable[[str], Awaitable[_T]]

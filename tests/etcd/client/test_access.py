@@ -58,6 +58,11 @@ class LoginTests(SynchronousTestCase):
         (warning,) = password_file_warnings(configured(text))
         self.assertIn("etcd.auth.passwordFile: /nowhere/password", warning)
 
+    def test_a_directory(self) -> None:
+        """So is a directory in its place."""
+        text = "etcd: {auth: {user: root, passwordFile: /usr}}"
+        self.assertEqual(len(password_file_warnings(configured(text))), 1)
+
     def test_a_file_that_can_be_read(self) -> None:
         """A password file that can be read is not a warning."""
         path = os.path.abspath(self.mktemp())

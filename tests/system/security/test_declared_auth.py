@@ -146,6 +146,19 @@ class NewNodeTests(DeclaredAuthCase):
         node.ctl("put", "a", "b")
 
     @long
+    def test_password_lost(self) -> None:
+        """With authentication on, the status names a file that has gone."""
+        _, node = self.single()
+        node.serve()
+        node.crash()
+        self.password.unlink()
+        node.start()
+        await_code(node, "E2D-W11", f"cannot read {self.password}")
+        self.assertFalse(node.ready())
+        self.password.write_text("secret")
+        await_code(node, None)
+
+    @long
     def test_password_changed(self) -> None:
         """The file never resets root's password, and e2d needs the new one in it."""
         _, node = self.single()
