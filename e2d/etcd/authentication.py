@@ -6,11 +6,13 @@ from collections.abc import Awaitable, Callable
 
 from attrs import define
 
+from e2d.archive.bbolt.reader import BboltError
 from e2d.cluster.observation import DeclaredAuth
 from e2d.config.configuration import Configuration
 from e2d.config.sections.etcd import ROOT
 from e2d.etcd.client.access import etcd_login
 from e2d.etcd.client.session import Login
+from e2d.etcd.data.passwords import is_wrong_password
 from e2d.interfaces import EtcdError, EtcdRefused
 from e2d.rpc import methods
 from e2d.rpc.methods import Fields, Method, Reply
@@ -31,11 +33,13 @@ class Authentication:
     :param call: calls this node's etcd.
     :param is_on: whether this node's database has authentication on; None if that
         cannot be read. Blocks.
+    :param read_user: see `e2d.etcd.data.database.read_user`.
     """
 
     _configuration: Callable[[], Configuration]
     _call: Callable[[Method, Fields], Awaitable[Reply]]
     _is_on: Callable[[], bool | None]
+    _read_user: Callable[[str], bytes | None]
     _run_in_pool: RunInPool
 
     async def observe(self) -> DeclaredAuth | None:
@@ -46,9 +50,11 @@ class Authentication:
         try:
             is_on = await self._run_in_pool(self._is_on)
             if is_on is False:
-                await self._run_in_pool(self._passwords)
+                await self._run_in_pool(self._check_passwords)
         except EtcdError as error:
             return DeclaredAuth(is_on=False, problem=str(error))
+        except (OSError, ValueError, BboltError):
+            return DeclaredAuth(is_on=None)
         return DeclaredAuth(is_on=is_on)
 
     async def enable(self) -> None:
@@ -99,6 +105,18 @@ class Authentication:
             raise EtcdError(
                 f"the etcd user {name} exists without the role root: grant it that"
                 " role, or remove etcd.auth.enable"
+            )
+
+    def _check_passwords(self) -> None:
+        """Refuse passwords that are unusable, or would lock e2d out. Blocks."""
+        self._passwords()
+        own = etcd_login(self._configuration())
+        if own is None or (user := self._read_user(own.user)) is None:
+            return
+        if all(is_wrong_password(user, password) for password in own.read_passwords()):
+            raise EtcdError(
+                f"the etcd user {own.user} exists, and its password is not the one in"
+                f" {own.password_file or 'etcd.auth.password'}"
             )
 
     def _passwords(self) -> dict[str, str]:

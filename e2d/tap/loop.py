@@ -22,7 +22,7 @@ from e2d.convergence.restarts import RestartRunner
 from e2d.convergence.service import ConvergenceService
 from e2d.etcd.authentication import Authentication
 from e2d.etcd.building import Etcd
-from e2d.etcd.data.database import read_auth_enabled
+from e2d.etcd.data.database import read_auth_enabled, read_user
 from e2d.etcd.defrag import Defragmenter
 from e2d.etcd.process.procfs import Processes
 from e2d.gossip.codec.errors import MetadataTooLong
@@ -150,6 +150,7 @@ def _authentication(process: Process, etcd: Etcd) -> Authentication:
         configuration=process.settings.current,
         call=etcd.client.call,
         is_on=partial(read_auth_enabled, etcd.directory.path),
+        read_user=partial(read_user, etcd.directory.path),
         run_in_pool=etcd.on_disk,
     )
 

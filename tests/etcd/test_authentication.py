@@ -33,6 +33,9 @@ from tests.options import slow, thorough
 MOMENTS = 8
 """Before and after each of the four requests that enable authentication."""
 
+OLDER = b"$2a$04$abcdefghijklmnopqrstuu/xYojsPlQFI0Mmc7Kuy2fvogpJDyM5."
+"""A hash of the password ``older``."""
+
 
 def configured(auth: str, head: str = "") -> Configuration:
     """A checked configuration with these keys in ``etcd.auth``."""
@@ -101,6 +104,7 @@ class OwnUserTests(SynchronousTestCase):
             configuration=lambda: self.configuration,
             call=call,
             is_on=lambda: False,
+            read_user=lambda _name: None,
             run_in_pool=maybeDeferred,
         )
         return Deferred.fromCoroutine(authentication.enable())
@@ -159,6 +163,7 @@ class ClusterTests(SynchronousTestCase):
         self.keys = f"enable: true, rootPasswordFile: {self.password}"
         self.configuration = configured(self.keys)
         self.at_moment: Callable[[], None] = lambda: None
+        self.entries: dict[str, bytes] = {}
 
     def authentication(self, parts: dict[str, Any]) -> Authentication:
         """The real class, on a simulated daemon's client and disk."""
@@ -173,6 +178,7 @@ class ClusterTests(SynchronousTestCase):
             configuration=lambda: self.configuration,
             call=call,
             is_on=lambda: bool(stored(parts["server"]._machine, b"auth")),
+            read_user=self.entries.get,
             run_in_pool=maybeDeferred,
         )
 
@@ -279,7 +285,7 @@ class ClusterTests(SynchronousTestCase):
 
     @slow
     def test_existing_user(self) -> None:
-        """A user keeps its password, and a limited user gets no more rights."""
+        """A user keeps its rights and its password, which e2d must know."""
         self.password.unlink()
         machine = self.start(1).machine
         self.assert_closed("No such file")
@@ -288,5 +294,10 @@ class ClusterTests(SynchronousTestCase):
         put(b"role/root", b"reader", None)
         self.password.write_text("secret")
         self.assert_closed("without the role root")
+        self.entries["root"] = b"\n\x04root"  # without a password
         put(b"role/root", b"root", None)
+        self.assert_closed(f"not the one in {self.password}")
+        self.entries["root"] += b"\x12<" + OLDER
+        self.assert_closed(f"not the one in {self.password}")
+        self.password.write_text("older")
         self.assert_opens(b"older")

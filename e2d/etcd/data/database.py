@@ -18,9 +18,10 @@ import fcntl
 import json
 import os
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import islice
+from typing import TypeVar
 
 from attrs import frozen
 
@@ -39,6 +40,8 @@ from e2d.model.etcd import MinorVersion
 
 APPLIED_INDEX = b"consistent_index"
 """The key in the bucket ``meta`` that has the index of the last applied Raft entry."""
+
+_T = TypeVar("_T")
 
 _MEMBER_KEY = re.compile(rb"[0-9a-f]{1,16}")
 _MAXIMUM_MEMBERS = 1000
@@ -242,6 +245,21 @@ def read_auth_enabled(data_dir: str) -> bool | None:
         return None
 
 
+def read_user(data_dir: str, name: str) -> bytes | None:
+    """
+    The entry of an etcd user, if it exists. Blocks. Etcd may be running.
+
+    :raises OSError: the database can't be read.
+    :raises BboltError: the database is damaged.
+    """
+
+    def read(database: Database) -> bytes | None:
+        users = database.pairs(b"authUsers")
+        return next((user for key, user in users if key == name.encode()), None)
+
+    return _between_commits(os.path.join(data_dir, "member", "snap", "db"), read)
+
+
 def read_applied_index(path: str) -> int:
     """The Raft index of a database or snapshot; 0 if it can't be read. Blocks."""
     try:
@@ -262,11 +280,22 @@ class _StoredCluster:
 
 
 def _read_unlocked(path: str) -> _StoredCluster:
-    """
-    Read the members and versions from a database that etcd may be using.
+    """Read the members and versions from a database that etcd may be using."""
 
-    See Note [Locked database].
-    """
+    def read(database: Database) -> _StoredCluster:
+        return _StoredCluster(
+            members_in_database(database),
+            _stored_version(database, b"cluster", b"clusterVersion"),
+            _stored_version(database, b"meta", b"storageVersion"),
+            int.from_bytes(_stored_value(database, b"meta", APPLIED_INDEX)[:8], "big"),
+            _stored_value(database, b"auth", b"authEnabled") == b"\x01",
+        )
+
+    return _between_commits(path, read)
+
+
+def _between_commits(path: str, read: Callable[[Database], _T]) -> _T:
+    """Repeat a read until no commit disturbs it: see Note [Locked database]."""
     with opened(path) as descriptor:
 
         def newest() -> Database:
@@ -275,15 +304,9 @@ def _read_unlocked(path: str) -> _StoredCluster:
         for _ in range(_READ_ATTEMPTS):
             database = newest()
             with suppress(BboltError, ValueError, RecursionError):
-                members = members_in_database(database)
-                cluster = _stored_version(database, b"cluster", b"clusterVersion")
-                storage = _stored_version(database, b"meta", b"storageVersion")
-                index = _stored_value(database, b"meta", APPLIED_INDEX)[:8]
-                auth = _stored_value(database, b"auth", b"authEnabled") == b"\x01"
+                result = read(database)
                 if newest().meta == database.meta:
-                    return _StoredCluster(
-                        members, cluster, storage, int.from_bytes(index, "big"), auth
-                    )
+                    return result
     raise BboltError("the database is damaged")
 
 

@@ -212,6 +212,19 @@ class LineTests(DeclaredAuthCase):
             self.assert_restored(cluster, node)
         self.assertEqual(node.ctl("role", "list").split(), [])
 
+    def test_another_password(self, etcd: EtcdLine) -> None:
+        """Authentication stays off until the file has the existing root's password."""
+        _, node = self.alone(line=etcd)
+        node.ctl("user", "add", "root:älter")
+        self.declare(node)
+        node.send(SIGHUP)
+        await_code(node, "E2D-W11", f"not the one in {self.password}")
+        node.ctl("--user=", "put", "a", "b")
+        self.password.write_text("älter")
+        until("it is on", lambda: node.etcdctl("--user=", "get", "a").code)
+        await_code(node, None)
+        node.ctl("--user=root:älter", "get", "a")
+
     def test_three(self, etcd: EtcdLine) -> None:
         """No founder, restorer or joiner answers."""
         self.three(etcd, None)
