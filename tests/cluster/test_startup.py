@@ -62,6 +62,7 @@ from tests.cluster.builders import (
     failed,
     founding,
     holder,
+    lasting,
     member_id,
     member_ref,
     name,
@@ -527,6 +528,16 @@ class WhileStartingTests(SynchronousTestCase):
         assert isinstance(said, Wait) and said.remedy is not None
         self.assertIs(said.code, Code.NOT_ANSWERING)
         self.assertIn("disk", said.remedy)
+
+    def test_no_password(self) -> None:
+        """An unreadable password file is named, however long etcd seems silent."""
+        for child in (
+            Starting(pid=7, since=NOW - 1.0, adopted=False),
+            Starting(pid=7, since=NOW - 3600.0, adopted=False),
+            Starting(pid=7, since=NOW - 30.0, adopted=True),
+        ):
+            seen = evolve(LOOK, child=child, password_error="cannot read /p")
+            self.assertIn("cannot read /p", step(lasting(seen, 3600)).reason)
 
     def test_elsewhere_is_said(self) -> None:
         """An adopted etcd that serves clients at an old address is reported."""

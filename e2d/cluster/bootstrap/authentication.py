@@ -12,7 +12,9 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import EnableAuth, Halt, Wait
 
 _REMEDY = "correct the password file; e2d reads it again by itself"
-_WITHOUT_LOGIN = frozenset({Code.STARTING, Code.NOT_ANSWERING, Code.NO_QUORUM})
+_WITHOUT_LOGIN = frozenset(
+    {Code.STARTING, Code.NOT_ANSWERING, Code.APART, Code.NOT_ENOUGH}
+)
 """The codes that a healthy etcd gets if e2d cannot ask it anything."""
 
 
