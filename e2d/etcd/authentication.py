@@ -24,20 +24,26 @@ Go's bcrypt, which etcd uses, refuses more. Until December 2022 it ignored the r
 https://go.googlesource.com/crypto/+/bc7d1d1eb54b3530da4f5ec31625c95d7df40231
 """
 
+_USER_ADD_SECONDS = 25.0
+"""
+The time limit for adding a user, whose password etcd hashes even if the call is
+cancelled. Two such calls fit into `e2d.support.loop_health.TURN_LIMIT`.
+"""
+
 
 @define(eq=False, repr=False, kw_only=True)
 class Authentication:
     """
     Observes and enables the authentication that the configuration declares.
 
-    :param call: calls this node's etcd.
+    :param call: `e2d.etcd.client.etcd_client.EtcdClient.call` for this node's etcd.
     :param is_on: whether this node's database has authentication on; None if that
         cannot be read. Blocks.
     :param read_user: see `e2d.etcd.data.database.read_user`.
     """
 
     _configuration: Callable[[], Configuration]
-    _call: Callable[[Method, Fields], Awaitable[Reply]]
+    _call: Callable[..., Awaitable[Reply]]
     _is_on: Callable[[], bool | None]
     _read_user: Callable[[str], bytes | None]
     _run_in_pool: RunInPool
@@ -91,8 +97,9 @@ class Authentication:
 
     async def _ensure(self, method: Method, fields: Fields) -> None:
         """Add or delete a user or a role, unless that has been done."""
+        seconds = _USER_ADD_SECONDS if method is methods.USER_ADD else None
         try:
-            await self._call(method, fields)
+            await self._call(method, fields, seconds)
         except EtcdRefused as refusal:
             if not refusal.message.endswith(("name already exists", "name not found")):
                 raise

@@ -80,11 +80,15 @@ class OwnUserTests(SynchronousTestCase):
         )
         self.users: dict[str, list[str]] = {}
         self.roles: set[str] = set()
+        self.hash_seconds = 0
 
     def enable(self, lost: Method | None = None) -> Deferred[None]:
         """Make an attempt, in which the answer to a request about e2d may be lost."""
 
-        async def call(method: Method, fields: Fields) -> object:
+        async def call(
+            method: Method, fields: Fields, seconds: float | None = None
+        ) -> object:
+            is_late = method is methods.USER_ADD and self.hash_seconds > (seconds or 5)
             match method:
                 case methods.USER_GET:
                     return SimpleNamespace(roles=self.users[fields["name"]])
@@ -96,7 +100,7 @@ class OwnUserTests(SynchronousTestCase):
                     self.roles.add(fields["name"])
                 case methods.ROLE_DELETE:
                     self.roles.remove(fields["role"])
-            if method is lost and "e2d" in str(fields):
+            if is_late or (method is lost and "e2d" in str(fields)):
                 raise EtcdError("no answer")
             return SimpleNamespace(users=self.users, roles=self.roles)
 
@@ -115,6 +119,11 @@ class OwnUserTests(SynchronousTestCase):
         failure = self.failureResultOf(self.enable(), EtcdError)
         self.assertIn("without the role root", str(failure.value))
         self.assertEqual((self.users["e2d"], self.roles), ([], set()))
+
+    def test_slow_hashing(self) -> None:
+        """Adding a user may take longer than other requests."""
+        self.hash_seconds = 20
+        self.successResultOf(self.enable())
 
     def test_interrupted(self) -> None:
         """A later attempt finishes the user, and leaves no role behind."""
@@ -168,7 +177,7 @@ class ClusterTests(SynchronousTestCase):
     def authentication(self, parts: dict[str, Any]) -> Authentication:
         """The real class, on a simulated daemon's client and disk."""
 
-        async def call(method: Method, fields: Fields) -> object:
+        async def call(method: Method, fields: Fields, *_seconds: object) -> object:
             self.at_moment()
             reply = await answer(parts["client"], method, fields)
             self.at_moment()
