@@ -30,7 +30,7 @@ import secrets
 import shutil
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
 from datetime import timedelta
 from functools import cache
@@ -111,16 +111,22 @@ def configure(directory: Path, **snapshot: object) -> str:
     return str(path)
 
 
-def save_snapshot(directory: Path, megabytes: int) -> None:
-    """Have a node put a snapshot of random values and a heartbeat into ``store``."""
+def put_random(megabytes: int) -> None:
+    """Write large values that do not compress."""
+    with closing(connect(ports())) as client:
+        for number in range(10 * megabytes):
+            client.put(f"/random/{number}", os.urandom(100_000))
+
+
+def save_snapshot(directory: Path, write: Callable[[], None]) -> None:
+    """Have a node put a snapshot of some writes and a heartbeat into ``store``."""
     (directory / "secret").touch(0o600)
     (directory / "secret").write_text(secrets.token_hex(KEY_BYTES))
     (directory / "store").mkdir()
     daemon = [*E2D, "run", "-c", configure(directory)]
-    with started(daemon, directory), closing(connect(ports())) as client:
+    with started(daemon, directory):
         until(lambda: writes(ports()), directory)
-        for number in range(10 * megabytes):
-            client.put(f"/random/{number}", os.urandom(100_000))
+        write()
     store = f"file://{directory}/store/"
     configure(directory, file=store, continuous={"enabled": False})
 
@@ -175,16 +181,47 @@ def put(revision: int, key: str, value: str) -> Change:
 
 def fill_store(directory: Path, kind: str, seconds: int, megabytes: int) -> int:
     """Make the backups of one kind in ``store``, and return their last revision."""
-    save_snapshot(directory, megabytes if kind == "large" else 1)
-    log = {} if kind == "large" else dict(segments(directory, seconds))
-    names = list(log)
+    save_snapshot(directory, lambda: put_random(megabytes if kind == "large" else 1))
     step = {"minutes": 60, "merged": seconds}.get(kind, 1)
+    return add_log(directory, 0 if kind == "large" else seconds, step)
+
+
+def add_log(directory: Path, seconds: int, step: int = 1) -> int:
+    """Store a log with ``step`` seconds in each object; return the last revision."""
+    log = dict(segments(directory, seconds))
+    names = list(log)
     for start in range(0, len(names), step):
         parts = names[start : start + step]
         path = directory / "store" / str(LogName.joined(parts))
         path.parent.mkdir(exist_ok=True)
         path.write_bytes(b"".join(log[part] for part in parts))
     return names[-1].last if names else newest_manifest(directory).revision
+
+
+def timed(
+    command: Sequence[str], directory: Path, environment: dict[str, str]
+) -> Figures:
+    """Run a command, and delete what it has written to ``out``."""
+    (directory / "out").mkdir()
+    (directory / "log").write_bytes(b"")
+    os.sync()
+    processor = sum(os.times()[2:4])
+    megabytes = 0.0
+    began = time.perf_counter()
+    with started(command, directory, environment) as process:
+        while process.poll() is None:
+            with suppress(SystemExit):  # it has just ended
+                megabytes = resident("VmHWM", process.pid)
+            time.sleep(0.01)
+        seconds = time.perf_counter() - began
+    if process.returncode:
+        raise SystemExit(f"{command}: {(directory / 'log').read_text()}")
+    shutil.rmtree(directory / "out")
+    return {
+        "seconds": round(seconds, 2),
+        "processor_seconds": round(sum(os.times()[2:4]) - processor, 2),
+        "megabytes": round(megabytes),
+    }
 
 
 @frozen
@@ -196,7 +233,7 @@ class Commands:
     revision: int
 
     def timed(self, *command: str) -> Figures:
-        """Run a command, and delete what it has written to ``out``."""
+        """Run a command, and count its requests too."""
         environment = {"PATH": os.environ["PATH"], **CREDENTIALS}
         environment["RCLONE_CONFIG"] = os.devnull
         environment["XDG_RUNTIME_DIR"] = str(self.directory)
@@ -205,28 +242,9 @@ class Commands:
             settings = {"TYPE": "s3", "PROVIDER": "SeaweedFS", "ENV_AUTH": "true"}
             for name, value in {**settings, "ENDPOINT": server.endpoint}.items():
                 environment[f"RCLONE_CONFIG_{remote}_{name}"] = value
-        (self.directory / "out").mkdir()
-        (self.directory / "log").write_bytes(b"")
-        os.sync()
         requests = self.link.requests
-        processor = sum(os.times()[2:4])
-        megabytes = 0.0
-        began = time.perf_counter()
-        with started(command, self.directory, environment) as process:
-            while process.poll() is None:
-                with suppress(SystemExit):  # it has just ended
-                    megabytes = resident("VmHWM", process.pid)
-                time.sleep(0.01)
-            seconds = time.perf_counter() - began
-        if process.returncode:
-            raise SystemExit(f"{command}: {(self.directory / 'log').read_text()}")
-        shutil.rmtree(self.directory / "out")
-        return {
-            "seconds": round(seconds, 2),
-            "processor_seconds": round(sum(os.times()[2:4]) - processor, 2),
-            "requests": self.link.requests - requests,
-            "megabytes": round(megabytes),
-        }
+        figures = timed(command, self.directory, environment)
+        return figures | {"requests": self.link.requests - requests}
 
     def rclone(self, source: str, target: str) -> Figures:
         """Copy all objects."""
