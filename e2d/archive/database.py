@@ -24,6 +24,7 @@ import struct
 from array import array
 from collections.abc import Iterator, Mapping
 from itertools import islice
+from typing import Protocol
 
 from attrs import define, field, frozen
 
@@ -46,12 +47,22 @@ CHECKSUM_BYTES = hashlib.sha256().digest_size
 """The size of the SHA-256 that follows the database in a snapshot."""
 
 
+class Sha256(Protocol):
+    """A SHA-256 of ``hashlib``, or one that is computed in another thread."""
+
+    def update(self, data: bytes | memoryview, /) -> None:
+        """Add the next bytes."""
+
+    def copy(self) -> hashlib._Hash:
+        """The hash of all bytes so far."""
+
+
 @define(eq=False)
 class SnapshotChecksum:
     """Compares the last 32 bytes of a snapshot with the SHA-256 of all before them."""
 
     _last_bytes: bytes = field(default=b"", init=False)
-    _database_hash: hashlib._Hash = field(factory=hashlib.sha256, init=False)
+    _database_hash: Sha256 = field(factory=hashlib.sha256)
 
     def update(self, data: bytes) -> None:
         """
@@ -69,7 +80,7 @@ class SnapshotChecksum:
     @property
     def matches(self) -> bool:
         """Whether the snapshot ends with the checksum of its database."""
-        return self._last_bytes == self._database_hash.digest()
+        return self._last_bytes == self._database_hash.copy().digest()
 
     def full_hash(self) -> hashlib._Hash:
         """The SHA-256 of the snapshot so far, including etcd's 32-byte checksum."""

@@ -28,6 +28,7 @@ from e2d.archive.database import (
     HEAD_BYTES,
     AuthState,
     RevisionFinder,
+    Sha256,
     SnapshotChecksum,
     is_database,
 )
@@ -211,16 +212,19 @@ class OpeningKeys:
         return unwrap_key(wrapped, self.keys, dict(self.public_files))
 
 
-def check_stored(source: Iterator[bytes], size: int, sha256: str) -> Iterator[bytes]:
+def check_stored(
+    source: Iterator[bytes], size: int, sha256: str, digest: Sha256 | None = None
+) -> Iterator[bytes]:
     """
     Pass on a stored object, and compare it with its manifest at the end.
 
     :param size: the object's size in bytes.
     :param sha256: the object's SHA-256 in hexadecimal.
+    :param digest: a new hash with which to compute it.
     :raises ArchiveError: the object was changed or cut off.
     """
     read_bytes = 0
-    digest = hashlib.sha256()
+    digest = digest or hashlib.sha256()
     for piece in source:
         read_bytes += len(piece)
         if read_bytes > size:
@@ -229,7 +233,7 @@ def check_stored(source: Iterator[bytes], size: int, sha256: str) -> Iterator[by
         yield piece
     if read_bytes < size:
         raise bad_snapshot(f"is truncated: it has {read_bytes} of {size} bytes")
-    if read_bytes > size or digest.hexdigest() != sha256:
+    if read_bytes > size or digest.copy().hexdigest() != sha256:
         raise bad_snapshot("is damaged: its SHA-256 does not match the manifest")
 
 
@@ -241,6 +245,7 @@ class OpenedSnapshot:
     :param source: the bytes of the stored object.
     :param wrapped: the data key as the manifest has it. It may have been wrapped for
         other recipients since the object was stored.
+    :param digest: a new hash with which to compute etcd's checksum.
     :ivar revision: the revision of the newest write, once everything was read.
     :ivar auth: likewise, the state of users and roles.
     """
@@ -248,6 +253,7 @@ class OpenedSnapshot:
     _source: Iterator[bytes]
     _keys: OpeningKeys
     _wrapped: Sequence[WrappedKey] = ()
+    _digest: Sha256 = field(factory=hashlib.sha256)
     revision: Revision = field(default=Revision(0), init=False)
     auth: AuthState | None = field(default=None, init=False)
 
@@ -258,7 +264,7 @@ class OpenedSnapshot:
         :raises ArchiveError: the object is not a snapshot, or is damaged or truncated.
         """
         finder = RevisionFinder()
-        checksum = SnapshotChecksum()
+        checksum = SnapshotChecksum(self._digest)
         size = 0
         for piece in self._unpack():
             finder.update(piece)

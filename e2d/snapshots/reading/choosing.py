@@ -43,6 +43,7 @@ from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
 from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.hashing import ThreadedHash
 from e2d.snapshots.reading.outline import catalogue_in, outline_of
 from e2d.snapshots.reading.protection import Warn, Weakness, examine, log_weakness
 from e2d.snapshots.stores.listing import all_catalogues
@@ -463,20 +464,20 @@ class BackupChooser:
         manifest = backup.manifest
 
         def consume(reader: BlockingReader) -> OpenedSnapshot:
-            pieces = pieces_of(reader)
-            if manifest is not None:
-                size = manifest.stored_bytes
-                sha256 = manifest.stored_sha256
-                pieces = check_stored(pieces, size, sha256)
-            keys = () if manifest is None else manifest.keys
-            opened = OpenedSnapshot(pieces, self.keys.opening_keys, keys)
-            done = 0
-            for piece in opened:
-                done += len(piece)
-                if manifest is not None and done > manifest.snapshot_bytes:
-                    raise _manifest_mismatch("more bytes")
-                write(piece)
-                progress(done)
+            with ThreadedHash() as stored, ThreadedHash() as plain:
+                pieces = pieces_of(reader)
+                if manifest is not None:
+                    size = manifest.stored_bytes
+                    pieces = check_stored(pieces, size, manifest.stored_sha256, stored)
+                keys = () if manifest is None else manifest.keys
+                opened = OpenedSnapshot(pieces, self.keys.opening_keys, keys, plain)
+                done = 0
+                for piece in opened:
+                    done += len(piece)
+                    if manifest is not None and done > manifest.snapshot_bytes:
+                        raise _manifest_mismatch("more bytes")
+                    write(piece)
+                    progress(done)
             if manifest is not None and done < manifest.snapshot_bytes:
                 raise _manifest_mismatch("fewer bytes")
             if manifest is not None and opened.revision != manifest.revision:

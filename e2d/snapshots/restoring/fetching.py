@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from typing import BinaryIO
@@ -124,6 +125,15 @@ class SnapshotFetcher(BackupChooser):
 
 
 def append_checksum(file: BinaryIO) -> None:
-    """Append the SHA-256 that turns a database file into an etcd snapshot. Blocks."""
+    """
+    Append the SHA-256 that turns a database file into an etcd snapshot. Blocks.
+
+    The database goes to disk meanwhile, so the caller's sync has little left to do.
+    """
+    file.flush()
     file.seek(0)
-    file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
+    with ThreadPoolExecutor(1, "sync") as thread:
+        syncing = thread.submit(os.fsync, file.fileno())
+        digest = hashlib.file_digest(file, "sha256").digest()  # type: ignore[arg-type]
+        syncing.result()
+    file.write(digest)
