@@ -99,9 +99,9 @@ class IEtcdTools(Interface):
 
         The block begins when etcd serves. Only this user reaches it. It has the node's
         TLS and flags and no quota, never compacts, and connects to nobody. Leases
-        expire as usual. At the end etcd is killed, so the directory is of no further
-        use. An `EtcdError` of the block becomes `JobFailed`. So does a version of etcd
-        that e2d would not start on this data.
+        expire as usual. At the end etcd is killed, so its database has only what it
+        had committed. An `EtcdError` of the block becomes `JobFailed`. So does a
+        version of etcd that e2d would not start on this data.
         """
 
     async def try_out(client: IEtcdClient) -> str | None:

@@ -9,6 +9,7 @@ from functools import partial
 from tempfile import gettempdir
 
 import click
+from attrs import evolve
 
 from e2d.archive.refusals import NotRestorable
 from e2d.cli.terminal import Failed
@@ -57,6 +58,7 @@ async def drill_by_hand(
         drill = make_drill(
             configuration, fetcher.store, pool, keys, directory, as_root=as_root
         )
+        drill = evolve(drill, pauses=False)
         try:
             result = await drill.run(fetcher, backup, stage_printer())
         except (DrillSkipped, JobFailed) as error:

@@ -53,11 +53,17 @@ packaged unit, and for a unit with ``StateDirectory=e2d``.
 
 
 async def fetch_given(
-    fetcher: SnapshotFetcher, backup: Backup, work: WorkDirectory
+    fetcher: SnapshotFetcher,
+    backup: Backup,
+    work: WorkDirectory,
+    *,
+    for_daemon: bool = True,
 ) -> None:
     """
     Download a backup to the file `GIVEN_FILE` in the work directory, from which it is
     then restored.
+
+    :param for_daemon: if not, the file is neither synced nor given a new checksum.
     """
     work.remove_given()
     total = None if backup.manifest is None else backup.manifest.snapshot_bytes
@@ -67,7 +73,8 @@ async def fetch_given(
             work.require_space_to_fetch(done, total)
             bar(done)
 
-        await fetcher.fetch(backup, work.given_snapshot, grown)
+        fetch = fetcher.fetch if for_daemon else fetcher.fetch_unsynced
+        await fetch(backup, work.given_snapshot, grown)
     work.give_to_owner(work.given_snapshot)
 
 

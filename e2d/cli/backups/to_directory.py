@@ -140,9 +140,8 @@ class RestoreToDirectory:
         if problem:
             echo(f"WARNING: {problem}", err=True)
         token = attempt or _new_attempt(heartbeat)
-        own = evolve(
-            own, token=await self._pool.run(lambda: self._with_checksum(token, own))
-        )
+        state = await self._pool.run(self._name_state)
+        own = evolve(own, token=_with_checksum(token, state, own))
         if attempt not in (None, own.token):
             raise WrongUsage(
                 "--attempt is for another state or other members: type the command"
@@ -152,7 +151,7 @@ class RestoreToDirectory:
         if cluster is None:
             echo(f"If those addresses change, {_LIST_MEMBERS}", err=True)
         document = {"member": own.name, "initial_cluster": members, "steps": []}
-        return document | await self._build(own, setup, attempt)
+        return document | await self._build(own, setup, attempt, state)
 
     async def _find_setup(
         self, member: str | None, members: Collection[str]
@@ -161,23 +160,12 @@ class RestoreToDirectory:
         setup = await self._pool.run(partial(SetupFinder().find, port, member, members))
         return setup.within(self._distribution)
 
-    def _with_checksum(self, token: str, own: FirstMember) -> str:
-        """
-        Return the cluster token given with ``--attempt``, with its last part replaced
-        by a checksum. Blocks.
-
-        The checksum covers the rest of the token, the backup, and the member list in
-        ``own``. So etcd members accept each other only if they were restored alike. See
-        Note [One attempt].
-        """
-        start = token.rpartition("-")[0]
-        state = self._backup.source.name
-        if self._file is not None:
-            with open(self._file, "rb") as file:
-                state = hashlib.file_digest(file, "sha256").hexdigest()
-        checksum = hashlib.sha256(ascii((start, state, own.cluster)).encode())
-        digits = 8 if start.count("-") == 1 else 10
-        return f"{start}-{checksum.hexdigest()[:digits]}"
+    def _name_state(self) -> str:
+        """The name of the backup in the store, or the hash of its file. Blocks."""
+        if self._file is None:
+            return self._backup.source.name
+        with open(self._file, "rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()
 
     async def _check(self) -> Document:
         unchecked = "the data, the free space and etcd's quota"
@@ -188,7 +176,7 @@ class RestoreToDirectory:
         return {"message": f"Nothing was built, so {unchecked} were not checked."}
 
     async def _build(
-        self, own: FirstMember, setup: EtcdSetup, attempt: str | None
+        self, own: FirstMember, setup: EtcdSetup, attempt: str | None, state: str
     ) -> Document:
         if self._dry_run:
             return await self._check()
@@ -200,8 +188,7 @@ class RestoreToDirectory:
             if attempt is None:
                 first_index = max(first_index, _index_above(old_index))
                 token = f"{label}-{above}-{first_index}-"
-                token = await self._pool.run(partial(self._with_checksum, token, own))
-                own = evolve(own, token=token)
+                own = evolve(own, token=_with_checksum(token, state, own))
             own = evolve(own, first_index=first_index)
             line, data = await self._prepare(work, own, int(above), setup)
             with open(database_in(work.path), "rb") as file:
@@ -244,7 +231,7 @@ class RestoreToDirectory:
         with temporary_directory(directory) as temporary:
             work = WorkDirectory(temporary, beside_etcd=True)
             with work.locked():
-                await fetch_given(self._fetcher, self._backup, work)
+                await fetch_given(self._fetcher, self._backup, work, for_daemon=False)
             yield work
 
     async def _prepare(
@@ -263,6 +250,9 @@ class RestoreToDirectory:
         line = line or parse_line(self._backup.etcd_version)
         settings = await self._for_line(line)
         assert line is not None
+        if (quota := self._quota(setup)) is not None and quota > 0:
+            etcd = evolve(settings.etcd, quota_backend_bytes=quota)
+            settings = evolve(settings, etcd=etcd)
         restorer = LazyRestorer(self._pool.reactor, settings, work, own)
         data = await restorer.prepare(request, stage_printer())
         self._require_fit(data.database_bytes, setup)
@@ -289,26 +279,29 @@ class RestoreToDirectory:
             )
         return evolve(settings, etcd=evolve(settings.etcd, version=version))
 
+    def _quota(self, setup: EtcdSetup) -> int | None:
+        """The member's quota in bytes: negative for none, None if it is not known."""
+        is_known = setup.owner or setup.is_pod
+        quota = 0 if is_known else self._configuration.etcd.quota_backend_bytes
+        with suppress(KeyError, ValueError):
+            quota = int(setup.flags["quota-backend-bytes"], 0)
+        return DEFAULT_QUOTA_BYTES if quota == 0 else quota
+
     def _require_fit(self, size_bytes: int, setup: EtcdSetup) -> None:
         """
         Check that the restored database fits in etcd's quota, if that is known, and on
         any other disks to which the operator will move the data.
         """
         size = f"the database is {format_size(size_bytes)}"
-        is_known = setup.owner or setup.is_pod
-        quota = 0 if is_known else self._configuration.etcd.quota_backend_bytes
-        with suppress(KeyError, ValueError):
-            quota = int(setup.flags["quota-backend-bytes"], 0)
+        quota = self._quota(setup)
         if quota is None:
             print_note(f"{size}; cannot check that etcd's quota is larger")
-        else:
-            quota = quota or DEFAULT_QUOTA_BYTES
-            if quota > 0 and why_too_large(size_bytes, quota):
-                raise Failed(
-                    f"{size}, so etcd would accept no writes: raise"
-                    f" --quota-backend-bytes from {quota} on all members, and"
-                    " etcd.quotaBackendBytes if it is set"
-                )
+        elif quota > 0 and why_too_large(size_bytes, quota):
+            raise Failed(
+                f"{size}, so etcd would accept no writes: raise"
+                f" --quota-backend-bytes from {quota} on all members, and"
+                " etcd.quotaBackendBytes if it is set"
+            )
         for flag, needed in (("data-dir", size_bytes), ("wal-dir", 0)):
             path = setup.flags.get(flag, "")
             if not os.path.isdir(path):
@@ -358,6 +351,20 @@ def _new_attempt(heartbeat: ClusterHeartbeat | None) -> str:
     revision = heartbeat.revision if heartbeat else 0
     index = _index_above(heartbeat.raft_index if heartbeat else 0)
     return f"{secrets.token_hex(4)}-{revision}-{index}-"
+
+
+def _with_checksum(token: str, state: str, own: FirstMember) -> str:
+    """
+    Replace the last part of a value for ``--attempt`` by a checksum.
+
+    The checksum covers the rest of the value, the backup, and the member list in
+    ``own``. So etcd members accept each other only if they were restored alike. See
+    Note [One attempt].
+    """
+    start = token.rpartition("-")[0]
+    checksum = hashlib.sha256(ascii((start, state, own.cluster)).encode())
+    digits = 8 if start.count("-") == 1 else 10
+    return f"{start}-{checksum.hexdigest()[:digits]}"
 
 
 def _index_above(known: int) -> int:

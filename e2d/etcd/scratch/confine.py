@@ -27,6 +27,7 @@ from contextlib import suppress
 # From <linux/prctl.h>, <linux/seccomp.h>, <linux/bpf_common.h> and <linux/ioprio.h>.
 _PR_SET_PDEATHSIG = 1
 _PR_SET_SECCOMP = 22
+_PR_SET_CHILD_SUBREAPER = 36
 _PR_SET_NO_NEW_PRIVS = 38
 _SECCOMP_MODE_FILTER = 2
 _SECCOMP_RET_ERRNO = 0x50000
@@ -118,6 +119,7 @@ def main(arguments: list[str]) -> int:
         file.write(b"1000")
     if priority == "low":
         _lower_priority()
+    _prctl(_PR_SET_CHILD_SUBREAPER, 1)
     own_pid = os.getpid()
     child = os.fork()
     if child == 0:
@@ -130,6 +132,9 @@ def main(arguments: list[str]) -> int:
         with suppress(ProcessLookupError):
             kill(child, signal.SIGKILL)
     code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+    with suppress(ChildProcessError):  # a wrapper's etcd must have closed its files too
+        while True:
+            os.waitpid(-child, 0)
     return code if code >= 0 else 128 - code
 
 

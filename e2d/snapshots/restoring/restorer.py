@@ -35,7 +35,7 @@ from e2d.model import (
     SnapshotSource,
     SurvivorSource,
 )
-from e2d.snapshots.restoring.page_checking import check_pages
+from e2d.snapshots.restoring.scanning import Scanner
 from e2d.snapshots.restoring.steps import RestoreSteps
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.support.files import remove_file
@@ -54,7 +54,7 @@ class Restorer:
 
     :param threads: runs blocking calls, also those of the tools and the store.
     :param stored: None if no snapshot store is configured.
-    :param member: see `RestoreSteps`.
+    :param member: see `RestoreSteps`. Only a command gives one.
     """
 
     _clock: IReactorTime
@@ -76,6 +76,9 @@ class Restorer:
         self._work.beside_etcd = request.old_serves
         steps = RestoreSteps(
             run_in_pool=self._threads.run,
+            scanner=Scanner(
+                self._clock, self._threads.run, pauses=self._member is None
+            ),
             tools=self._tools,
             directory=self._work.path,
             require_space=self._work.require_space,
@@ -153,9 +156,13 @@ class Restorer:
             raise JobFailed(
                 Advice(f"{path} is missing: run ", restore_command(), " again")
             )
-        if request.old_serves:
-            await self._check_pages(path, progress)
-        return evolve(await steps.from_snapshot(request, path, written_by), as_of=as_of)
+        try:
+            data = await steps.from_snapshot(
+                request, path, written_by, check_pages=request.old_serves
+            )
+        except ArchiveError as error:
+            raise JobFailed(Advice(error, "; choose another snapshot")) from None
+        return evolve(data, as_of=as_of)
 
     async def _save_survivor(
         self, steps: RestoreSteps, source: SurvivorSource, progress: ReportProgress
@@ -172,18 +179,6 @@ class Restorer:
                 )
             await steps.disarm(client)
             return await steps.save(client)
-
-    async def _check_pages(self, path: str, progress: ReportProgress) -> None:
-        total = await self._threads.run(partial(os.path.getsize, path))
-        try:
-            await check_pages(
-                self._clock,
-                self._threads.run,
-                path,
-                lambda done: progress(JobProgress("checking the pages", done, total)),
-            )
-        except ArchiveError as error:
-            raise JobFailed(Advice(error, "; choose another snapshot")) from None
 
 
 def _needed_for(member: str) -> int:

@@ -5,12 +5,13 @@ They write only to the directory that they are given, and sync nothing to disk.
 
 Note [Old alarms]: alarms are stored in the database, and etcd's tool keeps them. The
 new cluster would refuse writes (NOSPACE), or reads as well (CORRUPT), for a member that
-it does not have. So a temporary etcd disarms them first.
+it does not have. So a temporary etcd disarms them first. It always compacts and
+defragments too, which commits all changes: its file can then be used as it is.
 
 Note [Replayed history]: replaying the changes that were backed up after the snapshot
 adds all history since then, which the cluster had compacted as it went. If that nearly
-fills the quota, the same temporary etcd compacts and defragments it. A snapshot file
-that an operator supplies may hold replayed history too, and nothing in it shows that.
+fills the quota, that temporary etcd runs as well. A snapshot file that an operator
+supplies may hold replayed history too, and nothing in it shows that.
 
 Note [Trial start]: etcd is started on a copy of the restored data, because etcd writes
 to its data and lets leases expire. Checking each database page takes longer than the
@@ -18,9 +19,13 @@ restore, so it is done only if a cluster still serves. If none does, a disk that
 room for the copy does not prevent the restore.
 
 Note [One of several]: where e2d is only a backup agent, each member restores by itself,
-and all must get the same data. So the data is always compacted, whatever the local
-quota, and no lease expires meanwhile. The member list is written after the trial start,
-whose etcd must have a quorum alone.
+and its quota may be unknown. So the backup alone decides whether it is compacted: it is
+if that saves a tenth. All members must get the same keys, so no lease expires
+meanwhile. The trial's etcd must have a quorum alone, so etcd's tool makes its copy.
+
+A member also compacts a backup that it would otherwise have to refuse, and e2d 1.3
+compacts all. Their hashes still equal those of the others, because raising the revision
+marks the whole history as compacted.
 """
 
 from __future__ import annotations
@@ -35,6 +40,7 @@ from attrs import evolve, field, frozen
 
 from twisted.logger import Logger
 
+from e2d.cluster.quota import why_too_large
 from e2d.interfaces import (
     FirstMember,
     IEtcdClient,
@@ -52,6 +58,7 @@ from e2d.model import (
 )
 from e2d.operations.compacting import shrink
 from e2d.snapshots.restoring.leases import prolong_leases, put_leases
+from e2d.snapshots.restoring.scanning import Scanner, check_beside
 from e2d.support.files import RunInPool, create_private_file, database_in, remove_file
 
 _COMPACTION_QUOTA_FRACTION = 0.7
@@ -61,6 +68,10 @@ change log was replayed onto it.
 
 See Note [Replayed history].
 """
+
+_MIN_SAVED_FRACTION = 0.1
+_MIN_SAVED_BYTES = 256 * 1024
+"""More than the free pages and the small buckets of a new database."""
 
 
 @frozen(kw_only=True)
@@ -74,6 +85,7 @@ class RestoreSteps:
     """
 
     _run_in_pool: RunInPool
+    scanner: Scanner
     _tools: IEtcdTools
     _directory: str
     _require_space: Callable[[int], None]
@@ -99,41 +111,75 @@ class RestoreSteps:
         return f"{self._directory}/restored"
 
     async def from_snapshot(
-        self, request: RestoreRequest, path: str, written_by: str
+        self, request: RestoreRequest, path: str, written_by: str, *, check_pages: bool
     ) -> RestoredData:
         """
         Build the data from a snapshot file, and test it.
 
-        :param path: `snapshot`, or a file whose checksum has not been verified.
+        :param path: `snapshot`, or a file that a command has supplied.
         :param written_by: see `IEtcdTools.restore`.
+        :param check_pages: whether to check each page, before any etcd reads it.
+        :raises ArchiveError: a page is damaged.
         """
-        source = request.source
-        assert isinstance(source, SnapshotSource)
-        fetched = path == self.snapshot
         size = await self._run_in_pool(partial(os.path.getsize, path))
-        may_be_replayed = source.name == GIVEN_FILE or source.revision is not None
-        shrinks = self._member is not None or (
-            may_be_replayed and size > _COMPACTION_QUOTA_FRACTION * self._quota_bytes
-        )
-        if not shrinks and not await self._tools.has_alarms(path):
-            data = await self._restore(request, path, written_by, verified=fetched)
-            return await self._finish(request, data)
-        self._progress(JobProgress("compacting" if shrinks else "clearing old alarms"))
-        old = await self.restore_to_scratch(path, written_by)
-        if fetched or self._member is not None:  # a daemon may need a given file again
+
+        def checked(done: int) -> None:
+            self._progress(JobProgress("checking the pages", done, size))
+
+        is_own = self._is_own(path)
+        if shrinks := await self._must_shrink(request, path, size):
+            step = self.restore_to_scratch(path, written_by)
+        else:
+            step = self._restore(request, path, written_by, verified=is_own)
+        if check_pages:
+            _, data = await check_beside(self.scanner.check_pages(path, checked), step)
+        else:
+            data = await step
+        if is_own:
             await self._run_in_pool(partial(remove_file, path))
+        if shrinks:
+            written_by = await self._shrink(request)
+            new = await self._restore(request, self.snapshot, written_by, verified=True)
+            data = evolve(new, old_members=data.old_members)
+        return await self._finish(request, data, written_by)
+
+    def _is_own(self, path: str) -> bool:
+        """
+        Whether this process has just fetched and verified a file, for this restore.
+
+        A daemon has not verified a file from a command, and may need it again.
+        """
+        return path == self.snapshot or self._member is not None
+
+    async def _must_shrink(self, request: RestoreRequest, path: str, size: int) -> bool:
+        if await self._tools.has_alarms(path):
+            return True
+        if self._member is None:
+            source = request.source
+            assert isinstance(source, SnapshotSource)
+            may_be_replayed = source.name == GIVEN_FILE or source.revision is not None
+            is_large = size > _COMPACTION_QUOTA_FRACTION * self._quota_bytes
+            return may_be_replayed and is_large
+        if why_too_large(size + _MIN_SAVED_BYTES, self._quota_bytes):
+            return True
+        saved = size - await self.scanner.live_bytes(path)
+        return saved > max(_MIN_SAVED_BYTES, _MIN_SAVED_FRACTION * size)
+
+    async def _shrink(self, request: RestoreRequest) -> str:
+        """Shrink the database in `scratch` into `snapshot`; return etcd's version."""
+        self._progress(JobProgress("compacting"))
         database = database_in(self.scratch)
         if request.old_serves:
             await self._require_space_for(database)
         leases = await self._run_in_pool(partial(prolong_leases, database))
-        async with self.scratch_etcd() as client:
+        async with self._tools.boot(self.scratch) as client:
+            version = (await client.status()).version
             await self.disarm(client)
-            if shrinks:
-                await shrink(client)
-            written_by = await self.save(client)
-        data = await self._restore(request, self.snapshot, written_by, verified=False)
-        await self._run_in_pool(partial(put_leases, database_in(self.restored), leases))
-        return await self._finish(request, evolve(data, old_members=old.old_members))
+            await shrink(client)
+        await self._run_in_pool(partial(put_leases, database, leases))
+        await self._run_in_pool(partial(os.rename, database, self.snapshot))
+        await self._run_in_pool(partial(shutil.rmtree, self.scratch))
+        return version
 
     async def from_saved(
         self, request: RestoreRequest, written_by: str
@@ -141,13 +187,13 @@ class RestoreSteps:
         """Build the data from what `save` got of a survivor's copy, and test it."""
         await self._run_in_pool(partial(shutil.rmtree, self.scratch))
         data = await self._restore(request, self.snapshot, written_by, verified=False)
-        return await self._finish(request, evolve(data, old_members=()))
+        return await self._finish(request, evolve(data, old_members=()), written_by)
 
     async def restore_to_scratch(self, path: str, written_by: str) -> RestoredData:
         """Restore a snapshot for `scratch_etcd`, with its revision and history."""
         await self._require_space_for(path)
         return await self._tools.restore(
-            path, self.scratch, verified=path == self.snapshot, written_by=written_by
+            path, self.scratch, verified=self._is_own(path), written_by=written_by
         )
 
     @asynccontextmanager
@@ -195,7 +241,7 @@ class RestoreSteps:
         return await self._tools.restore(
             path,
             self.restored,
-            FirstMember(name=request.name, peer_url=request.peer_url),
+            self._member or FirstMember(name=request.name, peer_url=request.peer_url),
             above_revision=request.above_revision,
             above_index=request.above_index,
             verified=verified,
@@ -203,25 +249,16 @@ class RestoreSteps:
         )
 
     async def _finish(
-        self, request: RestoreRequest, data: RestoredData
+        self, request: RestoreRequest, data: RestoredData, written_by: str
     ) -> RestoredData:
         await self._run_in_pool(partial(remove_file, self.snapshot))
         database = database_in(self.restored)
         size = await self._run_in_pool(partial(os.path.getsize, database))
-        too_large = await self._start_on_trial(request, data)
-        data = evolve(data, database_bytes=size, too_large=too_large)
-        if self._member is None:
-            return data
-        await self._run_in_pool(partial(os.rename, database, self.snapshot))
-        await self._run_in_pool(partial(shutil.rmtree, self.restored))
-        own = await self._tools.restore(
-            self.snapshot, self.restored, self._member, verified=True
-        )
-        await self._run_in_pool(partial(remove_file, self.snapshot))
-        return evolve(data, cluster_id=own.cluster_id, member_id=own.member_id)
+        too_large = await self._start_on_trial(request, data, written_by)
+        return evolve(data, database_bytes=size, too_large=too_large)
 
     async def _start_on_trial(
-        self, request: RestoreRequest, data: RestoredData
+        self, request: RestoreRequest, data: RestoredData, written_by: str
     ) -> str | None:
         """
         Start etcd on a copy of the restored data, to test it: see Note [Trial start].
@@ -229,8 +266,9 @@ class RestoreSteps:
         :return: why the data is too large; None if it fits, or the test was skipped.
         """
         self._progress(JobProgress("starting etcd on trial"))
+        database = database_in(self.restored)
         try:
-            await self._require_space_for(database_in(self.restored))
+            await self._require_space_for(database)
         except JobFailed as error:
             if request.old_serves:
                 raise
@@ -240,7 +278,12 @@ class RestoreSteps:
                 reason=str(error),
             )
             return None
-        await self._run_in_pool(partial(shutil.copytree, self.restored, self.scratch))
+        if self._member is None:
+            await self._run_in_pool(
+                partial(shutil.copytree, self.restored, self.scratch)
+            )
+        else:
+            await self.restore_to_scratch(database, written_by)
         async with self.scratch_etcd() as client:
             if self._inspect is not None:
                 await self._inspect(client, data)

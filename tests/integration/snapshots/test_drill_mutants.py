@@ -24,21 +24,31 @@ SHRINK = "await shrink(client)"
 LOSES_KEYS = ("number of keys", BUMP, 'append_to(b"key")', 'replace(b"key")')
 MUTANTS = [
     ("alarms|space exceeded", STEPS, "await self.disarm(client)", "pass"),
-    ("wrong keys", STEPS, SHRINK, "await client.put(b'colour', b'red', None)"),
-    ("missing hash", STEPS, "file.write, piece", "file.write, piece[:-1]"),
+    (
+        "wrong keys",
+        STEPS,
+        SHRINK,
+        f"await client.put(b'colour', b'red', None); {SHRINK}",
+    ),
+    ("damaged", STEPS, "put_leases, database, leases", "os.truncate, database, 8192"),
     ("wrong revision", STEPS, "=request.above_revision", "=0"),
     ("wrong Raft index", STEPS, "=request.above_index", "=0"),
     ("wrong leases", LEASES, "return leases", "return []"),
-    ("wrong leases", STEPS, "put_leases, database_in", "slice, database_in"),
+    ("wrong leases", STEPS, "put_leases, database", "slice, database"),
     ("wrong compact revision", BUMP, 'b"scheduledCompactRev"', 'b"other"'),
     ("wrong users", BUMP, "    meta =", "    file.replace(b'authUsers')\n    meta ="),
     ("exited", INDEX, "state | {3: index}", "state | {3: index + 1}"),
-    ("wrong .*revision", STEPS, "await self._start_on_trial(request, data)", "None"),
+    (
+        "wrong .*revision",
+        STEPS,
+        "await self._start_on_trial(request, data, written_by)",
+        "None",
+    ),
     (
         "wrong compact revision",
         STEPS,
-        "verified=True",
-        "verified=True, above_revision=0",
+        "evolve(new, ",
+        "evolve(new, first_revision=0, ",
     ),
 ]
 """The words of the failure, and the edit."""

@@ -16,7 +16,7 @@ from tests.harness.machines.disks import mount_disk
 from tests.harness.nodes.agent_commands import CommandCase
 from tests.harness.nodes.agents import SECONDS, keys_of, swap_in, wipe
 from tests.harness.nodes.daemon import E2D
-from tests.harness.nodes.releases import RELEASE_1_2, install
+from tests.harness.nodes.releases import RELEASE_1_2, RELEASE_1_3, install
 from tests.harness.watching import until
 from tests.options import long
 
@@ -160,6 +160,37 @@ class LineTests(Case):
         self.assert_one_cluster(members)
         self.stored(self.put("third", "3"), agent)
         self.assertEqual(self.fetched(agent)["third"], "3")
+
+    def test_quotas_and_leases(self, line) -> None:
+        """Members agree, although one keeps the history and the others compact it."""
+        members = self.plain(line, 3)
+        (agent,) = self.guarded(members[0])
+        lease = format(self.ctl("lease", "grant", "900")["ID"], "x")
+        self.ctl("put", "leased", "x", f"--lease={lease}")
+        self.put("deleted", "x")
+        self.put("deleted", "y")
+        self.stored(self.ctl("del", "deleted")["header"]["revision"], agent)
+        agent.kill()
+        machines = list(map(self.agent, members))
+        for member in members:
+            wipe(member)
+        machines[1].configure(etcd={"quotaBackendBytes": 300_000})
+        members[1].arguments.append("--quota-backend-bytes=300000")
+        install(machines[2], RELEASE_1_3)
+        outputs = [machines[0].command(*BUILD, "--member=n1")]
+        commands = re.findall("^  e2d (.*)", outputs[0], re.MULTILINE)
+        for machine, words in zip(machines[1:], commands, strict=True):
+            outputs.append(machine.command(*shlex.split(re.sub(r" -c \S+", "", words))))
+            self.assertLess(len(rows(machine, b"key")), len(rows(machines[0], b"key")))
+            self.assertEqual(rows(machine, b"lease"), rows(machines[0], b"lease"))
+        for machine, member in zip(machines, members, strict=True):
+            machine.variables = {"ETCD_DATA_DIR": str(member.directory / member.name)}
+        self.swap(machines, outputs)
+        self.assert_one_cluster(members)
+        self.assertEqual(keys_of(members[1])["leased"], "x")
+        self.ctl("lease", "revoke", lease)
+        self.assert_one_cluster(members)
+        self.assertNotIn("leased", keys_of(members[2]))
 
 
 @long

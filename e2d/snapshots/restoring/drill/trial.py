@@ -51,7 +51,7 @@ from e2d.snapshots.restoring.drill.room import (
 )
 from e2d.snapshots.restoring.drill.workspace import Workspace
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
-from e2d.snapshots.restoring.page_checking import check_pages
+from e2d.snapshots.restoring.scanning import Scanner, check_beside
 from e2d.snapshots.restoring.steps import RestoreSteps
 from e2d.support.deadlines import calling_later
 from e2d.support.files import RunInPool, database_in, explain_error
@@ -96,6 +96,7 @@ class Drill:
     :param timeout: seconds that a drill may take.
     :param is_agent: if so, this machine need not have an etcd that fits the data,
         and the steps are those of ``--to-dir``.
+    :param pauses: see `Scanner`.
     """
 
     _clock: IReactorTime
@@ -108,6 +109,7 @@ class Drill:
     _timeout: float
     _quota_bytes: int
     _is_agent: bool = False
+    _pauses: bool = True
     _log: Logger = field(factory=Logger)
 
     async def check_possible(self, database_bytes: int, version: str) -> None:
@@ -375,15 +377,15 @@ class Drill:
             began = self._clock.seconds()
             revision = await fetcher.fetch_unsynced(backup, snapshot, on_fetched)
             seconds = self._clock.seconds() - began
-            keys = await check_pages(
-                self._clock, threads.run, snapshot, partial(count, "checking")
+            keys, original = await check_beside(
+                steps.scanner.check_pages(snapshot, partial(count, "checking")),
+                steps.restore_to_scratch(snapshot, backup.etcd_version),
             )
             await self._require(room_to_boot(keys))
             if (await threads.run(self._free_room)).memory_bytes is None:
                 self._log.warn("Cannot check the memory for a drill: no /proc/meminfo")
 
             report(JobProgress(f"verifying the keys of {backup.title}"))
-            original = await steps.restore_to_scratch(snapshot, backup.etcd_version)
             outcome = Outcome(original.revision)
             await threads.run(partial(outcome.read_original, snapshot))
             async with steps.scratch_etcd() as client:
@@ -394,7 +396,10 @@ class Drill:
 
             began = self._clock.seconds()
             data = await evolve(steps, inspect=outcome.note_restored).from_snapshot(
-                _request(backup, outcome), snapshot, backup.etcd_version
+                _request(backup, outcome),
+                snapshot,
+                backup.etcd_version,
+                check_pages=False,
             )
             seconds += self._clock.seconds() - began
             await threads.run(partial(outcome.check, database_in(steps.restored), data))
@@ -410,6 +415,7 @@ class Drill:
     ) -> RestoreSteps:
         return RestoreSteps(
             run_in_pool=threads.run,
+            scanner=Scanner(self._clock, threads.run, self._pauses),
             tools=self._tools,
             directory=directory,
             require_space=lambda size: self._free_room().require(room_to_write(size)),

@@ -14,7 +14,8 @@ from twisted.internet.task import deferLater
 from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.cluster.backups.drills import DrillSchedule, DrillView
 from e2d.cluster.etcd_keys import DrillRecord
-from e2d.etcd.data.database import summarize_database
+from e2d.etcd.data.database import read_applied_index, summarize_database
+from e2d.etcd.data.first_index import _set_in_database
 from e2d.etcd.scratch.tools import _raise_revision
 from e2d.interfaces import JobFailed, Page
 from e2d.model import EtcdStatus, EtcdVersion, RestoredData
@@ -53,7 +54,6 @@ class Tools:
     too_large: str | None = None
     revision: int = 0
     index: int = 0
-    content: bytes = b""
 
     async def check(self, _version: str) -> EtcdVersion:
         """Fail unless they are installed."""
@@ -67,10 +67,12 @@ class Tools:
         """Copy the file. To raise its revision takes time."""
         database = Path(database_in(directory))
         database.parent.mkdir(parents=True)
-        self.content = Path(snapshot).read_bytes()
-        database.write_bytes(self.content)
+        database.write_bytes(Path(snapshot).read_bytes())
         self.revision = old = summarize_database(snapshot).revision
-        self.index = options.get("above_index", 0) + 1
+        self.index = (
+            max(options.get("above_index", 0), read_applied_index(snapshot)) + 1
+        )
+        _set_in_database(str(database), self.index)
         if above_revision is not None:
             await deferLater(self.saving.clock, self.lasts)
             self.revision = above_revision + 1
@@ -83,20 +85,11 @@ class Tools:
         """There are no alarms, and nothing to clean up."""
         return {}
 
-    has_alarms = alarms = members = compact = defragment = close = nothing
+    has_alarms = alarms = compact = defragment = nothing
 
     async def page(self, *_range) -> Page:
         """Always the same count."""
         return Page(items=(), revision=self.revision, next_key=None, count=1)
-
-    async def snapshot(self) -> Tools:
-        """This object is the stream, too."""
-        return self
-
-    async def read(self) -> bytes:
-        """The file that was last restored."""
-        content, self.content = self.content, b""
-        return content
 
     @asynccontextmanager
     async def boot(self, _directory: str) -> AsyncIterator[Tools]:
