@@ -25,7 +25,7 @@ def write_redirects(app: Sphinx, error: Exception | None) -> None:
     """Add the redirects to a manual that was built as HTML."""
     if error is None and app.builder.name == "html":
         for old, new in map(str.split, MOVED_PAGES.read_text().splitlines()):
-            text = REDIRECT.format(url=f"{new}.html")
+            text = REDIRECT.format(url="../" * old.count("/") + f"{new}.html")
             Path(app.outdir, f"{old}.html").write_text(text)
 
 

@@ -137,7 +137,8 @@ def make_files() -> Path:
         news = tree / "share/doc/e2d/NEWS.md"
         news.write_text(news.read_text().replace("](docs/", "]("))
         for old, new in map(str.split, moved.splitlines()):
-            news.with_name(f"{old}.rst").symlink_to(f"{new}.rst")
+            up = "../" * old.count("/")
+            (news.parent / f"{old}.rst").symlink_to(f"{up}{new}.rst")
         (tree / "bin").mkdir()
         for name in ("e2d", "twistd"):
             (tree / "bin" / name).write_text(launcher.replace("@NAME@", name))
