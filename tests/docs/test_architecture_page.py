@@ -1,4 +1,4 @@
-"""What ``architecture.rst`` and ``behaviours.rst`` name is in the tree."""
+"""What ``architecture.rst`` and ``BEHAVIOURS.md`` name is in the tree."""
 
 from __future__ import annotations
 
@@ -8,10 +8,8 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parents[2]
-TEXT = "".join(
-    (ROOT / "docs" / "internals" / name).read_text()
-    for name in ("architecture.rst", "behaviours.rst")
-)
+TEXT = (ROOT / "docs/internals/architecture.rst").read_text()
+TEXT += (ROOT / "BEHAVIOURS.md").read_text().replace("`", "``")
 LITERALS = frozenset(" ".join(each.split()) for each in re.findall(r"``(.+?)``", TEXT))
 OURS = re.compile(r"[A-Z]\w+(\.\w+)?|[a-z]+(_[a-z]+)+|_[a-z_]+")
 """Classes, their methods, constants and functions: not keys, such as ``evictAfter``."""
