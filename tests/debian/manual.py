@@ -6,7 +6,7 @@ import re
 
 from tests.debian.hosts import Host, package
 from tests.docs.pages import blocks
-from tests.harness.nodes.releases import RELEASE_1_2
+from tests.harness.nodes.releases import RELEASE_1_2, RELEASE_1_3
 from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
 
@@ -26,14 +26,18 @@ def follow(host: Host, section: str, deb: str | None = None) -> str:
     return host.sh("\n".join([f"cd $(dirname {deb or package()})", *commands(section)]))
 
 
-def assert_pages_of_1_2(host: Host) -> None:
-    """Each page that 1.2.0 installed can be read at its path, and has today's text."""
-    listed = must(run("git", "ls-tree", "--name-only", f"{RELEASE_1_2}:docs", cwd=ROOT))
-    pages = [name for name in listed.out.split() if name.endswith(".rst")]
+def assert_old_pages(host: Host) -> None:
+    """Each page of 1.2.0 and 1.3.0 can be read at its path, and has today's text."""
+    pages: list[str] = []
+    for release in (RELEASE_1_2, RELEASE_1_3):
+        listed = run("git", "ls-tree", "-r", "--name-only", f"{release}:docs", cwd=ROOT)
+        pages += [name for name in must(listed).out.split() if name.endswith(".rst")]
     host.sh(f"""
         cd /usr/share/doc/e2d
         cat {" ".join(pages)} >/dev/null
         test agent.rst -ef guide/setup/agent.rst
+        cd guide/upgrading
+        test mixed-versions.rst -ef upgrade-reference.rst
     """)
 
 

@@ -23,8 +23,8 @@ from tests.debian.bundles import (
     start,
 )
 from tests.debian.hosts import APT, SHARED, Host, package, package_of
-from tests.debian.manual import assert_pages_of_1_2, commands, configuration
-from tests.harness.nodes.releases import RELEASE_1_2
+from tests.debian.manual import assert_old_pages, commands, configuration
+from tests.harness.nodes.releases import RELEASE_1_2, RELEASE_1_3
 from tests.options import long, scaled
 
 RELEASE_1_1_0 = "254e059"
@@ -76,19 +76,27 @@ class WithoutPythonTests(BundleTestCase):
         last.sh("e2d snapshot verify --drill")
 
     def test_from_1_2_0(self) -> None:
-        """The deb of 1.2.0 is upgraded. Its etcd, data, backups and pages stay."""
+        """The deb of 1.2.0 is upgraded."""
+        self.upgrade_from(RELEASE_1_2, "1.2.0")
+
+    def test_from_1_3_0(self) -> None:
+        """The deb of 1.3.0 is upgraded."""
+        self.upgrade_from(RELEASE_1_3, "1.3.0")
+
+    def upgrade_from(self, commit: str, version: str) -> None:
+        """The old deb's etcd, data, backups and pages stay."""
         host = self.bare_host()
-        host.install(f"procps {deb_of(RELEASE_1_2)}")
+        host.install(f"procps {deb_of(commit)}")
         add_store(host)
         self.start_alone(host)
         host.wait("e2d status | grep 'verified by a drill'")
         old = json.loads(host.sh("e2d snapshot save --json 2>/dev/null"))["version"]
         host.wait("e2d status --json | grep -F '\"jobs\": []'")
-        self.assertEqual(host.status()["node"]["e2d_version"], "1.2.0")
+        self.assertEqual(host.status()["node"]["e2d_version"], version)
 
         release = f"/opt/e2d/releases/{__version__}-"
         self.replace(host, f"{APT} install {deb()}", release)
-        assert_pages_of_1_2(host)
+        assert_old_pages(host)
         host.sh(f"e2d snapshot verify --drill {old}; systemctl restart e2d")
         host.wait_serving()
         self.assertIn(release, program(host, processes(host)[1]))
@@ -186,6 +194,10 @@ class TakeoverTests(BundleTestCase):
         """Debian's package of 1.2.0 is replaced."""
         self.upgrade_from(RELEASE_1_2)
 
+    def test_from_1_3_0(self) -> None:
+        """Debian's package of 1.3.0 is replaced."""
+        self.upgrade_from(RELEASE_1_3)
+
     def upgrade_from(self, commit: str) -> None:
         """No write fails or is lost, and the cluster stays on etcd 3.5."""
         released = package_of(commit)
@@ -195,7 +207,7 @@ class TakeoverTests(BundleTestCase):
         start(*hosts)
         for host in hosts:
             self.take_over(host)
-        assert_pages_of_1_2(hosts[0])
+        assert_old_pages(hosts[0])
         hosts[0].wait("e2d status --json | grep '\"safe_to_stop\": true'")
         hosts[0].sh("e2d restart --rolling --yes")
         for host in hosts:

@@ -6,8 +6,8 @@ import json
 
 from e2d import __version__
 from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, package_of
-from tests.debian.manual import assert_pages_of_1_2, configuration, follow
-from tests.harness.nodes.releases import LAST, RELEASE_1_2
+from tests.debian.manual import assert_old_pages, configuration, follow
+from tests.harness.nodes.releases import LAST, RELEASE_1_2, RELEASE_1_3
 from tests.harness.watching import until
 from tests.options import long, scaled
 
@@ -54,8 +54,17 @@ class ClusterTests(DebianTestCase):
     def test_from_1_2_0(self) -> None:
         """The package of 1.2.0 is upgraded. Its pages stay."""
         self.upgrade_from(RELEASE_1_2, "1.2.0")
+        self.assert_complete()
+
+    def test_from_1_3_0(self) -> None:
+        """The package of 1.3.0 is upgraded. Its pages stay, and apt adds h2."""
+        self.upgrade_from(RELEASE_1_3, "1.3.0")
+        self.assert_complete()
+
+    def assert_complete(self) -> None:
+        """No page is missing, and e2d works without the old version's libraries."""
         host = self.hosts[0]
-        assert_pages_of_1_2(host)
+        assert_old_pages(host)
         host.sh(f"{APT} autopurge; systemctl restart e2d")
         self.wait_whole()
         host.sh("e2d snapshot save; e2d snapshot verify --drill")

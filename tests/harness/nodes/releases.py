@@ -34,7 +34,7 @@ LAST = "ba3a8d1"
 
 RELEASE_1_2 = "fb4ffc6"
 
-RELEASE_1_3 = "062a34b1"
+RELEASE_1_3 = "a3f33ebb"
 
 
 @cache

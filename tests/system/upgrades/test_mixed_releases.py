@@ -8,7 +8,13 @@ from attrs import evolve
 
 from e2d.archive.change_log import LogName
 from tests.harness.nodes.clusters import FORMING
-from tests.harness.nodes.releases import RELEASE_1_2, install, roll_back, upgrade
+from tests.harness.nodes.releases import (
+    RELEASE_1_2,
+    RELEASE_1_3,
+    install,
+    roll_back,
+    upgrade,
+)
 from tests.harness.snapshots.change_log import LOGGED, LogCase
 from tests.harness.snapshots.restores import command, lose, newest_version, save, start
 from tests.harness.snapshots.steady_writes import SteadyWriter
@@ -143,13 +149,21 @@ class MixedRingTests(ReleaseCase):
 
 @long
 class HandoverTests(ReleaseCase):
-    """One node of this e2d and two of 1.2.0 take turns at the change log."""
+    """One node of this e2d and two older ones take turns at the change log."""
 
-    def test_back_and_forth(self) -> None:
+    def test_beside_1_2(self) -> None:
+        """The old nodes run 1.2.0."""
+        self.back_and_forth(RELEASE_1_2)
+
+    def test_beside_1_3(self) -> None:
+        """The old nodes run 1.3.0."""
+        self.back_and_forth(RELEASE_1_3)
+
+    def back_and_forth(self, release) -> None:
         """Under writes, neither a stop nor a crash leaves a gap."""
         cluster, nodes = self.nodes(self.directory(), 3, **LOGGED)
         for node in nodes:
-            install(node, RELEASE_1_2)
+            install(node, release)
         start(*nodes)
         cluster.await_voters(*cluster.nodes)
         self.stored(self.put(cluster, nodes[0]), *nodes)

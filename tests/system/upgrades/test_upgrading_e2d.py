@@ -11,7 +11,7 @@ from e2d import __version__
 from tests.harness.clients.load import Load
 from tests.harness.manual.pages import Reader, shell_of
 from tests.harness.nodes.clusters import FORMING, KEY
-from tests.harness.nodes.releases import FIRST, LAST, RELEASE_1_2, install
+from tests.harness.nodes.releases import FIRST, LAST, RELEASE_1_2, RELEASE_1_3, install
 from tests.harness.snapshots.change_log import LogCase
 from tests.harness.snapshots.restores import command, lose, start
 from tests.harness.snapshots.steady_writes import SteadyWriter
@@ -218,6 +218,10 @@ class UpgradeTests(LogCase):
     def test_from_1_2(self) -> None:
         """A cluster of 1.2.0 is upgraded."""
         self.upgrade_in_place(RELEASE_1_2, "1.2.0")
+
+    def test_from_1_3(self) -> None:
+        """A cluster of 1.3.0 is upgraded."""
+        self.upgrade_in_place(RELEASE_1_3, "1.3.0")
 
     def upgrade_in_place(self, release, version) -> None:
         """Each node is upgraded in place, after one has gone back."""
