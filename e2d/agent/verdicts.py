@@ -53,8 +53,11 @@ def no_answer(error: EtcdError, status: EtcdStatus | None) -> Wait:
         reason = f"cannot use etcd at {error.endpoint}: {KEY_CAUSE}"
         remedy = f"{KEY_REMEDY}, and set caCert to its CA"
     elif status is not None and status.leader is None:
-        reason = "etcd has no quorum"
-        remedy = "start its other members"
+        reason = "this agent's etcd member has no leader"
+        remedy = (
+            "start the other members or, if they are serving, check this member's"
+            " network link to them"
+        )
     elif status is not None:
         remedy = "check the health and the alarms of etcd"
     return Wait(code=Code.AGENT_WAITS, reason=reason, remedy=remedy)
@@ -105,7 +108,7 @@ def other_cluster(endpoint: str) -> Halt:
         remedy=Advice(
             "to get the old data back, run the commands that ",
             restore_command(),
-            f" prints. To adopt the new cluster, {_NEW_FOLDER}",
+            f" prints. To keep the new cluster, {_NEW_FOLDER}",
         ),
     )
 

@@ -63,8 +63,8 @@ def restart(
     With --rolling each member restarts in turn, once the others have quorum without it.
     Ctrl-C cancels the restarts that have not begun.
 
-    If etcd.version names another line of the bundled etcd, each restart moves one line
-    towards it.
+    If etcd.version names another minor version of the bundled etcd, each restart moves
+    one minor version towards it.
     """
     if cancel and not rolling:
         raise click.UsageError("--cancel needs --rolling")

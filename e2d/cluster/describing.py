@@ -118,8 +118,8 @@ def describe(step: Step) -> str:  # noqa: C901, PLR0911, PLR0912 - a case for ea
             return f"recording in etcd that the cluster's target size is {step.size}"
         case RecordLineage():
             return (
-                "recording in etcd that the cluster's lineage (the id it keeps across"
-                f" restores) is {step.lineage}, in generation {step.generation}"
+                "recording in etcd that the ID of the cluster's backups is"
+                f" {step.lineage}, in generation {step.generation}"
             )
         case ClearLeaving():
             return (

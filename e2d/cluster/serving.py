@@ -182,7 +182,8 @@ def _how_to_get_a_vote(situation: Situation, status: EtcdStatus) -> str | None:
         return Advice(
             "e2d promotes it once it has caught up; if that takes long, run ",
             Command("e2d status", where=ELSEWHERE),
-            " on the coordinator (usually the leader's node) to see why",
+            " on the node that manages the membership (usually the leader's) to see"
+            " why",
         )
     return Advice(
         "start e2d on a voter, which promotes this member; if the voters run without"
@@ -393,4 +394,6 @@ def _all_is_well(situation: Situation) -> str:
     coordinator = membership.find(membership.coordinator)
     if coordinator is None:
         return "etcd serves with quorum"
-    return f"etcd serves with quorum; {title(coordinator.member)} is the coordinator"
+    return (
+        f"etcd serves with quorum; {title(coordinator.member)} manages the membership"
+    )

@@ -248,9 +248,10 @@ class Configuration:
         "hooks",
         HOOKS,
         default=(),
-        about="Who gets events as JSON. Each hook has a `command` (a list of a program "
-        "and its arguments), a `url`, or a `urlFile` whose first line is the URL. With "
-        "`events`, a list of names, it gets only those. A reload applies changes.",
+        about="Commands and URLs that get e2d's events as JSON. Each hook has a"
+        " `command` (a list of a program and its arguments), a `url`, or a `urlFile`"
+        " whose first line is the URL. With `events`, a list of names, it gets only"
+        " those. A reload applies changes.",
     )
 
     @property

@@ -108,13 +108,13 @@ class RecoveryOrders:
             with suppress(StepRefused):  # the loop was first
                 await self._runner.record(result.before, result.record)
                 self._log.warn(
-                    "A recovery order was withdrawn, because the command that gave it"
+                    "A restore was cancelled, because the command that requested it"
                     " was interrupted"
                 )
             situation = await self._situation()
         raise ClusterChangeRefused(
             Advice(
-                "the order could not be withdrawn, because the state of the recovery"
+                "the restore could not be cancelled, because the state of the recovery"
                 " keeps changing: check with ",
                 Command("e2d status"),
                 " whether the recovery is running",

@@ -316,8 +316,8 @@ def restore_loss(as_of: datetime | None) -> str:
     if as_of is None:
         return "Writes after the backup, or that no surviving member had, may be lost"
     return (
-        f"It began with the data as of {format_time(as_of)}; later writes to the old"
-        " cluster may be lost"
+        f"It began with the data as of {format_time(as_of)}; later writes to the"
+        " cluster that it replaced may be lost"
     )
 
 

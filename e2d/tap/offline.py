@@ -155,8 +155,9 @@ class OfflineNode:
             and not self._loop.recovery.restores
         ):
             notify(
-                "warning: the snapshot store may still hold this restore's claim, which"
-                " makes the old members stop: start e2d on this node to withdraw it"
+                "warning: the snapshot store may still hold a record of this restore,"
+                " which makes the old members stop: start e2d on this node to withdraw"
+                " it"
             )
 
     async def _settle(self) -> Situation:
@@ -203,8 +204,8 @@ def _problem(situation: Situation) -> str | None:
         return problem or "another node has restored the cluster first"
     if any(cluster.moved for cluster in view.stored):
         return (
-            "the old cluster still has quorum, as its heartbeat in the store shows;"
-            " stop its members, or run this command on one of them"
+            "the cluster to be replaced still has quorum, since it keeps writing to"
+            " the store; stop its members, or run this command on one of them"
         )
     unclear = situation.policy.store and view.store.state is StoreState.UNCLEAR
     if unclear and not view.order.now:

@@ -78,7 +78,7 @@ class WhileServingTests(SynchronousTestCase):
     def test_who_acts(self) -> None:
         """Every node names the coordinator."""
         self.assertRegex(
-            plan(Situation(cluster(3, leader=2), THREE)).reason, "n2 .*coordinator"
+            plan(Situation(cluster(3, leader=2), THREE)).reason, "n2 .*manages the"
         )
         self.assertEqual(
             plan(Situation(cluster(3), THREE)).reason, "etcd serves with quorum"

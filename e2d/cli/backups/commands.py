@@ -24,7 +24,6 @@ def snapshot() -> None:
     """
     Take and restore snapshots of etcd.
 
-    VERSION is a version as e2d snapshot list shows it, or the path of a file that was
-    copied from a store or written by etcdctl or Go e2d. The default is the newest
-    snapshot, with all later changes that the change log has.
+    The commands show, verify, fetch and restore take a snapshot in the store, or a
+    snapshot file.
     """

@@ -34,8 +34,8 @@ if TYPE_CHECKING:
 _PARALLEL_TRANSFERS = 16
 
 _NOTHING_NEW = (
-    "note: the source has nothing new, not even a heartbeat; if a cluster writes to it,"
-    " check its backups, and that the URLs lead to different stores"
+    "note: the source has nothing new, although even an idle cluster keeps writing; if"
+    " a cluster uses it, check its backups, and that the URLs lead to different stores"
 )
 _REPAIRS = "note: with --from, e2d reads all of the target, and applies no retention"
 _OVERWRITTEN = (

@@ -25,7 +25,7 @@ store_config_option = config_option(
     "default for restore, prune and rekey, or if one of Go e2d's "
     "environment variables is set."
 )
-version_argument = click.argument("version", required=False)
+version_argument = click.argument("version", metavar="[VERSION|FILE]", required=False)
 
 
 @frozen(kw_only=True)
@@ -61,7 +61,7 @@ def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
     decorated = click.option(
         "--unsigned",
         is_flag=True,
-        help="Accept a manifest without a signature, or signed by an unknown key.",
+        help="Accept a backup without a signature, or signed by an unknown key.",
     )(called)
     return path_option(
         "--key",

@@ -50,8 +50,8 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
     Remove the snapshots that snapshot.retention does not keep.
 
     The rules apply to each cluster in the store separately. The daemon does the same
-    for its own cluster after each snapshot. Nothing is removed of a cluster and its
-    copy if both have written to the store side by side.
+    for its own cluster after each snapshot. If a cluster and its clone have both
+    written to the store, all their snapshots are kept.
     """
     configuration = load_or_refuse(config, needs.PRUNE).configuration
 

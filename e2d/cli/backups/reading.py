@@ -102,7 +102,12 @@ def list_snapshots(
 def show(
     version: str | None, config: str | None, *, as_json: bool, opening: KeyOptions
 ) -> None:
-    """Show the manifest of a snapshot."""
+    """
+    Show a snapshot's revision, size and other details.
+
+    VERSION is a snapshot in e2d snapshot list. FILE is a snapshot file that was copied
+    from a store, with its .json file beside it. The default is the newest snapshot.
+    """
     configuration, opening = settings_to_open(config, needs.OPEN, version, opening)
     _, backup = with_backup(version, configuration, opening, _with_mark, SNAPSHOT_ALONE)
     if backup.manifest is None:
@@ -138,6 +143,10 @@ def verify(
 ) -> None:
     """
     Read a whole snapshot, and check everything that can be checked.
+
+    VERSION is a snapshot in e2d snapshot list. FILE is a snapshot file from e2d
+    snapshot fetch, etcdctl snapshot save, a store or Go e2d. The default is the newest
+    snapshot, with all later changes in the change log.
 
     Use --open-with to test whether a key that is kept elsewhere decrypts it alone.
     """
@@ -203,7 +212,11 @@ def fetch(
     """
     Write a snapshot to a file, for etcdutl snapshot restore.
 
-    The snapshot is checked on the way. The file only appears once it is complete.
+    VERSION is a snapshot in e2d snapshot list. FILE is a snapshot file from e2d
+    snapshot fetch, etcdctl snapshot save, a store or Go e2d. The default is the newest
+    snapshot, with all later changes in the change log.
+
+    The snapshot is checked on the way. The output only appears once it is complete.
     """
 
     async def get(

@@ -112,9 +112,9 @@ def recovery_options(command: Callable[..., Any]) -> Callable[..., Any]:
     @click.option(
         "--now",
         is_flag=True,
-        help="Treat all unreachable voters as gone, and do not first watch the old"
-        " cluster's heartbeat, unless it has written to the store since the quorum was"
-        " lost.",
+        help="Treat all unreachable voters as gone, and do not wait to see whether"
+        " they still write to the store. e2d waits anyway if they have done so since"
+        " the quorum was lost.",
     )
     @click.option("--dry-run", is_flag=True, help="Only show what would be lost.")
     @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
@@ -135,8 +135,9 @@ def recovery_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option(
     "--keep",
     metavar="CLUSTER|NODE",
-    help="If a restored cluster and the old one both exist, keep this one and stop"
-    " the other. Use its data even if a backup is newer. No data is deleted.",
+    help="If a restored cluster and the old one both exist, keep the one with this ID"
+    " or node, and stop the other. Use its data even if a backup is newer. No data is"
+    " deleted.",
 )
 @click.option("--stop", is_flag=True, help="Stop a restore that is not committed yet.")
 @recovery_options
@@ -150,7 +151,7 @@ def recover(
     The new cluster is made from the newest Raft log of any node, or from the newest
     snapshot and the change log after it, whichever is newer. Old data is set aside, not
     deleted. The command shows what would be lost, asks for confirmation, and waits
-    until the cluster serves. Ctrl-C withdraws the order, unless the new cluster is
+    until the cluster serves. Ctrl-C cancels the restore, unless the new cluster is
     committed already.
     """
     if stop and (keep is not None or options.now or options.gone):
@@ -228,16 +229,14 @@ _ACCEPTED_MESSAGES = {
 
 
 _OUTCOMES = {
-    "withdrawn": "the order is withdrawn, and nothing was restored; a cluster with a"
+    "withdrawn": "the restore is cancelled, and nothing was restored; a cluster with a"
     " quorum keeps its data, and one without waits for your next command",
     "committed": Advice(
-        "too late to withdraw the order: the restored cluster is committed, and"
-        " replaces the old one, whose data is set aside; see ",
+        "too late to cancel: the new cluster is committed, and the data that it"
+        " replaces is set aside; see ",
         Command("e2d status"),
     ),
-    "replaced": Advice(
-        "a later command has replaced this order, and goes on; ", _ADVICE
-    ),
+    "replaced": Advice("a later command has replaced this one, and goes on; ", _ADVICE),
 }
 
 
@@ -302,9 +301,9 @@ async def _withdraw(
 
     if taken.order_id == earlier:
         return Advice(
-            "the restore was ordered before this command, and goes on; ", _ADVICE
+            "the restore was requested before this command, and goes on; ", _ADVICE
         )
-    click.echo("withdrawing the order; Ctrl-C again exits at once", err=True)
+    click.echo("cancelling the restore; Ctrl-C again exits at once", err=True)
     for _ in range(_WITHDRAWAL_POLLS):
         outcome = await daemon.withdraw_recovery(taken)
         if outcome == "withdrawn":
@@ -313,8 +312,8 @@ async def _withdraw(
             return _OUTCOMES[outcome]
         await deferLater(daemon.reactor, 1.0)
     return Advice(
-        "the order is stopped here, but the restoring node has not confirmed that and"
-        " may have committed the restore; run ",
+        "the restore is stopped here, but the restoring node has not confirmed that"
+        " and may have committed it; run ",
         Command("e2d status", where=ELSEWHERE),
         " on that node",
     )
@@ -340,7 +339,9 @@ async def _follow(daemon: DaemonClient, taken: RecoveryAnswer) -> Document:
     try:
         return await poll_status(daemon, judge, every=_POLL_SECONDS)
     except Unreachable as error:
-        stands = Advice("e2d has saved the order and may still carry it out; ", _ADVICE)
+        stands = Advice(
+            "e2d has saved the request and may still carry it out; ", _ADVICE
+        )
         raise Unreachable(Advice(f"{error.message}. ", stands)) from None
 
 
@@ -354,7 +355,7 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
         if recovery.order_id == order.order_id:
             return None
         reason = recovery.problem or Advice(
-            "another order replaced this one; see ", Command("e2d status")
+            "another command replaced this one; see ", Command("e2d status")
         )
         raise Failed("nothing was restored: " + reason)
     done = f"restored as generation {generation}"

@@ -48,10 +48,10 @@ def rekey(config: str | None, *, yes: bool, as_json: bool, opening: KeyOptions) 
     """
     Let the keys that are configured now decrypt all snapshots.
 
-    Give the old keys or passphrases with --key. The manifests and the change log are
-    signed and uploaded again. A snapshot is uploaded again only if e2d 1.1 or older
-    encrypted it with a passphrase that is not UTF-8. Copies of the store still need the
-    old keys.
+    Give the old keys or passphrases with --key. The snapshots' .json files and the
+    change log are signed and uploaded again. A snapshot is uploaded again only if e2d
+    1.1 or older encrypted it with a passphrase that is not UTF-8. Copies of the store
+    still need the old keys.
     """
     configuration = load_or_refuse(config, needs.REKEY).configuration
     weaknesses: set[Weakness] = set()

@@ -85,11 +85,16 @@ def restore(
     """
     Make a new cluster from a snapshot, on this node.
 
-    The other nodes join it. A cluster that still runs is stopped once the snapshot is
-    ready, and its data is set aside. Without a daemon, the data directory must be
-    empty. The command shows what would be lost, and asks. Ctrl-C cancels the restore,
-    unless the new cluster is already committed. With a backup agent's configuration, it
-    never touches etcd: it builds --to-dir if that is given, and prints the next steps.
+    VERSION is a snapshot in e2d snapshot list. FILE is a snapshot file from e2d
+    snapshot fetch, etcdctl snapshot save, a store or Go e2d. The default is the newest
+    snapshot, with all later changes in the change log.
+
+    The other nodes join the new cluster. A cluster that still runs is stopped once the
+    snapshot is ready, and its data is set aside. Without a daemon, the data directory
+    must be empty. The command shows what would be lost, and asks. Ctrl-C cancels the
+    restore, unless the new cluster is already committed. With a backup agent's
+    configuration, it never touches etcd: it builds --to-dir if that is given, and
+    prints the next steps.
     """
     from e2d.cli.backups.agent import restore_steps
     from e2d.cli.backups.origin import find_origin

@@ -215,8 +215,8 @@ class RestoreByHand:
         async def withdraw(_taken: RecoveryPreview) -> str:
             generation = await node.take_back(report)
             if generation is None:
-                return "the order is withdrawn, and nothing was restored"
-            return f"too late to withdraw the order: {self._restored(generation)}"
+                return "the restore is cancelled, and nothing was restored"
+            return f"too late to cancel: {self._restored(generation)}"
 
         return await follow_order(
             self._reactor,

@@ -163,16 +163,16 @@ async def follow_order(
         try:
             outcome = None if withdraw is None else await withdraw(answer)
         except CancelledError:
-            outcome = Advice("the order may still be carried out; ", advice)
+            outcome = Advice("the request may still be carried out; ", advice)
         except click.ClickException as error:
             outcome = Advice(
-                "the order could not be withdrawn (",
+                "the request could not be withdrawn (",
                 error.message,
                 ") and may still be carried out; ",
                 advice,
             )
         raise Interrupted(
-            outcome or Advice("the daemon still carries out the order; ", advice)
+            outcome or Advice("the daemon still carries out the request; ", advice)
         )
 
 
@@ -214,7 +214,7 @@ async def _answer_of(request: Coroutine[Any, Any, _T], advice: str) -> tuple[_T,
     except (CancelledError, Unreachable):
         raise Interrupted(
             Advice(
-                "the daemon has not answered, and may still carry out the order; ",
+                "the daemon has not answered, and may still carry out the request; ",
                 advice,
             )
         ) from None

@@ -45,7 +45,7 @@ _until = click.option(
     "--until",
     metavar="M",
     type=_REVISION,
-    help="Only the keys that were deleted after that point, up to revision M.",
+    help="Only the keys deleted after --revision or --time, up to revision M.",
 )
 
 
@@ -95,7 +95,7 @@ def diff(
     as_json: bool,
 ) -> None:
     """
-    Show which keys were deleted, changed and added since a point.
+    Show which keys were deleted, changed and added since a revision or time.
 
     The default is all keys. Their past is read from etcd while it has that revision,
     and else from the backups.

@@ -305,7 +305,7 @@ def _details(status: Status) -> Iterator[str]:
     wait = duration_text(status.plan.look_again_seconds)
     yield f"e2d has pid {node.pid} and checks again in {wait}"
     process = "is not running" if etcd.pid is None else f"has pid {etcd.pid}"
-    adopted = ", adopted from an earlier e2d" if etcd.adopted else ""
+    adopted = ", taken over from an earlier e2d" if etcd.adopted else ""
     starts = format_count(etcd.starts, "time")
     if status.agent is None:
         yield f"etcd {process}, started {starts} since e2d's start{adopted}"

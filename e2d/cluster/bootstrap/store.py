@@ -191,7 +191,9 @@ def claim_store(situation: Situation, proposal: BootstrapProposal) -> Step:
     job = job_for(situation.observation, claim)
     start = start_when_due(situation.observation, claim)
     if start is not None or job is None or job.running:
-        reason = "waiting for this node to claim the snapshot store for the new cluster"
+        reason = (
+            "waiting for this node to reserve the snapshot store for the new cluster"
+        )
         return start or Wait(code=Code.AGREEING, reason=reason)
     if job.problem is None:
         return _taken(claim)

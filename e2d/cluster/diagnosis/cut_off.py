@@ -105,9 +105,9 @@ def serves_elsewhere(situation: Situation, *, certain: bool = False) -> str | No
             where = " (the same addresses in another network)" if is_twin else ""
             return (
                 "the cluster still serves, but this node is cut off from"
-                f" {list_names(names)}{where}: they are still writing their heartbeat"
-                " to the snapshot store (unless backups were just copied into it: then"
-                " wait until this message ends)"
+                f" {list_names(names)}{where}: they are still writing to the snapshot"
+                " store (unless backups were just copied into it: then wait until this"
+                " message ends)"
             )
     return None
 

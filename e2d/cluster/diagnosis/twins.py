@@ -101,8 +101,8 @@ def twin_halt(situation: Situation) -> Halt:
     effect = "nothing is restored here"
     if not is_stopped_for_twin(situation):
         effect += (
-            " for now, but this halt ends if that cluster's heartbeat stops within the"
-            f" first {duration_text(_overlap_seconds(situation))}"
+            " for now, but this halt ends if that cluster stops writing to the store"
+            f" within the first {duration_text(_overlap_seconds(situation))}"
         )
     return Halt(
         code=Code.TWIN,

@@ -669,21 +669,22 @@ def _describe_fencing(situation: Situation, order: RecoveryOrder) -> Iterator[st
     yield f"The voters to be replaced: {describe_fences(all_fences)}."
     if is_assumed(all_fences):
         yield (
-            f"{list_names(unproved(all_fences)) or 'The old voters'} must not be"
-            " running anywhere, or there will be two clusters. Old members stop once"
-            " they reach the new nodes, or find this restore in the snapshot store and"
-            " can verify its signature."
+            f"{list_names(unproved(all_fences)) or 'These voters'} must not be running"
+            " anywhere, or there will be two clusters. Replaced members stop once they"
+            " reach the new nodes, or find this restore in the snapshot store and can"
+            " verify its signature."
         )
     if situation.policy.store is not None and view.store.state is StoreState.UNCLEAR:
         yield (
-            "Cannot check in the snapshot store whether the old cluster is still"
-            f" serving: {view.store.words}."
+            "Cannot check in the snapshot store whether the cluster to be replaced is"
+            f" still serving: {view.store.words}."
         )
     elif seconds := round(seconds_to_watch(situation, all_fences) or 0):
-        lives = "The old cluster may still be running, so even with --now, "
+        lives = "Some voters may still be running, so even with --now, "
         yield (
-            f"{lives if order.now else ''}e2d first watches the old"
-            f" cluster's heartbeat in the snapshot store for {duration_text(seconds)}."
+            f"{lives if order.now else ''}e2d first watches the snapshot store for"
+            f" {duration_text(seconds)}, to see whether the cluster to be replaced"
+            " still writes to it."
         )
         if (
             seconds_to_watch(

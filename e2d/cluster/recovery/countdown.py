@@ -121,16 +121,16 @@ def countdown(
     unreachable = unproved(all_fences)
     signs = [f"{' or '.join(unreachable)} comes back"] if unreachable else []
     again = " again" if any(cluster.moved for cluster in view.stored) else ""
-    signs.append(f"the old cluster writes to the snapshot store{again}")
-    explanation = f"the wait is longer because the old cluster {delay}" if delay else ""
+    signs.append(f"the cluster to be replaced writes to the snapshot store{again}")
+    explanation = f"the wait is longer because that cluster {delay}" if delay else ""
     if _is_stalled(situation) and not (view.order and view.order.now):
         explanation = "the countdown is suspended while the store is not responding"
     remark = f" ({explanation})" if explanation else ""
     return Wait(
         code=Code.RESTORE_DUE,
         reason=f"{choice.restorer.name} restores in {duration_text(ceil(seconds))}"
-        f" unless {', or '.join(signs)}{remark}; it will"
-        f" use {describe_source(situation, choice.source)}; old voters:"
+        f" unless {', or '.join(signs)}{remark}; it will use"
+        f" {describe_source(situation, choice.source)}; voters to be replaced:"
         f" {describe_fences(all_fences)}",
         remedy=Advice(
             "wait, or run ",

@@ -459,7 +459,7 @@ def describe_fences(all_fences: Iterable[Fence]) -> str:
         for fence in all_fences
         for voter in fence.voters
     }
-    return list_names(sorted(phrases), 18) or "the old voters are not known"
+    return list_names(sorted(phrases), 18) or "the voters are not known"
 
 
 # -- time -------------------------------------------------------------------------

@@ -153,7 +153,8 @@ def may_be_alive(situation: Situation) -> str:
     )
     silence = duration_text(max(0.0, min([*ages, *filter(None, idle)])))
     return (
-        "WARNING: the old cluster may still be running, cut off from this node. It may"
-        f" have written to the snapshot store as recently as {silence} ago, and --now"
-        " does not wait for its next write. Check that its machines are off."
+        "WARNING: the cluster to be replaced may still be running, cut off from this"
+        f" node. It may have written to the snapshot store as recently as {silence}"
+        " ago, and --now does not wait for its next write. Check that its machines are"
+        " off."
     )

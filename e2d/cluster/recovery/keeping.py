@@ -131,6 +131,6 @@ def why_not_stop(situation: Situation, order: RecoveryOrder) -> Refusal | None:
         return None
     return Refusal(
         f"{other} may still be running. Stop e2d on all nodes of that cluster, and run"
-        " this command again once they have written no heartbeat to the store for"
-        f" another {duration_text(ceil(seconds))}"
+        " this command again once they have written nothing to the store for another"
+        f" {duration_text(ceil(seconds))}"
     )

@@ -224,8 +224,8 @@ def _instances_awaited(
     if (lasted(QuorumUnheard()) or lasted(SeemsLost()) or 0.0) >= patience:
         return None
     reason = (
-        "the restore waits for discovery to confirm that the old cluster is gone"
-        f" ({describe_fences(all_fences)})"
+        "the restore waits for discovery to confirm that the cluster to be replaced is"
+        f" gone ({describe_fences(all_fences)})"
     )
     if unreachable := list_names(instances.unreachable):
         reason += f"; these instances have neither ended nor joined: {unreachable}"
@@ -257,7 +257,10 @@ def _why_not_gone(view: InstanceView) -> str:
 
 
 def _not_fenced(situation: Situation, all_fences: Sequence[Fence]) -> Halt:
-    reason = f"the old cluster may still be serving ({describe_fences(all_fences)})"
+    reason = (
+        "the cluster to be replaced may still be serving"
+        f" ({describe_fences(all_fences)})"
+    )
     instances = situation.observation.instances
     if instances.gone and instances.unreachable:
         reason += f", and its disks may be on {list_names(instances.unreachable)}"
@@ -327,7 +330,7 @@ def _store_missing(situation: Situation) -> Wait | None:
     return Wait(
         code=Code.RESTORE_DUE,
         reason="the restore waits because e2d cannot check in the snapshot store that"
-        f" the old cluster has stopped: {view.store.words}",
+        f" the cluster to be replaced has stopped: {view.store.words}",
         remedy=Advice(
             "fix the access to the snapshot store, or run ",
             Command("e2d recover --now"),
@@ -539,7 +542,7 @@ def _announce(situation: Situation, proposal: RestoreProposal) -> str:
     warning = newest.warning if newest and newest.source == proposal.source else None
     message = (
         f"proposing to restore {describe_source(situation, proposal.source)} as"
-        f" generation {proposal.generation}; old voters:"
+        f" generation {proposal.generation}; voters to be replaced:"
         f" {describe_fences(fences(situation))}"
     )
     return f"{message}. {warning}" if warning else message

@@ -120,8 +120,8 @@ def describe_recovery(step: RecoveryStep) -> str:
             )
         case ClearVolatile():
             line = (
-                "deleting the volatile keys under /_e2d/, and recording the restored"
-                " cluster's generation in etcd"
+                "deleting the keys under /_e2d/, and recording the restored cluster's"
+                " generation in etcd"
             )
         case RaiseNoSpace():
             line = "raising the alarm NOSPACE: the restored data fills etcd's quota"

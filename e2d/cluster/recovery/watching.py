@@ -93,13 +93,13 @@ class Delay(StrEnum):
     """
     The reason why the wait before a restore is longer than usual.
 
-    Each value completes a sentence that begins "the old cluster".
+    Each value completes a sentence that begins "that cluster".
     """
 
     NONE = ""
     NO_LOG = "had no current change log, or ran an older e2d"
-    NO_HEARTBEAT = "may still write its first heartbeat"
-    WROTE_LATE = "wrote after it seemed lost, or its heartbeat was copied back"
+    NO_HEARTBEAT = "may not have begun to write yet"
+    WROTE_LATE = "wrote after it seemed lost, or its backups were copied back"
 
 
 def watch_conditions(situation: Situation) -> Sequence[Condition]:

@@ -151,8 +151,8 @@ class Gossip:
         "gossip.compat",
         Choice(choices=GossipCompatibility),
         default=None,
-        about="Shares the gossip ring with Go e2d during a migration: `original` for "
-        "its 1.0 line, `original-0.4` for 0.4. Without `gossip.keys`, the key is "
-        "derived from the CA's key as Go e2d does it. Without a CA's key, 1.0 "
-        "uses a key of zeros, which is not secret, and 0.4 does not encrypt.",
+        about="Shares the gossip ring with Go e2d during a migration: `original` for"
+        " its version 1.0, `original-0.4` for 0.4. Without `gossip.keys`, the key is"
+        " derived from the CA's key as Go e2d does it. Without a CA's key, 1.0 uses a"
+        " key of zeros, which is not secret, and 0.4 does not encrypt.",
     )

@@ -34,9 +34,9 @@ class Recovery:
         "recovery.mode",
         Choice(choices=RecoveryMode),
         default=RecoveryMode.SNAPSHOT,
-        about="`manual` never restores by itself; `snapshot` does when every node is "
-        "empty, a snapshot exists and the old cluster can't come back; `survivor` also "
-        "starts again from the newest surviving data.",
+        about="`manual` never restores by itself; `snapshot` does when every node is"
+        " empty, a snapshot exists and the old cluster can't come back; `survivor`"
+        " also restores from the remaining members if a majority is gone.",
     )
     after: float | None = key(
         "recovery.after",

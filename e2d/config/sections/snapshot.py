@@ -429,7 +429,8 @@ class Snapshots:
         SecretText(words="a secret"),
         default=None,
         default_words="derived from the CA's key",
-        about="A secret that proves that manifests of snapshots were not edited.",
+        about="A secret with which backups are signed, so that e2d notices if they are"
+        " edited.",
     )
     signing_key_file: str | None = key(
         "snapshot.signingKeyFile",

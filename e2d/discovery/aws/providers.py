@@ -208,7 +208,7 @@ class _Provider:
         others = ids - {self._identity and self._identity.instance_id}
         return DiscoveryFailed(
             f"{failed.reason}; {len(described)} of {len(ids)} instances could be"
-            " described by id, and e2d uses them only as seeds for finding other nodes",
+            " described by id, and e2d uses them only to find other nodes",
             [
                 Instance(self._address(described.get(instance_id)), instance_id)
                 for instance_id in sorted(others)

@@ -83,9 +83,9 @@ def write_breadcrumb(
 def _problem(error: OSError | ValueError, path: str) -> str:
     reason = error.strerror if isinstance(error, OSError) else str(error)
     return (
-        f"{path}: could not write this breadcrumb file, which lets e2d distinguish an"
-        f" unmounted data volume from an empty one: {reason}; give e2d write access"
-        " there, or set $STATE_DIRECTORY to a directory on the host's own disk"
+        f"{path}: could not write this file, which lets e2d distinguish an unmounted"
+        f" data volume from an empty one: {reason}; give e2d write access there, or"
+        " set $STATE_DIRECTORY to a directory on the host's own disk"
     )
 
 

@@ -419,7 +419,7 @@ class PeerCacheFile:
         outcome = await self._run_in_pool(lambda: set_aside(self._path))
         self._log.warn(
             "Ignoring the saved peer addresses: {reason}; {why}. e2d still looks for"
-            " peers through its seeds and discovery",
+            " peers through discovery and discovery.initialPeers",
             reason=reason,
             why=outcome,
         )

@@ -323,8 +323,8 @@ class SnapshotTaker:
             folder = self._when_full()
         if folder is None:
             raise NotReady(
-                "e2d has not yet given this cluster a lineage, the ID under which its"
-                " snapshots are stored: let e2d run for a moment, then try again"
+                "e2d has not yet given this cluster the ID under which its snapshots"
+                " are stored: let e2d run for a moment, then try again"
             )
         auth = await self._users.read(folder)
         return ClusterState(

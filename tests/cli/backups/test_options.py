@@ -8,9 +8,20 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.history import Point
 from e2d.archive.segments import Mark
+from e2d.cli.backups.commands import snapshot
 from e2d.cli.backups.options import local_time, parse_moment, point_lines
 
 NOW = datetime(2026, 3, 3, 12, tzinfo=UTC)
+
+
+class HelpTests(SynchronousTestCase):
+    """The help of the commands with `version_argument`."""
+
+    def test_file(self) -> None:
+        """Each says that it takes a file."""
+        for name in ("show", "verify", "fetch", "restore"):
+            text = " ".join(click.Context(snapshot.commands[name]).get_help().split())
+            self.assertRegex(text, r"\[VERSION\|FILE\].* FILE is a snapshot file")
 
 
 class MomentTests(SynchronousTestCase):

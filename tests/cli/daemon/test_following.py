@@ -106,14 +106,16 @@ class FollowOrderTests(SynchronousTestCase):
         """A second interrupt ends the wait, and nothing is called withdrawn."""
         self.command.cancel()
         self.command.cancel()
-        self.assertIn("may still carry out the order; X stops it", self.said())
+        self.assertIn("may still carry out the request; X stops it", self.said())
 
     def test_twice_while_withdrawing(self) -> None:
         """The same while the withdrawal is not confirmed."""
         self.order.callback("order 7")
         self.command.cancel()
         self.command.cancel()
-        self.assertEqual(self.said(), "the order may still be carried out; X stops it")
+        self.assertEqual(
+            self.said(), "the request may still be carried out; X stops it"
+        )
 
     def test_not_withdrawn(self) -> None:
         """If the daemon is gone or too old, the command says how to stop the order."""

@@ -450,7 +450,9 @@ class HurryTests(SynchronousTestCase):
 
     def test_moved_before(self):
         """A heartbeat from before the loss holds nothing up."""
-        self.assertNotIn("heartbeat", self.preview(1, 4, 5, written_after=NOW - 61.0))
+        self.assertNotIn(
+            "first watches", self.preview(1, 4, 5, written_after=NOW - 61.0)
+        )
 
     def test_moved_since(self):
         """A later one does, and the preview says so."""

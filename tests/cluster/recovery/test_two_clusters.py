@@ -216,6 +216,21 @@ class KeepTests(SynchronousTestCase):
         still = beside(OWN, evolve(OTHER, still_for=180.0), claims=(UNVERIFIED,))
         self.assertIsInstance(step(ordered(still, **words), POLICY), StopEtcd)
 
+    def test_newer_is_not_called_old(self):
+        """Going back to the old cluster, no message calls the restored one "old"."""
+        words = {"keep": "c1", "gone": ("n4", "n5", "n6")}
+        claim = RestoreClaim.of(evolve(PROPOSAL, assumed=True))
+        seen = stopped(beside(OWN, evolve(OTHER, still_for=1.0), claims=(claim,)))
+        failed = evolve(seen, store=evolve(seen.store, state=StoreState.UNCLEAR))
+        for preview in (
+            typed(seen, **words),
+            typed(seen, now=True, **words),
+            typed(failed, **words),
+        ):
+            text = " ".join(preview.lines)
+            self.assertNotRegex(text, "[Oo]ld (cluster|voters|members)")
+            self.assertIn("the cluster to be replaced", text)
+
     def test_known_not_to_work(self):
         """It is not stopped beside a store that fails, nor with a full database."""
         words = {"keep": "n1", "gone": ("n4", "n5", "n6")}

@@ -125,7 +125,7 @@ class MissingTests(OnDisk):
         recording = directory.record_member(ORIGINAL)
         self.successResultOf(Deferred.fromCoroutine(recording))
         self.assertEqual(len(directory.warnings), 1)
-        self.assertIn("breadcrumb file", directory.warnings[0])
+        self.assertIn("could not write this file", directory.warnings[0])
 
 
 class VanishedTests(OnDisk):

@@ -107,7 +107,7 @@ class InFlightTests(SynchronousTestCase):
         answers = {"/recover/preview": ORDER, "/recover": ORDER}
         answers["/recover/withdraw"] = {"outcome": "withdrawn"}
         self.interrupt("recover --yes", "/recover", answers)
-        self.assertIn("Interrupted: the order is withdrawn", self.answered(1))
+        self.assertIn("Interrupted: the restore is cancelled", self.answered(1))
         self.assertEqual(
             json.loads(self.daemon.posted["/recover/withdraw"]),
             {"order_id": "a1", "serial": 1, "after_generation": 0},
@@ -122,7 +122,7 @@ class InFlightTests(SynchronousTestCase):
         self.command.send_signal(signal.SIGTERM)
         self.command.send_signal(signal.SIGHUP)
         self.daemon.release.set()
-        self.assertIn("Interrupted: the order is withdrawn", self.rest(1))
+        self.assertIn("Interrupted: the restore is cancelled", self.rest(1))
 
     def test_older_daemon(self) -> None:
         """It cannot withdraw an order, and the command says how to stop it."""
@@ -145,6 +145,6 @@ class InFlightTests(SynchronousTestCase):
         self.await_waiting()
         self.command.send_signal(signal.SIGINT)
         printed = self.rest(1)
-        self.assertIn("may still carry out the order", printed)
+        self.assertIn("may still carry out the request", printed)
         key = json.loads(self.daemon.posted["/gossip/keys/rotate"])["key"]
         self.assertIn(key, printed)

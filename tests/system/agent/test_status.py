@@ -40,7 +40,7 @@ class EtcdTests(Case):
         (agent,) = self.guarded(member, hooks=self.hooks())
         self.says(agent, "writes", current=True)
         other.kill()
-        text = self.says(agent, "no quorum", current=False)
+        text = self.says(agent, "member has no leader", current=False)
         self.assertRegex(text, r"newest .*\d+ s old")
         self.assertNotIn("total loss", text)
         member.freeze()

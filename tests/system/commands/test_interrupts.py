@@ -24,7 +24,7 @@ from tests.harness.snapshots.restores import (
 from tests.harness.watching import until
 from tests.options import long
 
-WITHDRAWN = "Interrupted: the order is withdrawn, and nothing was restored"
+WITHDRAWN = "Interrupted: the restore is cancelled, and nothing was restored"
 
 
 def read_until(running: subprocess.Popen[str], words: str) -> None:
@@ -138,7 +138,7 @@ class RestoreTests(_InterruptTestCase):
         read_until(first, "restore, for")
         second = self.begin(node, "recover", "--now")
         read_until(second, "restore, for")
-        self.assertIn("ordered before this command", self.interrupt(second))
+        self.assertIn("requested before this command", self.interrupt(second))
         self.assertIn("a later command has replaced", self.interrupt(first))
         hold.unlink()
         until("it is restored", lambda: record_of(node).committed, FORMING, POLL)

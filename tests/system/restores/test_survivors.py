@@ -89,7 +89,7 @@ class BehindTests(LogCase):
         done = command(node, "recover", "--now", "--yes")
         self.assertRegex(done.err, "restored instead: snapshot .* up to revision")
         self.assertRegex(done.err, "is restoring snapshot .* up to revision")
-        self.assertNotIn("heartbeat", done.err)
+        self.assertNotIn("first watches", done.err)
         self.assertNotIn("restores in", done.err)
         dead[1].start()
         self.assert_restored(cluster, node, *dead)
