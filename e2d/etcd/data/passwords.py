@@ -11,6 +11,10 @@ import ctypes
 import re
 from functools import lru_cache
 
+from twisted.logger import Logger
+
+_log = Logger()
+
 _BCRYPT_HASH = re.compile(rb"\$2[aby]\$\d\d\$[./A-Za-z0-9]{53}")
 _CRYPT_DATA_BYTES = 32768
 """The size of ``struct crypt_data`` in libxcrypt's ``crypt.h``."""
@@ -27,7 +31,13 @@ def is_wrong_password(user: bytes, password: str) -> bool:
     if stored is None:
         return True  # added with --no-password
     computed = _crypt(password.encode(), stored[0])
-    return computed is not None and computed != stored[0]
+    if computed is None:
+        _log.warn(
+            "Cannot check with libxcrypt that e2d has the password of its etcd user."
+            " If it does not, etcd refuses e2d once authentication is on"
+        )
+        return False
+    return computed != stored[0]
 
 
 def _crypt(password: bytes, setting: bytes) -> bytes | None:
