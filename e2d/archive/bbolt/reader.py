@@ -69,12 +69,17 @@ _Pair = tuple[bytes, bytes, int]
 
 @define(eq=False)
 class Database:
-    """The content of a bbolt file as of one transaction. Made by `open_database`."""
+    """
+    The content of a bbolt file as of one transaction. Made by `open_database`.
+
+    :ivar read_bytes: the size of the whole pages that were read so far.
+    """
 
     _read: Read
     meta: Meta
     _pages_left: int = _MAXIMUM_PAGES
     _page_bytes: int = _MAXIMUM_PAGE_BYTES
+    read_bytes: int = 0
 
     def buckets(self) -> dict[bytes, bytes]:
         """
@@ -222,6 +227,7 @@ class Database:
             page = self._read(number * size, whole)
         if len(page) < whole:
             raise BboltError(f"database page {number} is beyond the end of the file")
+        self.read_bytes += whole
         return page
 
     def _walk(

@@ -67,7 +67,7 @@ def stalled_warnings(membership: Membership) -> Iterator[str]:
 def _reports_copies(peer: Peer | None) -> bool:
     """Whether a node would report a growing copy of its database."""
     state = peer.state if peer else None
-    # e2d 1.3 sends neither field, but only this one shows that it is absent.
+    # `copies_database` is False if it is absent. Both fields are new in e2d 1.4.
     return state is not None and state.confirmations is not None
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 from collections.abc import Sequence
 
 from e2d.archive.bbolt.reader import BboltError
@@ -33,6 +34,13 @@ def prolong_leases(database: str) -> list[Row]:
 def put_leases(database: str, leases: Sequence[Row]) -> None:
     """Replace all leases in an etcd database file."""
     with open(database, "r+b") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)  # bbolt's own lock
+        except BlockingIOError:
+            raise JobFailed(
+                f"the temporary etcd still runs on {database}: stop it, and let the"
+                " script in etcd.binary start etcd with exec"
+            ) from None
         writer = open_for_writing(file)
         writer.replace(b"lease").add(leases)
         file.truncate(writer.commit())

@@ -59,11 +59,11 @@ class Scanner:
         """Estimate the database's size after a compaction and a defragmentation."""
         async with self._opened(path) as read:
             database = await self._run_in_pool(lambda: open_database(read, whole=True))
-            size = LiveSize(database.meta.page_size)
+            size = LiveSize()
             rows = starmap(size.add, database.pairs(b"key"))
             while await self._advance(rows):
                 pass
-        return await self._run_in_pool(size.total_bytes)
+        return round(database.read_bytes * await self._run_in_pool(size.fraction))
 
     @asynccontextmanager
     async def _opened(self, path: str) -> AsyncIterator[Read]:

@@ -19,13 +19,13 @@ restore, so it is done only if a cluster still serves. If none does, a disk that
 room for the copy does not prevent the restore.
 
 Note [One of several]: where e2d is only a backup agent, each member restores by itself,
-and its quota may be unknown. So the backup alone decides whether it is compacted: it is
-if that saves a tenth. All members must get the same keys, so no lease expires
-meanwhile. The trial's etcd must have a quorum alone, so etcd's tool makes its copy.
+and its quota may be unknown. So the data is also compacted whenever that is estimated
+to save a tenth, which depends only on the backup. All members must get the same keys,
+so no lease expires meanwhile. The trial's etcd must have a quorum alone, so etcd's tool
+makes its copy.
 
-A member also compacts a backup that it would otherwise have to refuse, and e2d 1.3
-compacts all. Their hashes still equal those of the others, because raising the revision
-marks the whole history as compacted.
+Members have equal hashes even if only some have compacted, for their quota or because
+they run e2d 1.3: raising the revision marks the whole history as compacted.
 """
 
 from __future__ import annotations
@@ -40,7 +40,6 @@ from attrs import evolve, field, frozen
 
 from twisted.logger import Logger
 
-from e2d.cluster.quota import why_too_large
 from e2d.interfaces import (
     FirstMember,
     IEtcdClient,
@@ -81,6 +80,7 @@ class RestoreSteps:
 
     :param require_space: raises unless there is room for so many bytes; blocks.
     :param member: replaces the member of the request; see Note [One of several].
+        With it, the caller must have verified the snapshot file, which is deleted.
     :param inspect: called with the etcd of the trial start, before anything is written.
     """
 
@@ -152,16 +152,15 @@ class RestoreSteps:
         return path == self.snapshot or self._member is not None
 
     async def _must_shrink(self, request: RestoreRequest, path: str, size: int) -> bool:
-        if await self._tools.has_alarms(path):
+        source = request.source
+        assert isinstance(source, SnapshotSource)
+        may_be_replayed = source.name == GIVEN_FILE or source.revision is not None
+        is_large = size > _COMPACTION_QUOTA_FRACTION * self._quota_bytes
+        if (may_be_replayed and is_large) or await self._tools.has_alarms(path):
             return True
         if self._member is None:
-            source = request.source
-            assert isinstance(source, SnapshotSource)
-            may_be_replayed = source.name == GIVEN_FILE or source.revision is not None
-            is_large = size > _COMPACTION_QUOTA_FRACTION * self._quota_bytes
-            return may_be_replayed and is_large
-        if why_too_large(size + _MIN_SAVED_BYTES, self._quota_bytes):
-            return True
+            return False
+        self._progress(JobProgress("measuring the history"))
         saved = size - await self.scanner.live_bytes(path)
         return saved > max(_MIN_SAVED_BYTES, _MIN_SAVED_FRACTION * size)
 

@@ -22,36 +22,32 @@ TOOLS, BUMP, INDEX = "etcd.scratch.tools", "archive.bump", "etcd.data.first_inde
 SHRINK = "await shrink(client)"
 
 LOSES_KEYS = ("number of keys", BUMP, 'append_to(b"key")', 'replace(b"key")')
+FINISH = "        too_large = await self._start_on_trial(request, data, written_by)\n"
+BUMP_AGAIN = """\
+        os.rename(database, self.snapshot)
+        shutil.rmtree(self.restored)
+        await self._restore(request, self.snapshot, written_by, verified=True)
+"""
 MUTANTS = [
-    ("alarms|space exceeded", STEPS, "await self.disarm(client)", "pass"),
-    (
-        "wrong keys",
-        STEPS,
-        SHRINK,
-        f"await client.put(b'colour', b'red', None); {SHRINK}",
-    ),
-    ("damaged", STEPS, "put_leases, database, leases", "os.truncate, database, 8192"),
+    LOSES_KEYS,
     ("wrong revision", STEPS, "=request.above_revision", "=0"),
     ("wrong Raft index", STEPS, "=request.above_index", "=0"),
-    ("wrong leases", LEASES, "return leases", "return []"),
-    ("wrong leases", STEPS, "put_leases, database", "slice, database"),
     ("wrong compact revision", BUMP, 'b"scheduledCompactRev"', 'b"other"'),
     ("wrong users", BUMP, "    meta =", "    file.replace(b'authUsers')\n    meta ="),
     ("exited", INDEX, "state | {3: index}", "state | {3: index + 1}"),
-    (
-        "wrong .*revision",
-        STEPS,
-        "await self._start_on_trial(request, data, written_by)",
-        "None",
-    ),
-    (
-        "wrong compact revision",
-        STEPS,
-        "evolve(new, ",
-        "evolve(new, first_revision=0, ",
-    ),
+    ("wrong .*revision", STEPS, FINISH, "        too_large = None\n"),
+    ("wrong compact revision", STEPS, FINISH, FINISH + BUMP_AGAIN),
 ]
 """The words of the failure, and the edit."""
+
+MUTANTS_OF_COMPACTING = [
+    ("alarms|space exceeded", STEPS, "await self.disarm(client)", "pass"),
+    ("wrong keys", STEPS, SHRINK, f"await client.put(b'colour', b'', None); {SHRINK}"),
+    ("damaged", STEPS, "put_leases, database, leases", "os.truncate, database, 8192"),
+    ("wrong leases", LEASES, "return leases", "return []"),
+    ("wrong leases", STEPS, "put_leases, database", "slice, database"),
+    ("still runs", STEPS, SHRINK, "put_leases(database, leases)"),
+]
 
 
 class MutantCase(ScratchTestCase):
@@ -59,7 +55,7 @@ class MutantCase(ScratchTestCase):
 
     timeout = 900
 
-    async def begin(self, etcd: EtcdLine) -> None:
+    async def begin(self, etcd: EtcdLine, *, alarm: bool = True) -> None:
         """Put it into a store."""
         self.configure(etcd, quota_backend_bytes="500000")
         client = await self.found()
@@ -68,9 +64,10 @@ class MutantCase(ScratchTestCase):
         await client.put(b"colour", b"green", None)
         await client.put(b"deleted", b"", None)
         await client.delete(b"deleted", None)
-        with self.assertRaises(EtcdRefused):
-            await client.put(b"large", bytes(600_000), None)
-        await eventually(client.alarms)
+        if alarm:
+            with self.assertRaises(EtcdRefused):
+                await client.put(b"large", bytes(600_000), None)
+            await eventually(client.alarms)
         self.settings["snapshot"] = {"file": f"file://{self.save()}"}
 
     async def drill(self) -> None:
@@ -105,6 +102,13 @@ class MutantTests(MutantCase):
     async def test_each_step(self) -> None:
         """Each defect is named."""
         await self.begin(newest())
+        for mutant in MUTANTS + MUTANTS_OF_COMPACTING:
+            await self.catches(*mutant)
+
+    @long
+    async def test_without_compacting(self) -> None:
+        """Likewise if no temporary etcd has to change the data."""
+        await self.begin(newest(), alarm=False)
         for mutant in MUTANTS:
             await self.catches(*mutant)
 

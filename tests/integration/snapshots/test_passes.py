@@ -77,14 +77,14 @@ class PassTests(ScratchTestCase):
         await drill.run(fetcher, await fetcher.named(ORIGINAL), lambda _progress: None)
 
     async def test_without_history(self) -> None:
-        """No etcd compacts the data, unless a member would have to refuse it."""
+        """No etcd compacts the data, unless it nearly fills the quota."""
         await self.begin(b"a", b"b", b"c", b"d")
         await self.starts(self.prepare(SnapshotSource(ORIGINAL)), etcd=1, etcdutl=1)
         await self.starts(self.from_file(), etcd=1, etcdutl=1, hashes=1)
         await self.starts(self.from_file(SCRATCH_MEMBER), etcd=1, etcdutl=2)
         await self.starts(self.drill(is_agent=False), etcd=2, etcdutl=2)
         await self.starts(self.drill(is_agent=True), etcd=2, etcdutl=3)
-        self.settings["etcd"]["quotaBackendBytes"] = 800_000
+        self.settings["etcd"]["quotaBackendBytes"] = 1_100_000
         await self.starts(self.from_file(SCRATCH_MEMBER), etcd=2, etcdutl=3)
 
     async def test_with_history(self) -> None:

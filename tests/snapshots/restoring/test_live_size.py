@@ -15,25 +15,27 @@ def row(key, size=0):
 
 
 class LiveSizeTests(SynchronousTestCase):
-    """With pages of 4 KiB."""
+    """Rows come in the order of their revisions."""
 
     def test_history(self) -> None:
         """Old versions, deleted keys and a raised revision take no room."""
-        size = live_size.LiveSize(4096)
+        size = live_size.LiveSize()
         size.add(PUT, row(b"kept", 100_000))
         size.add(PUT, row(b"deleted", 100_000))
         size.add(PUT, b"")
         size.add(PUT, row(b"kept", 1500))
         size.add(DELETE, row(b"deleted"))
         size.add(DELETE, row(b"compacted"))
-        self.assertEqual(size.total_bytes(), 2048)
+        self.assertApproximates(size.fraction(), 1500 / 201_500, 0.0001)
 
     def test_sample(self) -> None:
-        """Many keys are estimated from few, however often some were written."""
+        """Many keys are estimated from few, also with busy keys and large values."""
         self.patch(live_size, "_MAX_SAMPLE", 500)
-        size = live_size.LiveSize(4096)
+        size = live_size.LiveSize()
         for number in range(5000):
             size.add(PUT, row(b"/pods/%d" % number, 1500))
             size.add(PUT, row(b"/leases/%d" % (number % 20), 1500))
+        for number in range(5):
+            size.add(PUT, row(b"/large/%d" % number, 1_000_000))
         self.assertLessEqual(len(size._sizes), 500)
-        self.assertApproximates(size.total_bytes() / (5020 * 2048), 1, 0.05)
+        self.assertApproximates(size.fraction(), 12.5 / 20, 0.03)

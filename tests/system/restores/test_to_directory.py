@@ -167,15 +167,17 @@ class LineTests(Case):
         (agent,) = self.guarded(members[0])
         lease = format(self.ctl("lease", "grant", "900")["ID"], "x")
         self.ctl("put", "leased", "x", f"--lease={lease}")
-        self.put("deleted", "x")
-        self.put("deleted", "y")
+        for number in range(16):
+            self.put(f"large-{number}", "x" * 45_000)
+        for number in range(5):
+            self.put("deleted", str(number))
         self.stored(self.ctl("del", "deleted")["header"]["revision"], agent)
         agent.kill()
         machines = list(map(self.agent, members))
         for member in members:
             wipe(member)
-        machines[1].configure(etcd={"quotaBackendBytes": 300_000})
-        members[1].arguments.append("--quota-backend-bytes=300000")
+        machines[1].configure(etcd={"quotaBackendBytes": QUOTA})
+        members[1].arguments.append(f"--quota-backend-bytes={QUOTA}")
         install(machines[2], RELEASE_1_3)
         outputs = [machines[0].command(*BUILD, "--member=n1")]
         commands = re.findall("^  e2d (.*)", outputs[0], re.MULTILINE)

@@ -30,7 +30,14 @@ from e2d.interfaces import (
     ReportProgress,
     StoreError,
 )
-from e2d.model import GIVEN_FILE, JobProgress, RestoreRequest, Revision, SnapshotSource
+from e2d.model import (
+    GIVEN_FILE,
+    JobProgress,
+    RestoredData,
+    RestoreRequest,
+    Revision,
+    SnapshotSource,
+)
 from e2d.model.etcd import parse_line
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.choosing import Backup
@@ -377,13 +384,9 @@ class Drill:
             began = self._clock.seconds()
             revision = await fetcher.fetch_unsynced(backup, snapshot, on_fetched)
             seconds = self._clock.seconds() - began
-            keys, original = await check_beside(
-                steps.scanner.check_pages(snapshot, partial(count, "checking")),
-                steps.restore_to_scratch(snapshot, backup.etcd_version),
+            original = await self._restore_unchanged(
+                steps, backup.etcd_version, partial(count, "checking")
             )
-            await self._require(room_to_boot(keys))
-            if (await threads.run(self._free_room)).memory_bytes is None:
-                self._log.warn("Cannot check the memory for a drill: no /proc/meminfo")
 
             report(JobProgress(f"verifying the keys of {backup.title}"))
             outcome = Outcome(original.revision)
@@ -409,6 +412,24 @@ class Drill:
         finally:
             await threads.all_ended()  # a copy that goes on would leave files
             await self._run_in_pool(workspace.close)
+
+    async def _restore_unchanged(
+        self, steps: RestoreSteps, version: str, progress: Callable[[int], None]
+    ) -> RestoredData:
+        """Restore the snapshot for a scratch etcd; check its pages, and the memory."""
+
+        async def check() -> None:
+            keys = await steps.scanner.check_pages(steps.snapshot, progress)
+            await self._require(room_to_boot(keys))
+            if (await self._run_in_pool(self._free_room)).memory_bytes is None:
+                self._log.warn("Cannot check the memory for a drill: no /proc/meminfo")
+
+        restore = partial(steps.restore_to_scratch, steps.snapshot, version)
+        if (parse_line(version) or (0, 0)) < (3, 5):
+            await check()  # first, since that tool needs as much memory as etcd
+            return await restore()
+        _, data = await check_beside(check(), restore())
+        return data
 
     def _steps(
         self, directory: str, threads: ThreadCalls, report: ReportProgress
