@@ -19,8 +19,11 @@ The names of functions are those in ``ha.py`` of Patroni 4.1.6.
     protect a running primary, but one that has stepped down would never return. So the
     operator is told.
 
-The other keys stay, too: see docs/guide/production/patroni.rst. Each group of Citus has
-all these keys below a prefix of its own.
+The other keys stay, too: see docs/guide/production/patroni-restore.rst. The leader
+rewrites ``sync``, ``failsafe``, ``status``, ``optime/leader`` and ``history``. Until
+there is one, a server that the first two omit may be barred from the election, and
+replicas measure their lag and timeline against old values. Each server rewrites its own
+key in ``members/``. Each group of Citus has all these keys below a prefix of its own.
 """
 
 from __future__ import annotations

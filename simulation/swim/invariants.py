@@ -1,4 +1,25 @@
-"""What must hold in every run of a simulated ring, checked while it runs."""
+"""
+What must hold in every run of a simulated ring, checked while it runs.
+
+Note [Bounds of a ring]
+-----------------------
+The simulations check these bounds for the profile ``lan``:
+
+- After the network is repaired, no live node stays dead or suspect in any view for more
+  than 45 seconds with up to 10 nodes, or 70 seconds with 200. That is the longer of a
+  round of joins (30 seconds) and the longest suspicion, plus 15 seconds for two
+  exchanges of states.
+- A name stays reserved for its old address for 10 seconds after the node's death. All
+  nodes usually know a new address 5 seconds later. If a node missed the death, it must
+  first probe the old address, and the move can take 89 seconds with five nodes.
+- All nodes see a killed node as dead within 10 probe intervals, plus the shortest
+  suspicion, plus 5 seconds. That is 19 seconds with five nodes.
+- A node that was suspended for a minute does not suspect the others because of that.
+  Most nodes see it alive 5 seconds after it continues, and all do after the next
+  exchange of states. Other news spreads as fast.
+- Two nodes that cannot reach each other, but can reach the others, stay alive in every
+  view.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """
-The table of ``docs/reference/network/timings.rst``: memberlist's formulas beside
+The figures of ``docs/reference/network/timings.rst``: memberlist's formulas beside
 simulated rings.
 
-``python -m tests.simulation.timings`` prints it.
+``python -m tests.simulation.timings`` prints them.
 """
 
 # ruff: noqa: T201 - a table is printed

@@ -10,6 +10,9 @@ last step, which is reserved for the repair of a full database.
 
 An early compaction needs growth since the last one. So it does not loop if current keys
 fill the database, and a database that is merely large keeps its history.
+
+It waits during a pause or a recovery. It is skipped if nearly every revision has added
+a key, because it would free nothing.
 """
 
 from __future__ import annotations

@@ -8,6 +8,11 @@ hash its keys for every regular snapshot.
 
 The copy's drill is a job of its own, with its own retries, after each recorded pass of
 the store. One record holds both results, so neither hides the other.
+
+A backup that cannot be fetched fails the drill only at the third attempt. So does a
+copy whose drill lacks room. A copy that still lacks this cluster, or a change of keys,
+users or etcd's version, is tried again some minutes later. A drill by hand postpones
+the daily one, unless it blocks eight attempts.
 """
 
 from __future__ import annotations

@@ -12,6 +12,10 @@ after its etcd has exited, and when the others have left it without quorum.
 After a crash, etcd may have further writes in its WAL alone, so the node says that.
 
 An agent's etcd goes on, so an agent asks it for the changes up to its own stop.
+
+If the store failed before the stop, the wait for it counts from that failure. A writer
+that has only just begun the log keeps etcd up briefly, so that the others can check the
+store. The last nodes read the log back, and store damaged parts again.
 """
 
 from __future__ import annotations
