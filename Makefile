@@ -76,7 +76,7 @@ bench: $(for_test) short-programs  ## each promise about speed, measured side by
 	@$(call with_etcd,--all) && for script in benchmarks/*.py; do \
 		echo "== $$script"; $(bin)/python $$script || exit 1; done
 
-package:  ## one package for this machine, in build/dist (ETCD="3.6 3.7")
+package:  ## one package for this machine, in build/dist (quicker: ETCD=3.7)
 	@$(PYTHON) scripts/build-dist --package $(if $(ETCD),--lines $(ETCD)) $(OPTIONS)
 dist:  ## tarballs, debs and rpms for any Linux, in build/dist (OPTIONS=--help)
 	@$(PYTHON) scripts/build-dist $(OPTIONS)

@@ -461,9 +461,8 @@ advise_for_prefix() {
         say "$installed, and not started. To run one node, with its data in ./data:"
         show "$e2d run"
     else
-        say "$installed, and not started. Set dataDir and snapshot.file, and run the agent:"
-        show "cp -i $(quoted "$prefix/current/share/e2d/e2d-agent.yaml") e2d.yaml" \
-            "\${EDITOR:-vi} e2d.yaml" "$e2d run -c e2d.yaml"
+        say "$installed, and not started. Configure the agent with your store, and run it:"
+        show "$e2d init --agent --store s3://BUCKET/PATH/" "$e2d run -c node/e2d.yaml"
     fi
 }
 
@@ -476,8 +475,12 @@ advise_for_system() {
     fi
     start="systemctl enable --now --no-block $kind"
     has systemctl || start="runuser -u e2d -- $e2d run -c $CONFIGURATION"
-    say "$installed, and not started. A secure configuration comes from: $e2d init --help"
-    say "Or write your own. Next:"
+    init="$e2d init --peers A,B,C"
+    [ "$kind" = e2d ] || init="$sudo$e2d init --agent"
+    say "$installed, and not started. Run this once for the whole cluster; it writes" \
+        "a secure configuration, and prints the next steps:"
+    show "$init --store s3://BUCKET/PATH/"
+    say "To write the configuration yourself instead:"
     show "$sudo\${EDITOR:-vi} $CONFIGURATION" "$sudo$e2d config check -c $CONFIGURATION" \
         "$sudo$start"
 }

@@ -21,7 +21,7 @@ REAL = ("tests.integration", "tests.system", "tests.debian")
 SMOKE = (
     "tests.system.clusters.test_smoke",
     "tests.integration.daemon.test_smoke",
-    "tests.integration.daemon.test_readme",
+    "tests.integration.daemon.test_kill_example",
 )
 """The modules with real processes in the quick suite. Their classes set ``smoke``."""
 

@@ -37,7 +37,7 @@ variable "package" {
   nullable    = false
   validation {
     condition     = can(regex("^e2d_.+_(amd64|arm64)\\.deb$", basename(var.package)))
-    error_message = "The package must be e2d_VERSION_amd64.deb or e2d_VERSION_arm64.deb, from `make package ETCD='3.5 3.6 3.7'` or `make dist`."
+    error_message = "The package must be e2d_VERSION_amd64.deb or e2d_VERSION_arm64.deb, from `make package` or `make dist`."
   }
   validation {
     condition     = try(fileexists(var.package), false)

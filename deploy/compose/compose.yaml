@@ -1,5 +1,9 @@
-# Three nodes with backups: run `docker compose up` here. See docs/guide/setup/containers.rst.
-# There is no TLS and no password, so the ports are published on loopback only.
+# Three nodes with backups. See docs/guide/setup/containers.rst.
+#
+#   docker compose run --rm init    once, before the first start: TLS and encrypted backups
+#   docker compose up --detach
+#
+# Without init there is no TLS and no password, so the ports are published on loopback only.
 name: e2d
 
 x-node: &node
@@ -29,7 +33,7 @@ x-mounts:
 services:
   etcd-0:
     <<: *node
-    build: {context: ../.., dockerfile: packaging/Containerfile}
+    build: &build {context: ../.., dockerfile: packaging/Containerfile}
     hostname: etcd-0
     ports: ["127.0.0.1:${E2D_PORT_0:-2379}:2379"]
     volumes: [*configuration, *backups, "etcd-0:/var/lib/e2d"]
@@ -43,6 +47,17 @@ services:
     hostname: etcd-2
     ports: ["127.0.0.1:${E2D_PORT_2:-22379}:2379"]
     volumes: [*configuration, *backups, "etcd-2:/var/lib/e2d"]
+  init:
+    # With a profile, `up` leaves it out.
+    profiles: [init]
+    image: localhost/e2d
+    pull_policy: never
+    build: *build
+    # Only root can give the keys to the nodes' user, and keep/ to you.
+    user: "0"
+    network_mode: none
+    entrypoint: [sh, /compose/init.sh]
+    volumes: [".:/compose:z", *backups, "etcd-0:/var/lib/e2d"]
 
 volumes:
   etcd-0:

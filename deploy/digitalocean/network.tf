@@ -15,6 +15,7 @@ resource "digitalocean_loadbalancer" "etcd" {
   type        = "REGIONAL"
 
   # The most that the API allows. By default, a quiet connection is cut after 60 seconds.
+  # DigitalOcean calls this an HTTP setting, so it may not apply to TCP.
   http_idle_timeout_seconds = 600
 
   firewall { allow = formatlist("cidr:%s", var.client_cidrs) }

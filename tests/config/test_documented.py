@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.config import Configuration, HostFacts, load
 from e2d.config.original_flags import FLAGS
 from tests.docs.pages import blocks
+from tests.harness.manual.installing import commands
 
 ROOT = Path(__file__).parents[2]
 RST = re.compile(r"^\.\. code-block:: yaml\n\n((?: {3}.*\n|\n)+)", re.MULTILINE)
@@ -42,6 +43,11 @@ class DocumentedTests(SynchronousTestCase):
         # tests/system/commands/test_story.py runs it.
         self.assertEqual(command, blocks("getting-started", "console")[0].strip())
 
+    def test_readme_compose(self) -> None:
+        """The README has the commands that tests/system/containers runs."""
+        typed = re.findall(r"\$ (docker .*)", (ROOT / "README.md").read_text())
+        self.assertEqual(typed, commands("compose-up"))
+
     def test_every_flag_of_the_original(self) -> None:
         """The page about the original has each of its flags."""
         page = (ROOT / "docs/guide/migrating/from-the-original.rst").read_text()
@@ -50,7 +56,7 @@ class DocumentedTests(SynchronousTestCase):
 
     def test_forming_a_cluster(self) -> None:
         """The example of three nodes, and the one behind NAT."""
-        (three,) = shown(RST, "docs/guide/setup/forming-a-cluster.rst")
+        (three,) = shown(RST, "docs/reference/packages.rst")
         shared, named, translated = shown(RST, "docs/reference/network/addresses.rst")
         self.assertEqual(str(shared.network), "10.9.0.0/24")
         self.assertRegex(named.peer.advertise.host, r"\.etcd\.shop\.svc$")

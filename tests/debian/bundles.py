@@ -76,7 +76,7 @@ def add_store(host: Host, store: str = "/srv/backups", **drill: int) -> None:
 def start(*hosts: Host) -> None:
     """Start a cluster as the manual says."""
     for host in hosts:
-        host.sh("\n".join(commands("Start")))
+        host.sh("\n".join(commands("Starting without e2d init")))
     for host in hosts:
         host.wait_serving()
 

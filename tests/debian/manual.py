@@ -1,4 +1,4 @@
-"""Follows docs/guide/setup/debian-package.rst, and checks the installed manual."""
+"""Follows docs/reference/packages.rst, and checks the installed manual."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
 
 _, *_PARTS = re.split(
-    r"(?m)^(.+)\n-+$", (ROOT / "docs/guide/setup/debian-package.rst").read_text()
+    r"(?m)^(.+)\n-+$", (ROOT / "docs/reference/packages.rst").read_text()
 )
 _SECTIONS = dict(zip(_PARTS[::2], _PARTS[1::2], strict=True))
 
@@ -43,5 +43,5 @@ def assert_old_pages(host: Host) -> None:
 
 def configuration() -> str:
     """The configuration for hosts 15, 16 and 17."""
-    (block,) = blocks("debian-package", "yaml")
+    (block,) = blocks("packages", "yaml")
     return block.replace("10.0.2.", "10.77.0.")

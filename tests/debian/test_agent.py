@@ -112,7 +112,7 @@ class AgentTests(DebianTestCase):
         before = host.sh(THEIRS)
         install(host)
         host.sh(f"mkdir {(edits := '/etc/systemd/system/e2d-agent.service.d')}")
-        host.write(f"{edits}/override.conf", *blocks("debian-package", "ini"))
+        host.write(f"{edits}/override.conf", *blocks("packages", "ini"))
         start(host)
         host.wait("e2d status | grep 'verified by a drill'")
         host.sh("e2d snapshot save; systemctl reload e2d-agent")

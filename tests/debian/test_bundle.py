@@ -333,7 +333,7 @@ class TakeoverTests(BundleTestCase):
         host = self.running(debians)
         self.replace(host, f"{APT} install {deb()}", "/opt/e2d/releases/")
         host.sh("systemctl restart e2d; etcdctl put kept yes")
-        (back,) = commands("The self-contained packages")
+        (back,) = commands("Changing between the two debs")
         self.replace(host, f"cd $(dirname {debians}); {back}", "/usr/bin/")
         self.assertIn("yes", host.sh("systemctl restart e2d; etcdctl get kept"))
         return host

@@ -26,11 +26,11 @@ class ClusterTests(DebianTestCase):
         before = package_of("HEAD~", LOWER_VERSION)
         self.hosts = first, *others = [self.host(number) for number in (15, 16, 17)]
         for host in self.hosts:
-            follow(host, "Install", before)
+            follow(host, "Debian's own Python and etcd", before)
             host.write("/etc/e2d/e2d.yaml", configuration())
         self.boots_without_peers(first)
         for host in others:
-            follow(host, "Start")
+            follow(host, "Starting without e2d init")
         self.wait_whole()
         first.sh("etcdctl put kept yes")
         self.upgrade_and_kill_under_load("0.0.1")
@@ -75,10 +75,10 @@ class ClusterTests(DebianTestCase):
         settings = f'{configuration()}\nsnapshot: {{file: "file://{store}/"}}'
         self.hosts = first, *_ = [self.host(number) for number in (15, 16, 17)]
         for host in self.hosts:
-            follow(host, "Install", released)
+            follow(host, "Debian's own Python and etcd", released)
             host.sh(f"install -d -o e2d {store}")
             host.write("/etc/e2d/e2d.yaml", settings)
-            follow(host, "Start")
+            follow(host, "Starting without e2d init")
         self.wait_whole()
         first.sh("etcdctl put kept yes")
         saved = first.sh("e2d snapshot save -c /etc/e2d/e2d.yaml --json 2>/dev/null")
@@ -100,7 +100,7 @@ class ClusterTests(DebianTestCase):
 
     def boots_without_peers(self, host: Host) -> None:
         """The service waits for them, and the boot does not."""
-        follow(host, "Start")
+        follow(host, "Starting without e2d init")
         host.reboot()
         host.wait("systemctl show e2d | grep 'StatusText=NOT serving.*10.77.0.17'")
         self.assertEqual(host.unit("ActiveState"), "activating")
@@ -114,7 +114,7 @@ class ClusterTests(DebianTestCase):
             writes = f"while {put}; do sleep 0.1; done"
             host.sh(f"systemd-run -u writer sh -c '{writes}'")
             self.assertEqual(host.status()["node"]["e2d_version"], old_version)
-            said = follow(host, "Upgrade")
+            said = follow(host, "Upgrading Debian's package")
             self.assertIn(f"Unpacking e2d ({__version__}) over ({old_version})", said)
             self.assertEqual(host.status()["node"]["e2d_version"], __version__)
             host.sh(f"kill -KILL {host.unit('MainPID')}")

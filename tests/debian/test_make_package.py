@@ -1,4 +1,4 @@
-"""The result of ``make package``, which has only the newest etcd."""
+"""The result of ``make package``, with every etcd or only the newest."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ ETCDS = "/opt/e2d/current/runtime/libexec/e2d/etcd"
 
 
 @cache
-def made(options: str = "") -> str:
+def made(options: str = "", etcd: str = "3.7") -> str:
     """The directory with the results, where hosts see it."""
     dest = Path(tempfile.mkdtemp(dir=workshop()))
-    make = ("make", "package", f"OPTIONS=--dest={dest} {options}")
+    make = ("make", "package", f"ETCD={etcd}", f"OPTIONS=--dest={dest} {options}")
     must(run(*make, cwd=ROOT, seconds=scaled(2400)))
     return f"{SHARED}/{dest.name}/dist"
 
@@ -27,6 +27,12 @@ def made(options: str = "") -> str:
 @long
 class PackageTests(BundleTestCase):
     """It is built on Debian."""
+
+    def test_default(self) -> None:
+        """Without ``ETCD``, it has every minor version."""
+        host = self.host()
+        host.sh(f"cd {made(etcd='')}; sh install.sh .")
+        self.assertEqual(host.sh(f"ls {ETCDS}").split(), ["3.5", "3.6", "3.7"])
 
     def test_deb(self) -> None:
         """It serves, and replaces only an e2d that has no other line."""
@@ -54,7 +60,7 @@ class PackageTests(BundleTestCase):
 
     def test_agents_rpm(self) -> None:
         """The options choose another package, which makes the same check."""
-        host, files = self.bare_host(), made("--agent --format rpm --lines 3.7")
+        host, files = self.bare_host(), made("--agent --format rpm")
         host.install("rpm")
         install = f"rpm -U --nodeps --replacepkgs {files}/e2d-agent-*.rpm 2>&1"
         host.sh(f"{install}; mkdir {ETCDS}/3.6")

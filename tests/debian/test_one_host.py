@@ -18,7 +18,7 @@ GET = "etcdctl get kept --print-value-only"
 def start_alone(host: Host) -> None:
     """Choose a cluster of one in the example, and start it."""
     host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
-    follow(host, "Start")
+    follow(host, "Starting without e2d init")
     host.wait_serving()
 
 
@@ -40,8 +40,8 @@ class LifeTests(DebianTestCase):
     def install_beside_etcd(self, host: Host) -> None:
         """Debian's etcd runs on, and apt says what to do."""
         said = host.install(package())
-        self.assertIn(commands("Install")[1], said)
-        self.assertIn(f"Edit {CONFIG}", said)
+        self.assertIn(commands("Debian's own Python and etcd")[1], said)
+        self.assertIn("e2d init --help", said)
         self.assertEqual(host.unit("UnitFileState"), "disabled")
         self.assertEqual(host.unit("ActiveState"), "inactive")
         host.sh("etcdctl put theirs yes")
@@ -60,11 +60,11 @@ class LifeTests(DebianTestCase):
     def waits_for_the_ports(self, host: Host) -> None:
         """Started beside Debian's etcd, it leaves that alone, and serves after it."""
         host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
-        follow(host, "Start")
+        follow(host, "Starting without e2d init")
         host.wait("systemctl show e2d | grep 'StatusText=NOT serving.*:23[78]'")
         self.assertEqual(host.sh("etcdctl get '' --prefix --keys-only"), "theirs")
         self.reloads_while_it_waits(host)
-        host.sh(commands("Install")[1])
+        host.sh(commands("Debian's own Python and etcd")[1])
         host.wait_serving()
         host.sh("etcdctl put kept yes")
 

@@ -201,7 +201,7 @@ class UntidyTests(DebianTestCase):
         """Boot three hosts with new disks, and install the package."""
         for machine in self.machines:
             self.hosts.append(UntidyHost(self.network, machine, self.proxy))
-        self.on_all(lambda host: follow(host, "Install"))
+        self.on_all(lambda host: follow(host, "Debian's own Python and etcd"))
         self.wait("the network is up", lambda: all(h.has_private for h in self.hosts))
 
     def start(self, directory: str, instructions: str) -> None:

@@ -3,7 +3,7 @@ Builds the tarballs, debs and rpms of a release in build/dist.
 
 Each tarball's folder is left in build/bundle/ARCH. A build of less than everything goes
 to build/partial, and has a file named PARTIAL. Stages are kept in build/bundle-cache.
-With --package, build/dist gets one package, by default with only the newest etcd.
+With --package, build/dist gets one package.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def _make_one(options: argparse.Namespace, lines: tuple[str, ...]) -> list[Path]
     if lines != LINES:
         say(
             f"this package gets only etcd {' and '.join(lines)}; for a cluster or"
-            f' backups of another line, run: make package ETCD="{" ".join(LINES)}"'
+            " backups of another minor version, run `make package` without ETCD"
         )
     folder = release.make_folder(arch, lines)
     if suffix == "tarball":
@@ -94,11 +94,7 @@ def _make_all(
 
 
 def _build(options: argparse.Namespace) -> None:
-    # Compiling etcd takes most of the time, and a new cluster needs only the newest.
-    # An agent meets an etcd of any line.
-    only_newest = options.package and not options.agent
-    wanted = options.lines or (LINES[-1:] if only_newest else LINES)
-    lines = tuple(line for line in LINES if line in wanted)
+    lines = tuple(line for line in LINES if line in (options.lines or LINES))
     complete = options.package or not (lines != LINES or options.arch or options.only)
     dest = options.dest or ROOT / ("build" if complete else "build/partial")
     if options.package:

@@ -8,10 +8,12 @@ from tests.packaging.tree import ROOT
 
 __all__ = ["commands", "script"]
 
+_PAGES = ("guide/setup/installing", "guide/setup/containers", "reference/packages")
+
 
 def commands(name: str) -> list[str]:
     """The commands of the block with this name, each on one line."""
-    pages = (ROOT / f"docs/guide/setup/{e}.rst" for e in ("installing", "containers"))
+    pages = (ROOT / f"docs/{each}.rst" for each in _PAGES)
     page = "".join(each.read_text(encoding="utf-8") for each in pages)
     (block,) = re.findall(rf":name: {name}\n\n((?: {{3}}.*\n)+)", page)
     return re.findall(r"(?m)^ {3}[$#] (.*)", re.sub(r"\\\n +", "", block))

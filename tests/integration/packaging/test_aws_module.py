@@ -313,7 +313,7 @@ class ModuleTests(ModuleCase):
     def test_bad_input(self):
         """The plan says what is wrong."""
         self.assert_refused(
-            ["1 to 24", "Give three", "IPv4", "ETCD=", "other names"],
+            ["1 to 24", "Give three", "IPv4", "_amd64.deb", "other names"],
             name="n" * 25,
             subnet_ids=make_subnets("ab"),
             client_cidrs=["10.0.0.1/16"],

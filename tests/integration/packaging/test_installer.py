@@ -142,8 +142,10 @@ class InstallerTests(SynchronousTestCase):
     def test_agent(self) -> None:
         """Its commands begin with the agent's configuration."""
         _, commands = must(self.install("--agent", ".")).out.split("\n", 1)
-        pasted = self.sh("-ec", f"EDITOR=cat\n{commands}")
-        self.assertEqual(pasted.out, "kind: BackupAgent\n2 run -c e2d.yaml\n")
+        self.assertEqual(
+            self.sh("-ec", commands).out,
+            "2 init --agent --store s3://BUCKET/PATH/\n2 run -c node/e2d.yaml\n",
+        )
 
     def test_manual(self) -> None:
         """The manual's commands leave a user's files in ~/.local as they were."""

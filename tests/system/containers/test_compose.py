@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import os
+import shutil
+
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.containers.podman import IMAGE, Podman
 from tests.harness.containers.writer import Writer
+from tests.harness.etcd.lines import newest
 from tests.harness.manual.installing import commands, script
 from tests.harness.packaging.bundle import unavailable
-from tests.harness.packaging.environments import must
+from tests.harness.packaging.environments import Outcome, must
 from tests.harness.stories import step
 from tests.harness.watching import until
 from tests.options import long, scaled
@@ -18,6 +22,7 @@ SERVICES = ("etcd-0", "etcd-1", "etcd-2")
 ENDPOINTS = ("127.0.0.1:2379", "127.0.0.1:12379", "127.0.0.1:22379")
 SECOND = ("COMPOSE_PROJECT_NAME=second", *(f"E2D_PORT_{n}=300{n}" for n in range(3)))
 PATIENCE = scaled(200)
+INIT, *START = (each.removeprefix("docker compose ") for each in commands("compose-up"))
 
 
 def containers(project: str = "e2d") -> list[str]:
@@ -36,11 +41,25 @@ class ComposeTests(SynchronousTestCase):
         self.podman = Podman(self)
         self.podman.serve()
         self.writer = Writer(self.podman, lambda: ENDPOINTS)
+        self.project = self.podman.directory / "deploy/compose"
+        shutil.copytree(ROOT / "deploy/compose", self.project)
+
+    def attempt(self, line: str, *variables: str) -> Outcome:
+        """Run a command of Compose."""
+        there = ("env", f"--chdir={self.project}", *variables)
+        return self.podman.run(*there, COMPOSE, *line.split())
 
     def compose(self, line: str, *variables: str) -> str:
         """Run a command of Compose, which must succeed."""
-        there = ("env", f"--chdir={ROOT}/deploy/compose", *variables)
-        return must(self.podman.run(*there, COMPOSE, *line.split())).out
+        return must(self.attempt(line, *variables)).out
+
+    def assert_init_refuses(self) -> None:
+        """The service ``init`` fails, and leaves the configuration as it is."""
+        before = (self.project / "config/e2d.yaml").read_text()
+        done = self.attempt(INIT)
+        self.assertEqual(done.code, 1)
+        self.assertIn("only for a new cluster", done.out + done.err)
+        self.assertEqual((self.project / "config/e2d.yaml").read_text(), before)
 
     def healed(self) -> int:
         """Wait until all three are healthy, and return the ID of their cluster."""
@@ -67,6 +86,33 @@ class ComposeTests(SynchronousTestCase):
         self.compose("up --detach --no-recreate")
         self.assertLess(running, set(self.podman("ps", "--quiet").split()))
 
+    def test_init(self) -> None:
+        """After ``init``, clients need a certificate, and the backups restore."""
+        os.chown(self.project, 1234, 1234)
+        self.compose(INIT)
+        keep = (self.project / "keep").rename(self.podman.directory / "keep")
+        self.assertEqual({path.stat().st_uid for path in keep.rglob("*")}, {1234})
+        for line in START:
+            self.compose(line)
+        self.assert_init_refuses()
+        self.compose("exec etcd-0 e2d snapshot save")
+        self.assertNotRegex(self.compose("exec etcd-0 e2d status"), "E2D-W5[34]")
+
+        self.lose(*SERVICES)
+        etcdctl = (
+            "env",
+            "-i",
+            f"--chdir={keep}/client",
+            f"{newest().directory}/etcdctl",
+        )
+        for name, endpoint in zip(containers(), ENDPOINTS, strict=True):
+            self.podman.wait_healthy(name)
+            server = ("--cacert=ca.crt", f"--endpoints=https://{endpoint}")
+            get = (*etcdctl, *server, "get", "greeting")
+            done = self.podman.run(*get, "--cert=client.crt", "--key=client.key")
+            self.assertEqual(must(done).out, "greeting\nhello\n")
+        self.assertNotEqual(self.podman.run(*get).code, 0)
+
     def test_story(self) -> None:
         """The cluster heals after each loss, while a client writes."""
         with self.writer.writing():
@@ -81,9 +127,10 @@ class ComposeTests(SynchronousTestCase):
 
     @step
     def start(self) -> int:
-        """The manual's commands give three nodes, which are published on loopback."""
-        for command in commands("compose-up"):
-            self.compose(command.removeprefix("docker compose "))
+        """Without ``init``, three nodes serve without TLS, on the host's loopback."""
+        for line in START:
+            self.compose(line)
+        self.assert_init_refuses()
         cluster_id = self.healed()
         for name, endpoint in zip(containers(), ENDPOINTS, strict=True):
             self.assertEqual(self.podman("port", name), f"2379/tcp -> {endpoint}")

@@ -1,9 +1,8 @@
-"""The example in the README works as it is written."""
+"""The manual's example of a killed e2d works as it is written."""
 
 from __future__ import annotations
 
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -38,10 +37,8 @@ Only other ports: the example takes the defaults, which something here may be us
 
 
 def example() -> list[Command]:
-    """The commands of the block that the README marks with the name of this file."""
-    text = (ROOT / "README.md").read_text(encoding="utf-8")
-    marked = r"<!-- example: tests/integration/daemon/test_readme\.py [^>]*-->\n"
-    (block,) = re.findall(marked + r"```console\n(.*?)```", text, re.DOTALL)
+    """The commands of the example in docs/reference/node/running.rst."""
+    (block,) = (e for e in pages.blocks("running", "console") if "kill -KILL" in e)
     return pages.commands(block)
 
 
@@ -54,14 +51,14 @@ def search_path() -> str:
     return ":".join(str(place) for place in places)
 
 
-class ReadmeTests(SynchronousTestCase):
-    """What the README promises, to the letter."""
+class KillExampleTests(SynchronousTestCase):
+    """etcd keeps serving without e2d, and the next e2d adopts it."""
 
     smoke = True
 
     def setUp(self) -> None:
         """An empty directory with a short name: a socket's path has a limit."""
-        scratch = tempfile.TemporaryDirectory(prefix="e2d-readme-")
+        scratch = tempfile.TemporaryDirectory(prefix="e2d-example-")
         self.directory = Path(scratch.name).resolve()
         self.addCleanup(scratch.cleanup)
         self.addCleanup(self.end_processes)
