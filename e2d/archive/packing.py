@@ -248,6 +248,7 @@ class OpenedSnapshot:
     :param digest: a new hash with which to compute etcd's checksum.
     :ivar revision: the revision of the newest write, once everything was read.
     :ivar auth: likewise, the state of users and roles.
+    :ivar has_checksum: likewise, whether etcd's checksum or a layer's was checked.
     """
 
     _source: Iterator[bytes]
@@ -256,6 +257,7 @@ class OpenedSnapshot:
     _digest: Sha256 = field(factory=hashlib.sha256)
     revision: Revision = field(default=Revision(0), init=False)
     auth: AuthState | None = field(default=None, init=False)
+    has_checksum: bool = field(default=False, init=False)
 
     def __iter__(self) -> Iterator[bytes]:
         """
@@ -282,6 +284,7 @@ class OpenedSnapshot:
         if size % _SECTOR_BYTES == CHECKSUM_BYTES:
             if not checksum.matches:
                 raise bad_snapshot("is damaged: etcd's checksum does not match")
+            self.has_checksum = True
             return
         # The original e2d stored copies of the database file, without a checksum.
         yield checksum.full_hash().digest()
@@ -302,6 +305,7 @@ class OpenedSnapshot:
                 _refuse_other_archive(pieces.peek(_SECTOR_BYTES))
                 break
             source = layer(pieces)
+            self.has_checksum |= layer is not _decompress_zstd  # optional there
         raise ArchiveError(
             "the file is not an etcd snapshot: check that you named the right file"
         )

@@ -485,9 +485,12 @@ class BackupChooser:
             return opened
 
         try:
-            return await self.store.read(backup.object_name, consume)
+            opened = await self.store.read(backup.object_name, consume)
         except ArchiveError as error:
             raise error.about(backup.title) from None
+        if manifest is None and not opened.has_checksum:
+            self._warn(f"snapshot {backup.title}", Weakness.NO_CHECKSUM)
+        return opened
 
 
 def _manifest_mismatch(content: str) -> ArchiveError:

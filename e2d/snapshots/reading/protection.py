@@ -16,7 +16,7 @@ from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 
 
 class Weakness(Enum):
-    """A flaw in a backup's encryption or signature, which only causes a warning."""
+    """A flaw in a backup's protection, which only causes a warning."""
 
     UNPROTECTED = (
         "is neither encrypted nor signed by a key of this node, although"
@@ -27,6 +27,7 @@ class Weakness(Enum):
     UNSIGNED = (
         "has no signature that this node can check, so tampering may not be noticed"
     )
+    NO_CHECKSUM = "has no checksum, so damaged values cannot be noticed"
     MISREAD = Advice(
         "depends on a passphrase file that e2d 1.1 or older misread: keep that file,"
         " and run ",

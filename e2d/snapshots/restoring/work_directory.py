@@ -170,8 +170,9 @@ class WorkDirectory:
         free = shutil.disk_usage(os.path.dirname(self.path)).free
         if free < needed:
             raise JobFailed(
-                f"{self.data_directory}: restoring needs {needed // _MEBIBYTE} MiB,"
-                f" but only {free // _MEBIBYTE} MiB are free: make room on that disk"
+                f"{self.data_directory}: restoring needs {needed // _MEBIBYTE} MiB or"
+                f" more, but only {free // _MEBIBYTE} MiB are free: make room on that"
+                " disk"
             )
 
     def require_space_to_fetch(self, done: int, snapshot_bytes: int | None) -> None:

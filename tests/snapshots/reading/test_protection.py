@@ -1,5 +1,6 @@
 """Signatures of passphrases, and the backups whose secrets e2d 1.1.0 misread."""
 
+import gzip
 import hashlib
 from contextlib import redirect_stderr
 from datetime import UTC, datetime
@@ -11,6 +12,7 @@ from tempfile import TemporaryFile
 from attrs import evolve
 
 from twisted.python.components import proxyForInterface
+from twisted.trial.unittest import SynchronousTestCase
 
 import e2d.snapshots.writing.rekeying
 from e2d.archive.errors import ArchiveError, KeyMissing
@@ -24,7 +26,8 @@ from e2d.cli.backups.restore_command import _warn_of_log
 from e2d.config import HostFacts, load
 from e2d.config.sections.certificates import NEXT_DIRECTORY
 from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.snapshots.reading.encryption_keys import _other_ca_keys
+from e2d.snapshots.reading.choosing import Backup
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys, _other_ca_keys
 from e2d.snapshots.reading.protection import Weakness
 from e2d.snapshots.restoring.drill.trial import Drill
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
@@ -33,6 +36,7 @@ from e2d.snapshots.writing.rekeying import Rekeyer
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.passphrases import lower_scrypt_cost
 from tests.archive.private_keys import CURVE
+from tests.archive.samples import DATABASE, SNAPSHOT
 from tests.options import slow, thorough
 from tests.snapshots.reading.protected import StoreCase
 from tests.snapshots.saved import at_once
@@ -357,3 +361,21 @@ class ShowTests(StoreCase):
         with redirect_stderr(StringIO()) as said:
             self.assertIs(result(_with_mark(None, fetcher, self.backup)), self.backup)
         self.assertIn("denied", said.getvalue())
+
+
+class ChecksumTests(SynchronousTestCase):
+    """Files without a manifest."""
+
+    def test_bare_database(self) -> None:
+        """Only a file without any checksum causes a warning."""
+        store = MemorySnapshotStore()
+        found = []
+        fetcher = SnapshotFetcher(
+            store, SnapshotKeys(), warn=lambda _, weakness: found.append(weakness)
+        )
+        for content in (SNAPSHOT, gzip.compress(DATABASE), DATABASE):
+            self.assertEqual(found, [])
+            result(store.write("file", content))
+            backup = Backup(title="file", object_name="file", manifest=None)
+            result(fetcher.verify(backup, lambda _done: None))
+        self.assertEqual(found, [Weakness.NO_CHECKSUM])
