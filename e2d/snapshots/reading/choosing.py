@@ -15,7 +15,7 @@ from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogObject
 from e2d.archive.contents import Contents
 from e2d.archive.database import AuthState
-from e2d.archive.errors import ArchiveError, KeyMissing, bad_snapshot
+from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import Histories
 from e2d.archive.history import Point
 from e2d.archive.manifest import (
@@ -27,12 +27,11 @@ from e2d.archive.names import (
     SnapshotName,
     is_snapshot_file,
 )
-from e2d.archive.packing import OpenedSnapshot, check_stored
+from e2d.archive.packing import OpenedSnapshot
 from e2d.archive.refusals import LogBroken, NotRestorable
 from e2d.archive.remains import Remains
 from e2d.interfaces import (
     ORIGINAL,
-    BlockingReader,
     ISnapshotStore,
     ObjectMissing,
     StoreError,
@@ -43,11 +42,11 @@ from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
 from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
-from e2d.snapshots.reading.hashing import ThreadedHash
 from e2d.snapshots.reading.outline import catalogue_in, outline_of
 from e2d.snapshots.reading.protection import Warn, Weakness, examine, log_weakness
+from e2d.snapshots.reading.unpacking import unpack
 from e2d.snapshots.stores.listing import all_catalogues
-from e2d.snapshots.stores.objects import keys_in, pieces_of
+from e2d.snapshots.stores.objects import keys_in
 from e2d.support.files import RunInPool
 
 _T = TypeVar("_T")
@@ -462,28 +461,7 @@ class BackupChooser:
         progress: Callable[[int], object] = lambda _done: None,
     ) -> OpenedSnapshot:
         manifest = backup.manifest
-
-        def consume(reader: BlockingReader) -> OpenedSnapshot:
-            with ThreadedHash() as stored, ThreadedHash() as plain:
-                pieces = pieces_of(reader)
-                if manifest is not None:
-                    size = manifest.stored_bytes
-                    pieces = check_stored(pieces, size, manifest.stored_sha256, stored)
-                keys = () if manifest is None else manifest.keys
-                opened = OpenedSnapshot(pieces, self.keys.opening_keys, keys, plain)
-                done = 0
-                for piece in opened:
-                    done += len(piece)
-                    if manifest is not None and done > manifest.snapshot_bytes:
-                        raise _manifest_mismatch("more bytes")
-                    write(piece)
-                    progress(done)
-            if manifest is not None and done < manifest.snapshot_bytes:
-                raise _manifest_mismatch("fewer bytes")
-            if manifest is not None and opened.revision != manifest.revision:
-                raise _manifest_mismatch(f"revision {opened.revision}")
-            return opened
-
+        consume = partial(unpack, manifest, self.keys.opening_keys, write, progress)
         try:
             opened = await self.store.read(backup.object_name, consume)
         except ArchiveError as error:
@@ -491,7 +469,3 @@ class BackupChooser:
         if manifest is None and not opened.has_checksum:
             self._warn(f"snapshot {backup.title}", Weakness.NO_CHECKSUM)
         return opened
-
-
-def _manifest_mismatch(content: str) -> ArchiveError:
-    return bad_snapshot(f"does not match its manifest: it holds {content}")

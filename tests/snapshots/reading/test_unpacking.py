@@ -5,7 +5,7 @@ import threading
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.snapshots.reading.hashing import ThreadedHash
+from e2d.snapshots.reading.unpacking import ThreadedHash
 
 
 class HashTests(SynchronousTestCase):
