@@ -56,7 +56,9 @@ class ComposeTests(SynchronousTestCase):
     def assert_init_refuses(self) -> None:
         """The service ``init`` fails, and leaves the configuration as it is."""
         before = (self.project / "config/e2d.yaml").read_text()
-        done = self.attempt(INIT)
+        # With --rm, Compose on podman 4.3 exits with 0 whatever the container does.
+        done = self.attempt("run --name refused init")
+        self.podman("rm", "refused")
         self.assertEqual(done.code, 1)
         self.assertIn("only for a new cluster", done.out + done.err)
         self.assertEqual((self.project / "config/e2d.yaml").read_text(), before)
