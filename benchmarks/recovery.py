@@ -86,7 +86,7 @@ PART_ENDS = {
     "fetch and replay": r"Fetched snapshot \w+ with the changes",
     "restore": "Proposing to restore",
     "agree": "Committing the restore",
-    "boot and clear": "Deleting the keys under",
+    "boot and clear": "Deleting the (keys under|volatile keys)",
     "second voter": "Opening the restored cluster to clients",
 }
 """The line of the restorer's log with which each part ends."""

@@ -65,7 +65,7 @@ def backups_section(status: Status, timeline: Timeline | None, *, warned: bool) 
             ("Can be restored", _restorable(timeline, spans, now)),
             ("Change log", None if is_cut_off else _change_log(snapshots)),
             ("Newest snapshot", _newest(status, timeline)),
-            ("Copy", copy_text(snapshots.copy) if snapshots.copy else None),
+            ("Copy", copy_text(snapshots.copy) if snapshots.copy else "not configured"),
             ("Drill", _drill(drill, now) if status.ready or _has_run(drill) else None),
         ),
         element("ul", remarks, class_="rows note") if remarks else None,

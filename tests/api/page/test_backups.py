@@ -180,6 +180,10 @@ class BackupTests(SynchronousTestCase):
             Shown(report, listed(span(3600, 60, (1, 9)))).bars("span"), [(0, 73)]
         )
 
+    def test_no_copy(self):
+        """A copy that nobody asked for is no unknown."""
+        self.assertIn("Copy not configured", Shown(backed_up(), listed())["backups"])
+
     def test_drill_failed(self):
         """An older success does not hide it."""
         record = DrillRecord(
