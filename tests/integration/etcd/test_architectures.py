@@ -5,9 +5,9 @@ from pathlib import Path
 
 from twisted.internet import reactor  # noqa: TID251 - real processes
 from twisted.internet.defer import Deferred
-from twisted.trial.unittest import TestCase
 
 from e2d.etcd.process.binary import BinaryFinder, LaunchFailed
+from tests.harness.cases import TestCase
 
 
 class ArchitectureTests(TestCase):
