@@ -156,10 +156,12 @@ class RestoreSteps:
         assert isinstance(source, SnapshotSource)
         may_be_replayed = source.name == GIVEN_FILE or source.revision is not None
         is_large = size > _COMPACTION_QUOTA_FRACTION * self._quota_bytes
-        if (may_be_replayed and is_large) or await self._tools.has_alarms(path):
+        if await self._tools.has_alarms(path):
             return True
         if self._member is None:
-            return False
+            return may_be_replayed and is_large
+        if is_large:
+            return True
         self._progress(JobProgress("measuring the history"))
         saved = size - await self.scanner.live_bytes(path)
         return saved > max(_MIN_SAVED_BYTES, _MIN_SAVED_FRACTION * size)

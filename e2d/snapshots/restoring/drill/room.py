@@ -20,7 +20,7 @@ _ETCD_BYTES = 128 * _MIB
 _BYTES_PER_KEY = 400
 """
 The bytes of memory that etcd needs for each key in its index: see
-docs/guide/backups/drill.rst.
+docs/guide/production/sizing.rst.
 """
 
 
