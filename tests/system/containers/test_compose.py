@@ -100,7 +100,13 @@ class ComposeTests(SynchronousTestCase):
         self.compose("exec etcd-0 e2d snapshot save")
         self.assertNotRegex(self.compose("exec etcd-0 e2d status"), "E2D-W5[34]")
 
-        self.lose(*SERVICES)
+        self.compose("down")  # only the store and keep/ are left, as on a new host
+        self.podman("volume", "rm", *(f"e2d_{each}" for each in SERVICES))
+        shutil.rmtree(self.project)
+        shutil.copytree(ROOT / "deploy/compose", self.project)
+        shutil.copytree(keep, self.project / "keep")
+        self.compose(INIT)
+        self.bring_back()
         etcdctl = (
             "env",
             "-i",
