@@ -33,7 +33,6 @@ from e2d.interfaces import (
 from e2d.model import (
     GIVEN_FILE,
     JobProgress,
-    RestoredData,
     RestoreRequest,
     Revision,
     SnapshotSource,
@@ -384,13 +383,12 @@ class Drill:
             began = self._clock.seconds()
             revision = await fetcher.fetch_unsynced(backup, snapshot, on_fetched)
             seconds = self._clock.seconds() - began
-            original = await self._restore_unchanged(
-                steps, backup.etcd_version, partial(count, "checking")
+            outcome = Outcome(revision)
+            await self._restore_unchanged(
+                steps, outcome, backup.etcd_version, partial(count, "checking")
             )
 
             report(JobProgress(f"verifying the keys of {backup.title}"))
-            outcome = Outcome(original.revision)
-            await threads.run(partial(outcome.read_original, snapshot))
             async with steps.scratch_etcd() as client:
                 await steps.disarm(client)
                 await outcome.note_original(client)
@@ -414,22 +412,27 @@ class Drill:
             await self._run_in_pool(workspace.close)
 
     async def _restore_unchanged(
-        self, steps: RestoreSteps, version: str, progress: Callable[[int], None]
-    ) -> RestoredData:
-        """Restore the snapshot for a scratch etcd; check its pages, and the memory."""
+        self,
+        steps: RestoreSteps,
+        outcome: Outcome,
+        version: str,
+        progress: Callable[[int], None],
+    ) -> None:
+        """Restore the snapshot for a scratch etcd, and examine it meanwhile."""
 
         async def check() -> None:
             keys = await steps.scanner.check_pages(steps.snapshot, progress)
             await self._require(room_to_boot(keys))
             if (await self._run_in_pool(self._free_room)).memory_bytes is None:
                 self._log.warn("Cannot check the memory for a drill: no /proc/meminfo")
+            await self._run_in_pool(partial(outcome.read_original, steps.snapshot))
 
         restore = partial(steps.restore_to_scratch, steps.snapshot, version)
         if (parse_line(version) or (0, 0)) < (3, 5):
             await check()  # first, since that tool needs as much memory as etcd
-            return await restore()
-        _, data = await check_beside(check(), restore())
-        return data
+            await restore()
+        else:
+            await check_beside(check(), restore())
 
     def _steps(
         self, directory: str, threads: ThreadCalls, report: ReportProgress
