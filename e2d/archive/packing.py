@@ -237,6 +237,12 @@ def check_stored(
         raise bad_snapshot("is damaged: its SHA-256 does not match the manifest")
 
 
+def require_checksum(checksum: SnapshotChecksum) -> None:
+    """Raise `ArchiveError` unless a whole snapshot has matched etcd's checksum."""
+    if not checksum.matches:
+        raise bad_snapshot("is damaged: etcd's checksum does not match")
+
+
 @define(eq=False)
 class OpenedSnapshot:
     """
@@ -245,7 +251,8 @@ class OpenedSnapshot:
     :param source: the bytes of the stored object.
     :param wrapped: the data key as the manifest has it. It may have been wrapped for
         other recipients since the object was stored.
-    :param digest: a new hash with which to compute etcd's checksum.
+    :param digest: a new hash with which to compute etcd's checksum; None if the caller
+        uses `require_checksum` instead.
     :ivar revision: the revision of the newest write, once everything was read.
     :ivar auth: likewise, the state of users and roles.
     :ivar has_checksum: likewise, whether etcd's checksum or a layer's was checked.
@@ -254,7 +261,7 @@ class OpenedSnapshot:
     _source: Iterator[bytes]
     _keys: OpeningKeys
     _wrapped: Sequence[WrappedKey] = ()
-    _digest: Sha256 = field(factory=hashlib.sha256)
+    _digest: Sha256 | None = field(factory=hashlib.sha256)
     revision: Revision = field(default=Revision(0), init=False)
     auth: AuthState | None = field(default=None, init=False)
     has_checksum: bool = field(default=False, init=False)
@@ -266,11 +273,12 @@ class OpenedSnapshot:
         :raises ArchiveError: the object is not a snapshot, or is damaged or truncated.
         """
         finder = RevisionFinder()
-        checksum = SnapshotChecksum(self._digest)
+        checksum = None if self._digest is None else SnapshotChecksum(self._digest)
         size = 0
         for piece in self._unpack():
             finder.update(piece)
-            checksum.update(piece)
+            if checksum is not None:
+                checksum.update(piece)
             size += len(piece)
             yield piece
         for _rest in self._source:
@@ -279,11 +287,14 @@ class OpenedSnapshot:
         self.auth = finder.auth()
         if not self.revision:
             raise bad_snapshot("is truncated or damaged: it is not a complete database")
+        if checksum is not None:
+            yield from self._finish(checksum, size)
+
+    def _finish(self, checksum: SnapshotChecksum, size: int) -> Iterator[bytes]:
         if 0 < size % _SECTOR_BYTES < CHECKSUM_BYTES:
             raise bad_snapshot("is truncated: etcd's checksum is incomplete")
         if size % _SECTOR_BYTES == CHECKSUM_BYTES:
-            if not checksum.matches:
-                raise bad_snapshot("is damaged: etcd's checksum does not match")
+            require_checksum(checksum)
             self.has_checksum = True
             return
         # The original e2d stored copies of the database file, without a checksum.

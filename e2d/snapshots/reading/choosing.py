@@ -459,9 +459,13 @@ class BackupChooser:
         backup: Backup,
         write: Callable[[bytes], object] = lambda _piece: None,
         progress: Callable[[int], object] = lambda _done: None,
+        *,
+        checksum: bool = True,
     ) -> OpenedSnapshot:
         manifest = backup.manifest
-        consume = partial(unpack, manifest, self.keys.opening_keys, write, progress)
+        consume = partial(
+            unpack, manifest, self.keys.opening_keys, write, progress, checksum=checksum
+        )
         try:
             opened = await self.store.read(backup.object_name, consume)
         except ArchiveError as error:

@@ -24,10 +24,13 @@ def unpack(
     write: Callable[[bytes], object],
     progress: Callable[[int], object],
     reader: BlockingReader,
+    *,
+    checksum: bool,
 ) -> OpenedSnapshot:
     """
     Write the snapshot in a stored object, and compare it with its manifest. Blocks.
 
+    :param checksum: False if the caller checks etcd's checksum itself.
     :raises ArchiveError: it is damaged, or can't be opened.
     """
     with ThreadedHash() as stored, ThreadedHash() as plain:
@@ -36,7 +39,7 @@ def unpack(
             size = manifest.stored_bytes
             pieces = check_stored(pieces, size, manifest.stored_sha256, stored)
         wrapped = () if manifest is None else manifest.keys
-        opened = OpenedSnapshot(pieces, keys, wrapped, plain)
+        opened = OpenedSnapshot(pieces, keys, wrapped, plain if checksum else None)
         done = 0
         for piece in opened:
             done += len(piece)

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
+from itertools import chain
 from typing import BinaryIO
 
-from e2d.archive.bbolt.reader import BboltError
+from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.bbolt.writer import open_for_writing
+from e2d.archive.database import SnapshotChecksum
 from e2d.archive.errors import ArchiveError
+from e2d.archive.packing import require_checksum
 from e2d.archive.replay import Replay
 from e2d.interfaces import (
     StoreError,
@@ -21,6 +24,10 @@ from e2d.model import Revision
 from e2d.snapshots.reading.choosing import Backup, BackupChooser
 from e2d.support.files import create_private_file, explain_error
 from e2d.support.temporary import new_file
+
+_PIECE_BYTES = 1024 * 1024
+_MAX_TAIL_BYTES = 32 * _PIECE_BYTES
+"""Bounds what follows a snapshot's last page. etcd sends only its checksum there."""
 
 
 class SnapshotFetcher(BackupChooser):
@@ -67,9 +74,8 @@ class SnapshotFetcher(BackupChooser):
             )
         try:
             with new_file(output) as file:
-                revision = await self.write(backup, file, progress)
-                if backup.up_to is not None:
-                    await self._run_in_pool(partial(append_checksum, file))
+                write = self.write if backup.up_to is None else self._write_checksummed
+                revision = await write(backup, file, progress)
                 file.flush()
                 if backup.manifest is not None and backup.up_to is None:
                     with suppress(OSError):  # not every file system allows it
@@ -108,32 +114,90 @@ class SnapshotFetcher(BackupChooser):
         :raises OSError: the file could not be written.
         """
         revision = (await self._unpack(backup, file.write, progress)).revision
+        return await self._replay(backup, file, revision, progress)
+
+    async def _write_checksummed(
+        self, backup: Backup, file: BinaryIO, progress: Callable[[int], None]
+    ) -> Revision:
+        """As `write`, with a new checksum. The old one is checked at the same time."""
+        opened = await self._unpack(backup, file.write, progress, checksum=False)
+        with _as_damage(backup):
+            original = await self._run_in_pool(partial(_before_replay, file))
+        revision = await self._replay(backup, file, opened.revision, progress)
+
+        def check() -> None:
+            checksum = SnapshotChecksum()
+            for piece in original:
+                checksum.update(piece)
+            require_checksum(checksum)
+
+        try:
+            await self._run_in_pool(partial(append_checksum, file, check))
+        except ArchiveError as error:
+            raise error.about(backup.title) from None
+        return revision
+
+    async def _replay(
+        self,
+        backup: Backup,
+        file: BinaryIO,
+        revision: Revision,
+        progress: Callable[[int], None],
+    ) -> Revision:
         if backup.up_to is None or backup.folder is None:
             return revision
-        try:
+        with _as_damage(backup):
             writer = await self._run_in_pool(partial(open_for_writing, file, progress))
             replay = await self._run_in_pool(
                 partial(Replay, writer, revision, backup.up_to)
             )
             await self.log.replay(replay, backup.folder)
             await self._run_in_pool(lambda: file.truncate(replay.finish()))
-        except BboltError as error:
-            raise ArchiveError(
-                f"{backup.title}: the snapshot is damaged: {error}; use another one"
-            ) from None
         return Revision(backup.up_to)
 
 
-def append_checksum(file: BinaryIO) -> None:
+@contextmanager
+def _as_damage(backup: Backup) -> Iterator[None]:
+    try:
+        yield
+    except BboltError as error:
+        raise ArchiveError(
+            f"{backup.title}: the snapshot is damaged: {error}; use another one"
+        ) from None
+
+
+def _before_replay(file: BinaryIO) -> Iterator[bytes]:
+    """
+    The present content of a snapshot file, to be read after a replay. Blocks.
+
+    A replay overwrites only the two meta pages, and what follows the last page.
+    """
+
+    def read(at: int, size: int) -> bytes:
+        return os.pread(file.fileno(), size, at)
+
+    file.flush()
+    meta = open_database(read).meta
+    start = 2 * meta.page_size
+    end = meta.page_count * meta.page_size
+    offsets = range(start, end, _PIECE_BYTES)
+    pages = (read(at, min(_PIECE_BYTES, end - at)) for at in offsets)
+    return chain([read(0, start)], pages, [read(end, _MAX_TAIL_BYTES)])
+
+
+def append_checksum(file: BinaryIO, check: Callable[[], None] = lambda: None) -> None:
     """
     Append the SHA-256 that turns a database file into an etcd snapshot. Blocks.
 
     The database goes to disk meanwhile, so the caller's sync has little left to do.
+
+    :param check: runs in another thread meanwhile, and may raise.
     """
     file.flush()
     file.seek(0)
-    with ThreadPoolExecutor(1, "sync") as thread:
-        syncing = thread.submit(os.fsync, file.fileno())
+    with ThreadPoolExecutor(2, "checksum") as threads:
+        calls = [threads.submit(check), threads.submit(os.fsync, file.fileno())]
         digest = hashlib.file_digest(file, "sha256").digest()  # type: ignore[arg-type]
-        syncing.result()
+        for call in calls:
+            call.result()
     file.write(digest)

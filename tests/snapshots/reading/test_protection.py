@@ -12,7 +12,6 @@ from tempfile import TemporaryFile
 from attrs import evolve
 
 from twisted.python.components import proxyForInterface
-from twisted.trial.unittest import SynchronousTestCase
 
 import e2d.snapshots.writing.rekeying
 from e2d.archive.errors import ArchiveError, KeyMissing
@@ -363,8 +362,38 @@ class ShowTests(StoreCase):
         self.assertIn("denied", said.getvalue())
 
 
-class ChecksumTests(SynchronousTestCase):
-    """Files without a manifest."""
+class ChecksumTests(StoreCase):
+    """Etcd's checksum at the end of a snapshot."""
+
+    @slow
+    def test_with_log(self) -> None:
+        """A fetch checks it after the replay, even if the manifest matches."""
+        self.use("mark")
+        self.verify()
+        fetcher = SnapshotFetcher(self.store, self.keys())
+        output = self.root / "out"
+        whole = self.open_alone()
+
+        def fetch(content):
+            self.snapshot.write_bytes(content)
+            manifest = evolve(
+                self.backup.manifest,
+                keys=(),
+                stored_bytes=len(content),
+                stored_sha256=hashlib.sha256(content).hexdigest(),
+            )
+            backup = evolve(self.backup, manifest=manifest)
+            result(fetcher.fetch(backup, str(output), lambda _done: None))
+
+        for at in (4000, -33, -1):
+            damaged = bytearray(whole)
+            damaged[at] ^= 1
+            with self.assertRaisesRegex(ArchiveError, "checksum does not match"):
+                fetch(damaged)
+            self.assertFalse(output.exists())
+        fetch(whole)
+        fetched = output.read_bytes()
+        self.assertEqual(fetched[-32:], hashlib.sha256(fetched[:-32]).digest())
 
     def test_bare_database(self) -> None:
         """Only a file without any checksum causes a warning."""
