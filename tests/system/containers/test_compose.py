@@ -106,6 +106,7 @@ class ComposeTests(SynchronousTestCase):
         shutil.copytree(ROOT / "deploy/compose", self.project)
         shutil.copytree(keep, self.project / "keep")
         self.compose(INIT)
+        self.assertIn("requireSnapshot", (self.project / "config/e2d.yaml").read_text())
         self.bring_back()
         etcdctl = (
             "env",
