@@ -39,7 +39,8 @@ class UnitTests(DaemonTestCase):
         environment["E2D_BOOTSTRAP_ADDRS"] = f"127.0.0.1:{nobody}"
         node.start("-c", str(node.config), "-n", "3", env=environment)
         status = node.wait_status(
-            "it has made its first plan", lambda status: status["loop"]["turns"]
+            "it has made its first plan",
+            lambda status: "just started" not in status["plan"]["reason"],
         )
         self.assertIn(str(nobody), status["plan"]["reason"])
         self.assertEqual(node.etcds(), [])
