@@ -3,7 +3,8 @@ How long the commands take that restore a backup, beside a script and release 1.
 
 The backup is in a directory, compressed and encrypted: a snapshot, and a change log of
 210 later writes. The script has the same state in one file. It runs ``openssl enc -d |
-zstd -d``, and then ``etcdutl snapshot restore``. All take turns.
+zstd -d``, and then ``etcdutl snapshot restore``. All take turns. The default sizes
+give databases of 100 MB and 1 GB.
 
 The data is one of these:
 
@@ -111,7 +112,7 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     add = parser.add_argument
-    add("--megabytes", type=int, nargs="+", default=(100, 1000))
+    add("--megabytes", type=int, nargs="+", default=(85, 850), help="of values")
     add("--data", choices=("objects", "history", "random"), default="objects")
     add("--command", choices=COMMANDS, nargs="+", default=list(COMMANDS))
     add("--rounds", type=int, default=3)

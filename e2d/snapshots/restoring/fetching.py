@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
-from itertools import chain
 from typing import BinaryIO
 
 from e2d.archive.bbolt.reader import BboltError, open_database
@@ -122,19 +121,13 @@ class SnapshotFetcher(BackupChooser):
         """As `write`, with a new checksum. The old one is checked at the same time."""
         opened = await self._unpack(backup, file.write, progress, checksum=False)
         with _as_damage(backup):
-            original = await self._run_in_pool(partial(_before_replay, file))
-        revision = await self._replay(backup, file, opened.revision, progress)
-
-        def check() -> None:
-            checksum = SnapshotChecksum()
-            for piece in original:
-                checksum.update(piece)
-            require_checksum(checksum)
-
+            check = await self._run_in_pool(partial(_later_check, backup, file))
         try:
-            await self._run_in_pool(partial(append_checksum, file, check))
-        except ArchiveError as error:
-            raise error.about(backup.title) from None
+            revision = await self._replay(backup, file, opened.revision, progress)
+        except ArchiveError:
+            await self._run_in_pool(check)  # damage to the snapshot may be the cause
+            raise
+        await self._run_in_pool(partial(append_checksum, file, check))
         return revision
 
     async def _replay(
@@ -166,11 +159,12 @@ def _as_damage(backup: Backup) -> Iterator[None]:
         ) from None
 
 
-def _before_replay(file: BinaryIO) -> Iterator[bytes]:
+def _later_check(backup: Backup, file: BinaryIO) -> Callable[[], None]:
     """
-    The present content of a snapshot file, to be read after a replay. Blocks.
+    Prepare a check of a snapshot's checksum that also works after a replay. Blocks.
 
-    A replay overwrites only the two meta pages, and what follows the last page.
+    A replay overwrites only the two meta pages and what follows the last page, so these
+    are read now. Every snapshot that has a change log has a checksum.
     """
 
     def read(at: int, size: int) -> bytes:
@@ -180,9 +174,21 @@ def _before_replay(file: BinaryIO) -> Iterator[bytes]:
     meta = open_database(read).meta
     start = 2 * meta.page_size
     end = meta.page_count * meta.page_size
-    offsets = range(start, end, _PIECE_BYTES)
-    pages = (read(at, min(_PIECE_BYTES, end - at)) for at in offsets)
-    return chain([read(0, start)], pages, [read(end, _MAX_TAIL_BYTES)])
+    head = read(0, start)
+    tail = read(end, _MAX_TAIL_BYTES)
+
+    def check() -> None:
+        checksum = SnapshotChecksum()
+        checksum.update(head)
+        for at in range(start, end, _PIECE_BYTES):
+            checksum.update(read(at, min(_PIECE_BYTES, end - at)))
+        checksum.update(tail)
+        try:
+            require_checksum(checksum)
+        except ArchiveError as error:
+            raise error.about(backup.title) from None
+
+    return check
 
 
 def append_checksum(file: BinaryIO, check: Callable[[], None] = lambda: None) -> None:

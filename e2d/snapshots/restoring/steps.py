@@ -24,8 +24,9 @@ to save a tenth, which depends only on the backup. All members must get the same
 so no lease expires meanwhile. The trial's etcd must have a quorum alone, so etcd's tool
 makes its copy.
 
-Members have equal hashes even if only some have compacted, for their quota or because
-they run e2d 1.3: raising the revision marks the whole history as compacted.
+A member whose quota is nearly filled always compacts, since etcd's first start would
+grow the file. So does e2d 1.3. The hashes are equal even if only some members have
+compacted, because raising the revision marks the whole history as compacted.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ class RestoreSteps:
     :param inspect: called with the etcd of the trial start, before anything is written.
     """
 
-    _run_in_pool: RunInPool
+    run_in_pool: RunInPool
     scanner: Scanner
     _tools: IEtcdTools
     _directory: str
@@ -121,7 +122,7 @@ class RestoreSteps:
         :param check_pages: whether to check each page, before any etcd reads it.
         :raises ArchiveError: a page is damaged.
         """
-        size = await self._run_in_pool(partial(os.path.getsize, path))
+        size = await self.run_in_pool(partial(os.path.getsize, path))
 
         def checked(done: int) -> None:
             self._progress(JobProgress("checking the pages", done, size))
@@ -136,7 +137,7 @@ class RestoreSteps:
         else:
             data = await step
         if is_own:
-            await self._run_in_pool(partial(remove_file, path))
+            await self.run_in_pool(partial(remove_file, path))
         if shrinks:
             written_by = await self._shrink(request)
             new = await self._restore(request, self.snapshot, written_by, verified=True)
@@ -156,12 +157,12 @@ class RestoreSteps:
         assert isinstance(source, SnapshotSource)
         may_be_replayed = source.name == GIVEN_FILE or source.revision is not None
         is_large = size > _COMPACTION_QUOTA_FRACTION * self._quota_bytes
+        if is_large and (may_be_replayed or self._member is not None):
+            return True
         if await self._tools.has_alarms(path):
             return True
         if self._member is None:
-            return may_be_replayed and is_large
-        if is_large:
-            return True
+            return False
         self._progress(JobProgress("measuring the history"))
         saved = size - await self.scanner.live_bytes(path)
         return saved > max(_MIN_SAVED_BYTES, _MIN_SAVED_FRACTION * size)
@@ -172,21 +173,21 @@ class RestoreSteps:
         database = database_in(self.scratch)
         if request.old_serves:
             await self._require_space_for(database)
-        leases = await self._run_in_pool(partial(prolong_leases, database))
+        leases = await self.run_in_pool(partial(prolong_leases, database))
         async with self._tools.boot(self.scratch) as client:
             version = (await client.status()).version
             await self.disarm(client)
             await shrink(client)
-        await self._run_in_pool(partial(put_leases, database, leases))
-        await self._run_in_pool(partial(os.rename, database, self.snapshot))
-        await self._run_in_pool(partial(shutil.rmtree, self.scratch))
+        await self.run_in_pool(partial(put_leases, database, leases))
+        await self.run_in_pool(partial(os.rename, database, self.snapshot))
+        await self.run_in_pool(partial(shutil.rmtree, self.scratch))
         return version
 
     async def from_saved(
         self, request: RestoreRequest, written_by: str
     ) -> RestoredData:
         """Build the data from what `save` got of a survivor's copy, and test it."""
-        await self._run_in_pool(partial(shutil.rmtree, self.scratch))
+        await self.run_in_pool(partial(shutil.rmtree, self.scratch))
         data = await self._restore(request, self.snapshot, written_by, verified=False)
         return await self._finish(request, evolve(data, old_members=()), written_by)
 
@@ -202,7 +203,7 @@ class RestoreSteps:
         """Run a temporary etcd on `scratch`, and then delete that directory."""
         async with self._tools.boot(self.scratch) as client:
             yield client
-        await self._run_in_pool(partial(shutil.rmtree, self.scratch))
+        await self.run_in_pool(partial(shutil.rmtree, self.scratch))
 
     async def disarm(self, client: IEtcdClient) -> None:
         """Clear the alarms of the old cluster; see Note [Old alarms]."""
@@ -227,7 +228,7 @@ class RestoreSteps:
         try:
             with create_private_file(self.snapshot) as file:
                 while piece := await stream.read():
-                    done += await self._run_in_pool(partial(file.write, piece))
+                    done += await self.run_in_pool(partial(file.write, piece))
                     total = max(done, total)
                     self._progress(JobProgress("taking a snapshot", done, total))
         finally:
@@ -252,9 +253,9 @@ class RestoreSteps:
     async def _finish(
         self, request: RestoreRequest, data: RestoredData, written_by: str
     ) -> RestoredData:
-        await self._run_in_pool(partial(remove_file, self.snapshot))
+        await self.run_in_pool(partial(remove_file, self.snapshot))
         database = database_in(self.restored)
-        size = await self._run_in_pool(partial(os.path.getsize, database))
+        size = await self.run_in_pool(partial(os.path.getsize, database))
         too_large = await self._start_on_trial(request, data, written_by)
         return evolve(data, database_bytes=size, too_large=too_large)
 
@@ -280,7 +281,7 @@ class RestoreSteps:
             )
             return None
         if self._member is None:
-            await self._run_in_pool(
+            await self.run_in_pool(
                 partial(shutil.copytree, self.restored, self.scratch)
             )
         else:
@@ -291,4 +292,4 @@ class RestoreSteps:
             return await self._tools.try_out(client)
 
     async def _require_space_for(self, path: str) -> None:
-        await self._run_in_pool(lambda: self._require_space(os.path.getsize(path)))
+        await self.run_in_pool(lambda: self._require_space(os.path.getsize(path)))

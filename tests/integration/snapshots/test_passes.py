@@ -86,6 +86,7 @@ class PassTests(ScratchTestCase):
         await self.starts(self.drill(is_agent=True), etcd=2, etcdutl=3)
         self.settings["etcd"]["quotaBackendBytes"] = 1_100_000
         await self.starts(self.from_file(SCRATCH_MEMBER), etcd=2, etcdutl=3)
+        await self.starts(self.drill(is_agent=True), etcd=3, etcdutl=4)
 
     async def test_with_history(self) -> None:
         """One more etcd shrinks the data as estimated, also behind a script."""

@@ -425,7 +425,7 @@ class Drill:
             await self._require(room_to_boot(keys))
             if (await self._run_in_pool(self._free_room)).memory_bytes is None:
                 self._log.warn("Cannot check the memory for a drill: no /proc/meminfo")
-            await self._run_in_pool(partial(outcome.read_original, steps.snapshot))
+            await steps.run_in_pool(partial(outcome.read_original, steps.snapshot))
 
         restore = partial(steps.restore_to_scratch, steps.snapshot, version)
         if (parse_line(version) or (0, 0)) < (3, 5):
