@@ -35,7 +35,7 @@ class Client(FakeChangeSource, SnapshottingClient):
     """In place of `EtcdClient`."""
 
     snapshot_open = False
-    tls_error = ""
+    tls_error = password_error = ""
     call = None  # only declared authentication uses it
 
     def follow(self, _redirect) -> None:
