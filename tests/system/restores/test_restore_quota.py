@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from itertools import count
 
 from tests.harness.clients.load import Gateway
 from tests.harness.etcd.etcds import EtcdLine
@@ -92,18 +93,37 @@ class OneNodeTests(QuotaTestCase):
         self.make_room(node)
         self.assert_restored(cluster, node)
 
-    @long
-    def test_snapshot_under_the_alarm(self, etcd: EtcdLine) -> None:
-        """A full cluster is not stopped for its own snapshot, which fails its drill."""
+    def saved_when_full(self, etcd: EtcdLine, key: str) -> Node:
+        """Write until the alarm, and take a snapshot. The key may take a number."""
         _, node = self.alone(line=etcd, etcd=SMALL, maintenance={"onNoSpace": "report"})
-        while node.etcdctl("put", "large", "x" * 100_000).code == 0:
+        numbers = count()
+        while node.etcdctl("put", key.format(next(numbers)), "x" * 100_000).code == 0:
             pass
         await_code(node, "E2D-W12")
-        pid = node.etcd_pid()
         command(node, "snapshot", "save")
+        return node
+
+    @long
+    def test_full_of_history(self, etcd: EtcdLine) -> None:
+        """A snapshot with the alarm is compacted, and then has room for writes."""
+        node = self.saved_when_full(etcd, "large")
+        command(node, "snapshot", "verify", "--drill")
+        command(node, "snapshot", "restore", "--yes")
+        node.ctl("put", "large-too", "x" * 100_000)
+        self.assertEqual(list(node.all("large")), ["large", "large-too"])
+
+    @long
+    def test_snapshot_under_the_alarm(self, etcd: EtcdLine) -> None:
+        """A cluster is not stopped for a snapshot whose keys do not fit the quota."""
+        node = self.saved_when_full(etcd, "large/{}")
+        node.stop()
+        node.configure(etcd={"quotaBackendBytes": "1MiB"})
+        node.start()
+        await_code(node, "E2D-W12")
+        pid = node.etcd_pid()
         for words in (("restore", "--yes"), ("verify", "--drill")):
             refused = command(node, "snapshot", *words, code=1)
-            self.assertIn("quota is 2.0 MiB", refused.err.splitlines()[-1])
+            self.assertIn("quota is 1.0 MiB", refused.err.splitlines()[-1])
         self.assertEqual((node.etcds(), set_aside(node)), ([pid], []))
 
 
