@@ -3,6 +3,8 @@
 import shutil
 
 from e2d.model import GIVEN_FILE, SnapshotSource
+from e2d.operations.compacting import shrink
+from e2d.snapshots.restoring import steps
 from tests.harness.etcd.lines import on_each_line
 from tests.harness.etcd.scratch import ScratchTestCase
 from tests.options import long
@@ -22,14 +24,14 @@ class LeaseTests(ScratchTestCase):
         self.work.parent.mkdir(parents=True)
         shutil.move(self.save(), f"{self.work.parent}/given-snapshot.db")
         self.settings["etcd"]["quotaBackendBytes"] = 1024 * 1024
-        scratch = self.root / "seen"
+        seen = []
 
-        def copy(progress):
-            if progress.stage == "taking a snapshot" and not scratch.exists():
-                shutil.copytree(self.work / "scratch/member", scratch / "member")
+        async def ask_and_shrink(client):
+            seen.append(await client.granted_ttl(lease))
+            await shrink(client)
 
-        await self.prepare(SnapshotSource(GIVEN_FILE), copy)
-        async with self.tools().boot(str(scratch)) as client:
-            self.assertGreater(await client.granted_ttl(lease), 10**7)
+        self.patch(steps, "shrink", ask_and_shrink)
+        await self.prepare(SnapshotSource(GIVEN_FILE))
+        self.assertGreater(seen[0], 10**7)
         async with self.tools().boot(str(self.work)) as client:
             self.assertEqual(await client.granted_ttl(lease), 600)
