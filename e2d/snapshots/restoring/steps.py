@@ -127,13 +127,18 @@ class RestoreSteps:
         def checked(done: int) -> None:
             self._progress(JobProgress("checking the pages", done, size))
 
+        async def check() -> None:
+            await self.scanner.check_pages(path, checked)
+            self._progress(JobProgress("restoring"))  # etcd's tool may take longer
+
         is_own = self._is_own(path)
         if shrinks := await self._must_shrink(request, path, size):
+            self._progress(JobProgress("restoring"))
             step = self.restore_to_scratch(path, written_by)
         else:
             step = self._restore(request, path, written_by, verified=is_own)
         if check_pages:
-            _, data = await check_beside(self.scanner.check_pages(path, checked), step)
+            _, data = await check_beside(check(), step)
         else:
             data = await step
         if is_own:
