@@ -1,6 +1,5 @@
 # The configuration of e2d.service. Use the same file on all machines of a cluster.
 #
-#   e2d init --help                          write a secure one, in place of this file
 #   man e2d.yaml                             all keys
 #   e2d config check -c /etc/e2d/e2d.yaml    check this file
 #   systemctl enable --now --no-block e2d    start

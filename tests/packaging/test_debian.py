@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
 import subprocess
 from pathlib import Path
@@ -88,3 +89,16 @@ class PurgeTests(SynchronousTestCase):
         """Nothing is deleted, since that disk may have other files."""
         for path in ("/member", "/member/wal", "/e2d", "/e2d/aside/1/member/wal"):
             self.assertTrue(self.purge(path), path)
+
+
+class ConffileTests(SynchronousTestCase):
+    """The files that users edit."""
+
+    def test_unchanged(self):
+        """After any change, dpkg asks a question, and an unattended upgrade fails."""
+        for name, released in {
+            "packaging/e2d.yaml": "1f26ecf5cb5c7835",
+            "packaging/agent/e2d.yaml": "afbe697d2fcacd7d",
+        }.items():
+            digest = hashlib.sha256((ROOT / name).read_bytes()).hexdigest()
+            self.assertEqual(digest[:16], released, name)
