@@ -92,7 +92,7 @@ class StoryTests(CommandCase, StatusCase, StoreCase):
         """The agent halts beside an empty etcd, and writes no key to it."""
         wipe(member)
         member.start()
-        self.assertIn("adopt", agent.await_code("E2D-H27")["remedy"])
+        self.assertIn("keep the new cluster", agent.await_code("E2D-H27")["remedy"])
         self.assertEqual(self.ctl("get", "--prefix", "").get("kvs"), None)
 
     @step
