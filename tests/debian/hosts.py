@@ -183,6 +183,10 @@ class Host:
         """Wait until systemd says that etcd serves."""
         self.wait("systemctl is-active e2d; systemctl show e2d | grep Text=serving:")
 
+    def wait_drilled(self) -> None:
+        """Wait until a snapshot has passed a drill."""
+        self.wait("e2d status --json | grep -F '\"verified\": {'")
+
     def status(self) -> dict[str, Any]:
         """``e2d status``."""
         return json.loads(self.attempt("e2d status --json 2>/dev/null").out)

@@ -95,7 +95,7 @@ class AgentTests(DebianTestCase):
         old = host.sh(INVOCATION)
         install(host, "--reinstall")
         self.assertNotEqual(new := host.sh(INVOCATION), old)
-        host.wait("e2d status | grep 'verified by a drill'")
+        host.wait_drilled()
         self.assertEqual(host.sh(THEIRS), before)
 
         self.issue(host)
@@ -114,7 +114,7 @@ class AgentTests(DebianTestCase):
         host.sh(f"mkdir {(edits := '/etc/systemd/system/e2d-agent.service.d')}")
         host.write(f"{edits}/override.conf", *blocks("packages", "ini"))
         start(host)
-        host.wait("e2d status | grep 'verified by a drill'")
+        host.wait_drilled()
         host.sh("e2d snapshot save; systemctl reload e2d-agent")
         await_change(host)
         host.write("/etc/e2d/copy.yaml", COPY)
@@ -143,7 +143,7 @@ class AgentTests(DebianTestCase):
         host.sh("systemctl cat etcd | grep -v ^Alias >/etc/systemd/system/k3s.service")
         install(host)
         start(host)
-        host.wait("e2d status | grep 'verified by a drill'")
+        host.wait_drilled()
         show = "systemctl show --value -p"
         for unit in ("etcd", "k3s"):
             host.sh(f"systemctl enable --now {unit} e2d-agent")

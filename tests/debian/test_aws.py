@@ -24,6 +24,7 @@ from tests.harness.clouds.fleet.events import Outcome, play
 from tests.harness.clouds.fleet.group import GroupInstance
 from tests.harness.clouds.fleet.policy import rights_of, s3_call
 from tests.harness.clouds.opentofu import REGION
+from tests.harness.nodes.warnings import own_warnings
 from tests.harness.packaging.bundle import HOST
 from tests.harness.packaging.environments import must, run
 from tests.options import long
@@ -109,7 +110,7 @@ class FleetTests(SynchronousTestCase):
         voters = self.fleet.settle()
         self.fleet.wait(
             "no status has a warning",
-            lambda: not any(voter.status()["warnings"] for voter in voters),
+            lambda: not any(own_warnings(voter.status()) for voter in voters),
         )
 
     def assert_undisturbed(self, outcome: Outcome) -> None:

@@ -4,6 +4,7 @@ import re
 
 from tests.debian.hosts import SHARED, DebianTestCase
 from tests.harness.manual.growing import Steps
+from tests.harness.nodes.warnings import own_warnings
 from tests.options import long
 
 PASTED = r"(?m)^ +((?:cp|systemctl) .*)"
@@ -35,7 +36,7 @@ class InitTests(DebianTestCase):
         for host in hosts:
             status = host.status()
             self.assertEqual(status["node"]["data_dir"], "/var/lib/e2d")
-            found = [w for w in status["warnings"] if "known bugs" not in w]
+            found = [w for w in own_warnings(status) if "known bugs" not in w]
             self.assertEqual([w for w in found if not re.search("W5[012]", w)], [])
             owners = host.sh("cd /etc/e2d; stat -c %U . e2d.yaml pki pki/ca.key")
             self.assertEqual(owners.split(), ["root", "root", "e2d", "e2d"])

@@ -137,10 +137,11 @@ class UntidyTests(DebianTestCase):
         keys = workshop() / "untidy/keep/client"
         files = {"ca": "ca.crt", "cert": "client.crt", "key": "client.key"}
         tls = {option: str(keys / file) for option, file in files.items()}
+        addresses = {host.name: host.machine.host for host in self.hosts}
         self.tunnels, channels = [], []
         for member in self.members():
             url = urlsplit(member["clientURLs"][0])
-            tunnel = Tunnel(Address(url.hostname, url.port), via=client)
+            tunnel = Tunnel(Address(addresses[url.hostname], url.port), via=client)
             self.addCleanup(tunnel.close)
             self.tunnels.append(tunnel)
             channels.append(
