@@ -10,15 +10,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d import __version__
-from tests.packaging.tree import ROOT, lines, setup_cfg
-
-DEBIAN_NAMES = {
-    "attrs": "attr",
-    "pyopenssl": "openssl",
-    "python3-etcd3": "etcd3",
-    "pyyaml": "yaml",
-}
-"""Where Debian's package is not called python3-NAME."""
+from tests.packaging.tree import DEBIAN_NAMES, ROOT, lines, setup_cfg
 
 
 class ControlTests(SynchronousTestCase):

@@ -8,6 +8,14 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 """Where setup.cfg is."""
 
+DEBIAN_NAMES = {
+    "attrs": "attr",
+    "pyopenssl": "openssl",
+    "python3-etcd3": "etcd3",
+    "pyyaml": "yaml",
+}
+"""Where Debian's package is not called python3-NAME."""
+
 
 def setup_cfg() -> ConfigParser:
     """What setup.cfg says."""
