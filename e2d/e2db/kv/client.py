@@ -18,6 +18,7 @@ from e2d.e2db.errors import (
 from e2d.e2db.kv.connection import ATTEMPTS_IN_TIMEOUT, Connection
 from e2d.e2db.kv.mutexes import Mutexes
 from e2d.e2db.kv.runtime import Blocking, Runtime
+from e2d.e2db.kv.search import check_quorum
 from e2d.e2db.kv.settings import key_segment
 from e2d.rpc import methods
 from e2d.rpc.channel import GrpcChannel
@@ -65,6 +66,9 @@ The timeout for finding a member at which to revoke leases when the connection c
 As with any call's timeout, one attempt gets only a part of it, and only one attempt is
 made. If no member is found, the leases are left to expire.
 """
+
+_MAX_LOGIN_SECONDS = 120.0
+"""The time limit of a slow login grows up to this, which is also the daemon's."""
 
 _FIRST_BACKOFF_SECONDS = 0.002
 _MAX_BACKOFF_DOUBLINGS = 6
@@ -378,15 +382,34 @@ class Client:
     ) -> Metadata:
         metadata = self.connection.metadata
         if metadata is None or metadata == refused:
-            login = {"name": self.settings.user, "password": self.settings.password}
             try:
-                reply = await self.runtime.call(
-                    channel, methods.AUTHENTICATE, login, seconds, ()
-                )
+                reply = await self._authenticate(channel, seconds)
                 metadata = (("token", reply.token),)
             except CallError as error:
                 if not is_auth_disabled(error.details):
                     raise
                 metadata = ()
             self.connection.metadata = metadata
+            self.connection.login_seconds = 0.0
         return metadata
+
+    async def _authenticate(self, channel: GrpcChannel, seconds: float) -> Reply:
+        """
+        Send the password, with ten times as much time if the last login timed out.
+
+        Etcd finishes hashing even for a cancelled login (``Authenticate`` in its
+        ``v3_server.go``), so logins with one limit would pile up, and all fail. Only a
+        member that serves gets more time: one that hangs must not delay the failover.
+        """
+        if (longer := self.connection.login_seconds) > seconds:
+            await check_quorum(self.runtime, channel, seconds)
+            seconds = longer
+        login = {"name": self.settings.user, "password": self.settings.password}
+        try:
+            return await self.runtime.call(
+                channel, methods.AUTHENTICATE, login, seconds, ()
+            )
+        except CallError as error:
+            if error.code == "DEADLINE_EXCEEDED":
+                self.connection.login_seconds = min(10 * seconds, _MAX_LOGIN_SECONDS)
+            raise

@@ -40,12 +40,14 @@ class Connection:
     on failure. Thread-safe.
 
     :ivar metadata: the gRPC metadata with the login token; None before the login.
+    :ivar login_seconds: the time limit of the next login, if the last one timed out.
     :ivar leases: the leases to revoke when the connection is closed.
     """
 
     _endpoints: Sequence[Endpoint]
     settings: Settings
     metadata: Metadata | None = field(default=None, init=False, repr=False)
+    login_seconds: float = field(default=0.0, init=False)
     leases: set[int] = field(factory=set, init=False)
     closed: Event = field(factory=Event, init=False)
     restores: Restores = field(factory=Restores, init=False)

@@ -22,7 +22,7 @@ from attrs import define, field
 
 from e2d.e2db.errors import Unavailable
 from e2d.e2db.kv.members import Members, join
-from e2d.e2db.kv.runtime import Blocking, Event
+from e2d.e2db.kv.runtime import Blocking, Event, Runtime
 from e2d.e2db.kv.settings import Endpoint
 from e2d.e2db.kv.threads import late
 from e2d.rpc import methods
@@ -196,7 +196,7 @@ class Search:
         try:
             with self._closed.calling(channel.close):
                 self._check_cluster(endpoint, _cluster_id(channel, self._seconds))
-                _check_quorum(channel, self._seconds)
+                self._runtime.run(check_quorum(self._runtime, channel, self._seconds))
             with self._guard:
                 if has_won := self._is_on():
                     self._found = (endpoint, channel)
@@ -224,9 +224,10 @@ def _cluster_id(channel: GrpcChannel, seconds: float) -> int:
     return 0 if message is None else int(message.header.cluster_id)
 
 
-def _check_quorum(channel: GrpcChannel, seconds: float) -> None:
+async def check_quorum(runtime: Runtime, channel: GrpcChannel, seconds: float) -> None:
+    """Raise `CallError` unless a member serves; see Note [Probing an address]."""
     try:
-        channel.call_blocking(methods.RANGE, _NO_KEYS, seconds, ())
+        await runtime.call(channel, methods.RANGE, _NO_KEYS, seconds, ())
     except CallError as error:
         if not is_denial(error.details):
             raise

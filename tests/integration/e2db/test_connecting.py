@@ -255,6 +255,34 @@ class UserTests(UserTestCase):
 
 
 @on_newest_line
+class SlowLoginTests(UserTestCase):
+    """Etcd goes on hashing the password for a login that has timed out."""
+
+    def test_longer_than_timeout(self, line) -> None:
+        """A login gets the time that it needs, and is not repeated without end."""
+        self.serve(line, {"bcrypt-cost": "14"})  # about a second
+        self.etcd.call(methods.USER_ADD, name="root", password=PASSWORD)
+        self.etcd.call(methods.USER_GRANT_ROLE, user="root", role="root")
+        self.etcd.call(methods.AUTH_ENABLE)
+        db = self.log_in("root", timeout=0.5)
+        until("a login", lambda: not failure_of(db), PATIENCE)
+
+    def test_frozen(self, line) -> None:
+        """A member that hangs is not given the longer login."""
+        self.serve(line)
+        self.enable_users()
+        db, node = self.log_in("writer"), self.etcd.etcds.nodes[0]
+        self.addCleanup(node.thaw)
+        node.freeze()
+        for _ in range(3):
+            self.assertRaises(e2db.Unavailable, read_once, db, 0.03)
+        self.assertAlmostEqual(db._client.connection.login_seconds, 0.1)
+        node.thaw()
+        until("a login", lambda: not failure_of(db), PATIENCE)
+        self.assertEqual(db._client.connection.login_seconds, 0)
+
+
+@on_newest_line
 class NewClusterTests(UserTestCase):
     """A restore begins another Raft log."""
 
