@@ -333,15 +333,15 @@ def _password_warnings(loaded: Loaded) -> Iterator[Problem]:
     """Find a password for etcd that is unusable here. Another machine may have it."""
     if (auth := loaded.configuration.etcd.auth) is None:
         return
-    from e2d.etcd.authentication import declared_passwords, usable_password
-    from e2d.etcd.client.access import etcd_login
+    from e2d.etcd.authentication import declared_passwords
+    from e2d.etcd.client.access import etcd_login, usable_passwords
     from e2d.interfaces import EtcdError
 
     try:
         if auth.enable:
             declared_passwords(loaded.configuration)
         elif login := etcd_login(loaded.configuration):
-            usable_password(login)
+            usable_passwords(login)
     except EtcdError as error:
         yield _problem(loaded, "etcd.auth", f"etcd.auth: {error}")
 

@@ -10,19 +10,13 @@ from e2d.archive.bbolt.reader import BboltError
 from e2d.cluster.observation import DeclaredAuth
 from e2d.config.configuration import Configuration
 from e2d.config.sections.etcd import ROOT
-from e2d.etcd.client.access import etcd_login
+from e2d.etcd.client.access import etcd_login, usable_passwords
 from e2d.etcd.client.session import Login
-from e2d.etcd.data.passwords import is_wrong_password
+from e2d.etcd.data.passwords import MAX_PASSWORD_BYTES, is_wrong_password
 from e2d.interfaces import EtcdError, EtcdRefused
 from e2d.rpc import methods
 from e2d.rpc.methods import Fields, Method, Reply
 from e2d.support.files import RunInPool
-
-_MAX_PASSWORD_BYTES = 72
-"""
-Go's bcrypt, which etcd uses, refuses more. Until December 2022 it ignored the rest:
-https://go.googlesource.com/crypto/+/bc7d1d1eb54b3530da4f5ec31625c95d7df40231
-"""
 
 _USER_ADD_SECONDS = 25.0
 """
@@ -72,10 +66,10 @@ class Authentication:
         :raises EtcdError: it failed, or a user or a password is unusable.
         """
         passwords = await self._run_in_pool(self._passwords)
-        root = {"name": ROOT, "password": passwords.pop(ROOT)}
+        root = {"name": ROOT, "password": passwords.pop(ROOT)[0]}
         await self._ensure(methods.USER_ADD, root)
         await self._require_root_role(ROOT, may_grant=True)  # etcd demands it
-        for name, password in passwords.items():
+        for name, (password, *_) in passwords.items():
             await self._add_own_user(name, password)
         await self._call(methods.AUTH_ENABLE, {})
 
@@ -116,23 +110,24 @@ class Authentication:
 
     def _check_passwords(self) -> None:
         """Refuse passwords that are unusable, or would lock e2d out. Blocks."""
-        self._passwords()
-        own = etcd_login(self._configuration())
+        configuration = self._configuration()
+        passwords = declared_passwords(configuration)
+        own = etcd_login(configuration)
         if own is None or (user := self._read_user(own.user)) is None:
             return
-        if all(is_wrong_password(user, password) for password in own.read_passwords()):
+        if all(is_wrong_password(user, password) for password in passwords[own.user]):
             raise EtcdError(
                 f"the etcd user {own.user} exists, and its password is not the one in"
-                f" {own.password_file or 'etcd.auth.password'}"
+                f" {own.source}"
             )
 
-    def _passwords(self) -> dict[str, str]:
+    def _passwords(self) -> dict[str, list[str]]:
         return declared_passwords(self._configuration())
 
 
-def declared_passwords(configuration: Configuration) -> dict[str, str]:
+def declared_passwords(configuration: Configuration) -> dict[str, list[str]]:
     """
-    The passwords of root and of e2d's own user, by name. Blocks.
+    The `usable_passwords` of root and of e2d's own user, by name. Blocks.
 
     :raises EtcdError: one is unusable.
     """
@@ -140,28 +135,23 @@ def declared_passwords(configuration: Configuration) -> dict[str, str]:
     own = etcd_login(configuration)
     if auth is None or own is None or not auth.enable:
         raise EtcdError("etcd.auth.enable has just been removed")
-    passwords = {ROOT: usable_password(Login(ROOT, auth.root_password_file))}
-    password = usable_password(own)
-    if passwords.setdefault(own.user, password) != password:
-        raise EtcdError("etcd.auth gives two different passwords for root")
+    root = Login(ROOT, auth.root_password_file)
+    passwords = {ROOT: _new_user_passwords(root)}
+    if own != root:
+        own_passwords = _new_user_passwords(own)
+        if passwords.get(own.user, own_passwords)[0] != own_passwords[0]:
+            raise EtcdError("etcd.auth gives two different passwords for root")
+        passwords[own.user] = own_passwords
     return passwords
 
 
-def usable_password(login: Login) -> str:
-    """
-    Read a login's password. Blocks.
-
-    :raises EtcdError: it is unreadable, empty or too long.
-    """
-    source = login.password_file or "etcd.auth.password"
-    try:
-        password = login.read_password()
-    except (OSError, ValueError) as error:
-        raise EtcdError(login.explain(error)) from error
-    if not password.strip():
-        raise EtcdError(f"the first line of {source} is empty")
-    if len(password.encode()) > _MAX_PASSWORD_BYTES:
+def _new_user_passwords(login: Login) -> list[str]:
+    """Read a login's passwords, the first of which must suit a new user. Blocks."""
+    passwords = usable_passwords(login)
+    if not passwords[0].strip():
+        raise EtcdError(f"the first line of {login.source} is empty")
+    if len(passwords[0].encode()) > MAX_PASSWORD_BYTES:
         raise EtcdError(
-            f"the password in {source} is longer than {_MAX_PASSWORD_BYTES} bytes"
+            f"the password in {login.source} is longer than {MAX_PASSWORD_BYTES} bytes"
         )
-    return password
+    return passwords

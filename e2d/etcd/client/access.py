@@ -9,6 +9,7 @@ from attrs import evolve
 from e2d.config.configuration import Configuration
 from e2d.etcd.client.session import Login
 from e2d.etcd.client.tls import ClientTLS
+from e2d.interfaces import EtcdError
 from e2d.model import Address
 
 
@@ -55,17 +56,37 @@ def own_etcd_tls(configuration: Configuration) -> ClientTLS | None:
 
 
 def password_file_warnings(configuration: Configuration) -> tuple[str, ...]:
-    """A warning if the file with e2d's password for etcd can't be read."""
+    """A warning if the file with e2d's password for etcd is unusable. Blocks."""
     auth = configuration.etcd.auth
     login = etcd_login(configuration)
-    path = None if login is None else login.password_file
-    if path is None or (os.access(path, os.R_OK) and not os.path.isdir(path)):
+    if login is None or (path := login.password_file) is None:
         return ()
-    key = "passwordFile" if auth and auth.password_file else "rootPasswordFile"
-    return (
-        f"etcd.auth.{key}: {path} could not be read, so e2d cannot log in to etcd or"
-        " back it up; make the file readable by e2d's user, and reload e2d",
-    )
+    if os.access(path, os.R_OK) and not (os.path.isfile(path) or os.path.isdir(path)):
+        return ()  # reading a pipe would wait for a writer, and use up the password
+    try:
+        usable_passwords(login)
+    except EtcdError as error:
+        key = "passwordFile" if auth and auth.password_file else "rootPasswordFile"
+        return (
+            f"etcd.auth.{key}: {error}; e2d cannot log in to etcd or back it up. Make"
+            " sure that e2d's user can read the password there, and reload e2d",
+        )
+    return ()
+
+
+def usable_passwords(login: Login) -> list[str]:
+    """
+    Read the passwords to try for a login; see `Login.read_passwords`. Blocks.
+
+    :raises EtcdError: they are unreadable or empty.
+    """
+    try:
+        passwords = login.read_passwords()
+    except (OSError, ValueError) as error:
+        raise EtcdError(login.explain(error)) from error
+    if not any(passwords):
+        raise EtcdError(f"{login.source} is empty")
+    return passwords
 
 
 def etcd_login(configuration: Configuration) -> Login | None:

@@ -82,6 +82,11 @@ class Login:
     password_file: str | None = None
     password: Secret | None = None
 
+    @property
+    def source(self) -> str:
+        """The file or the key that has the password, for messages."""
+        return self.password_file or "etcd.auth.password"
+
     def read_password(self) -> str:
         """Read the password of the etcd user. Blocks."""
         return self.read_passwords()[0]

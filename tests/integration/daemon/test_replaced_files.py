@@ -26,7 +26,7 @@ BROKEN = "raise RuntimeError('the next version')\n"
 LIBRARIES = (
     "OpenSSL attr attrs automat boto3 botocore certifi click cryptography etcd3 grpc h2"
     " hpack hyperframe hyperlink idna msgpack prometheus_client service_identity treq"
-    " twisted urllib3 yaml zstandard"
+    " twisted urllib3 yaml zstandard bcrypt"
 )
 PATHS = ("/", "/metrics", "/status", "/decisions", "/events", "/healthz")
 
