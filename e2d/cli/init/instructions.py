@@ -113,7 +113,8 @@ def next_steps(
 def _container_steps(node: Path, configuration: Configuration) -> Iterator[str]:
     is_single = not (configuration.gossip_ring.enabled or configuration.is_agent)
     which = "ONE" if is_single else "each"
-    yield "   Both directories end with this container, unless they are on a mount."
+    yield "   Removing this container deletes node/ and keep/,"
+    yield "   unless they are in a volume or a directory of the host."
     yield f"2. Mount {node}/ at {SERVICE_DIRECTORY} in {which} container."
     yield "   Its user must be able to read the files. For the volume, Compose and"
     yield f"   Kubernetes, see the manual: {_CONTAINERS}"
