@@ -39,7 +39,7 @@ from e2d.swim.effects import (
 
 CLASH_SECONDS = 300.0
 """
-Seconds for which the status shows that two nodes claimed the same name.
+Seconds for which a name clash is remembered, and so delays a bootstrap or a restore.
 
 While both nodes live, each push/pull reports the clash again.
 """
@@ -216,10 +216,23 @@ class MemberTable:
             }
         if name not in self._clashes and len(self._clashes) >= _MAX_CLASHES:
             return
+        held = address_of(conflict.held.address)
+        claimed = address_of(conflict.claimed)
+        before = self._clashes.get(name)
+        overlap = 0.0
+        if (
+            before is not None
+            and (before.held, before.claimed) == (held, claimed)
+            and now - before.last < CLASH_SECONDS
+        ):
+            overlap = before.overlap_seconds
+            if GossipState[conflict.held.state.name] is GossipState.ALIVE:
+                overlap += now - before.last
         self._clashes[name] = NameClash(
             name=name_of(name),
-            held=address_of(conflict.held.address),
-            claimed=address_of(conflict.claimed),
+            held=held,
+            claimed=claimed,
             ours=name == self._own_name,
             last=now,
+            overlap_seconds=overlap,
         )

@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from attrs import frozen
 
 from e2d.model.etcd import EtcdVersion
-from e2d.model.gossip import GossipMember, MemberRef, NodeStatus
+from e2d.model.gossip import GossipMember, GossipState, MemberRef, NodeStatus
 from e2d.model.identities import Address, NodeID, NodeName
 from e2d.model.peer_state import PeerReport, PeerState
 from e2d.model.summary import RingTraffic
+
+_MOVE_SECONDS = 30.0
+"""
+Seconds for which the ring may still announce the old address of a node that has moved.
+
+That ends with the first failed probe, and each node is probed every few seconds.
+"""
 
 
 @frozen(kw_only=True)
@@ -43,6 +52,8 @@ class NameClash:
     :param claimed: the address of the other node.
     :param ours: whether the disputed name is this node's.
     :param last: when the other node last claimed it, in seconds of the reactor's clock.
+    :param overlap_seconds: for how long it has repeated its claim while the holder was
+        alive.
     """
 
     name: NodeName
@@ -50,6 +61,26 @@ class NameClash:
     claimed: Address
     ours: bool
     last: float
+    overlap_seconds: float = 0.0
+
+    def may_be_move(self, members: Sequence[GossipMember]) -> bool:
+        """
+        Whether one node's change of address could explain this clash.
+
+        After a move, either the name's holder no longer answers, or it had only just
+        arrived when its old address was announced. A second node repeats its claim with
+        each push/pull. This only chooses what to report: decisions respect every clash.
+        """
+        for member in members:
+            if (member.name, member.address) != (self.name, self.held):
+                continue
+            if member.gossip_state is GossipState.SUSPECT:
+                return self.overlap_seconds < _MOVE_SECONDS
+            if member.gossip_state is GossipState.ALIVE:
+                lasted = max(self.overlap_seconds, self.last - member.since)
+                # If this node is alone, no third node has passed an old address on.
+                return len(members) > 1 and lasted < _MOVE_SECONDS
+        return True
 
 
 @frozen(kw_only=True)

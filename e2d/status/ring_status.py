@@ -31,13 +31,6 @@ The maximum number of gossip members in the status.
 It is more than a cluster has, and keeps a flooded ring from flooding the status too.
 """
 
-_MOVE_SECONDS = 30.0
-"""
-Seconds for which the ring may still announce the old address of a node that has moved.
-
-That ends with the first failed probe, and each node is probed every few seconds.
-"""
-
 _ORDER = (
     GossipState.ALIVE,
     GossipState.SUSPECT,
@@ -63,7 +56,11 @@ def ring_report(view: RingView, now: float, local: NodeName | None) -> RingRepor
         ranks=None if members is None else _count(members),
         members=None if members is None else _members(members, now, local),
         left_out=max(0, len(members or ()) - MEMBERS_REPORTED),
-        clashes=tuple(_clash(clash, now) for clash in _real_clashes(view)),
+        clashes=tuple(
+            _clash(clash, now)
+            for clash in view.clashes
+            if not clash.may_be_move(members or ())
+        ),
         unmet=tuple(str(address) for address in view.unreached_addresses),
         encrypted=view.encrypted,
         health_score=view.health_score,
@@ -183,26 +180,6 @@ def _member(
         cluster_id=None if data is None else format_id(data.cluster_id),
         member_id=None if data is None else format_id(data.member_id),
     )
-
-
-def _real_clashes(view: RingView) -> Iterator[NameClash]:
-    """
-    The name clashes that a node's change of address does not explain.
-
-    After a move, either the name's holder no longer answers, or it had only just
-    arrived when its old address was announced. A second node repeats its claim with
-    each push/pull. Decisions do not wait for that, and respect every clash.
-    """
-    alive_since = {
-        (member.name, member.address): member.since
-        for member in view.members or ()
-        if member.gossip_state is GossipState.ALIVE
-    }
-    is_alone = len(view.members or ()) == 1  # so no third node has passed the claim on
-    for clash in view.clashes:
-        since = alive_since.get((clash.name, clash.held))
-        if since is not None and (is_alone or clash.last - since >= _MOVE_SECONDS):
-            yield clash
 
 
 def _clash(clash: NameClash, now: float) -> RingClash:

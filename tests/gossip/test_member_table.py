@@ -310,6 +310,12 @@ class ClashTests(SynchronousTestCase):
         self.assertEqual(len(self.member_table.clashes(100.0 + CLASH_SECONDS - 1)), 1)
         self.assertEqual(self.member_table.clashes(100.0 + CLASH_SECONDS), ())
 
+    def test_overlap(self) -> None:
+        """Repeated claims add up, and start from zero once the clash was over."""
+        for now, overlap in ((1.0, 0.0), (21.0, 20.0), (41.0, 40.0), (341.0, 0.0)):
+            self.clash(now=now)
+            self.assertEqual(self.member_table.clashes(now)[0].overlap_seconds, overlap)
+
     def test_flood(self) -> None:
         """Invented ones fill no memory, and keep no later one out for ever."""
         for number in range(100):

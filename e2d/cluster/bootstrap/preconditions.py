@@ -131,6 +131,15 @@ def _name_taken(observation: Observation) -> Wait | None:
         if clash.ours:
             ours = clash.held in own_addresses(observation)
             other = clash.claimed if ours else clash.held
+            if clash.may_be_move(observation.gossip or ()):
+                return Wait(
+                    code=Code.NAME_TAKEN,
+                    reason=f"this node's name {clash.name} was also seen at {other} in"
+                    " the gossip ring, so no new cluster is created yet",
+                    remedy="if this node only moved from there, wait about 5 minutes;"
+                    " if another node runs there, give it its own overrideName and"
+                    " data directory",
+                )
             return Wait(
                 code=Code.NAME_TAKEN,
                 reason=f"the node at {other} uses this node's name {clash.name} in the"

@@ -642,6 +642,16 @@ class NamesTests(PreconditionTests):
             reason = self.refused(Code.NAME_TAKEN, evolve(PENDING, clashes=(clash,)))
             self.assertIn("10.0.0.8:7980", reason)
 
+    def test_moved(self) -> None:
+        """A node that may only have moved waits too, but names no second node."""
+        clash = NameClash(
+            name=NAME, held=SELF.address, claimed=OTHER, ours=True, last=SELF.since
+        )
+        seen = evolve(PENDING, gossip=(SELF, STRANGER), clashes=(clash,))
+        self.assertIn("was also seen at", self.refused(Code.NAME_TAKEN, seen))
+        seen = evolve(seen, clashes=(evolve(clash, overlap_seconds=30.0),))
+        self.assertIn("uses this node's name", self.refused(Code.NAME_TAKEN, seen))
+
     def test_of_others(self) -> None:
         """A name clash of two other nodes does not matter."""
         clash = NameClash(

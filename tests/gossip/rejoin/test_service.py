@@ -432,3 +432,26 @@ class MovedTests(RejoinTestCase):
             self.network.advance(seconds)
             for node in (self.one.node, copy):
                 self.assertEqual(self.clashes(node), ["n2"])
+
+    def test_copy_of_a_suspect(self) -> None:
+        """A known copy stays reported while the name's holder is suspected."""
+        self.network.advance(40.0)
+        self.appear()
+        self.network.advance(100.0)
+        node = self.one.node
+        self.network.cut([self.two.host], ["10.0.0.1"])
+        self.eventually(lambda: node.ranks()["n2"] is GossipState.SUSPECT, 10.0)
+        self.assertEqual(self.clashes(node), ["n2"])
+        self.network.heal()
+        self.eventually(lambda: node.ranks()["n2"] is GossipState.ALIVE, 10.0)
+        self.assertEqual(self.clashes(node), ["n2"])
+
+    def test_moved_suspect(self) -> None:
+        """A node that has moved is not reported while its old address is suspected."""
+        self.network.advance(40.0)
+        self.network.cut([self.two.host], ["10.0.0.1", "10.0.0.3"])
+        self.appear()
+        node = self.one.node
+        self.eventually(lambda: node.ranks()["n2"] is GossipState.SUSPECT, 10.0)
+        self.assertTrue(node.service.view().clashes)
+        self.assertEqual(self.clashes(node), [])
