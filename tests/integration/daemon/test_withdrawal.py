@@ -64,7 +64,7 @@ class WithdrawalTests(RestoreTestCase):
             self.assertEqual([reads(node, "shop"), reads(node, "other")], [False, True])
             self.assertFalse(admits(node, "../shop/client"))
             self.assertTrue(admits(node, "../other/client"))
-            await_warning(node, "etcd.extraArgs gave it no name")
+            await_warning(node, "etcd.extraArgs has an empty peer-cert-allowed-cn")
             reader.blanks["shop/"] = "other/"
             reader.type_only([2], shell_of(node))
             self.assertEqual([reads(node, "shop"), reads(node, "other")], [False] * 2)
