@@ -18,6 +18,7 @@ from tests.tarballs import extract
 __all__ = [
     "FIRST",
     "LAST",
+    "OLD_WATCH",
     "RELEASE_1_2",
     "RELEASE_1_3",
     "install",
@@ -35,6 +36,9 @@ LAST = "ba3a8d1"
 RELEASE_1_2 = "fb4ffc6"
 
 RELEASE_1_3 = "a3f33ebb"
+
+OLD_WATCH = 3 * 60
+"""Seconds that a restore waits if 1.0 or older wrote the last heartbeat."""
 
 
 @cache

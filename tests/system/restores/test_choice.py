@@ -14,7 +14,7 @@ from tests.harness.etcd.lines import newest, on_each_line
 from tests.harness.nodes.cluster_node import Places
 from tests.harness.nodes.clusters import FORMING
 from tests.harness.nodes.daemon import E2D
-from tests.harness.nodes.releases import install
+from tests.harness.nodes.releases import OLD_WATCH, install
 from tests.harness.snapshots.change_log import LOGGED, PASSWORD
 from tests.harness.snapshots.restores import await_code, command, lose, start
 from tests.harness.snapshots.undoing import numbered
@@ -338,4 +338,5 @@ class ReleaseTests(ChoiceCase):
         self.assertEqual(span["generation"], 1)
         lose(*nodes)
         start(*nodes)
+        cluster.await_voters(*cluster.nodes, seconds=OLD_WATCH + FORMING)
         self.assert_restored(cluster, *nodes)

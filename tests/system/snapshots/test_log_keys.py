@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.harness.etcd.lines import newest
 from tests.harness.manual.pages import shell_of
 from tests.harness.nodes.clusters import FORMING
-from tests.harness.nodes.releases import install
+from tests.harness.nodes.releases import OLD_WATCH, install
 from tests.harness.snapshots.change_log import LOGGED, LogCase
 from tests.harness.snapshots.restores import await_code, command, lose
 from tests.options import long
@@ -16,7 +16,7 @@ from tests.options import long
 def restore_by_itself(node) -> None:
     """Start a lost node, with an interval that keeps its countdown short."""
     node.configure(snapshot={**node.keys["snapshot"], "interval": "10s"})
-    node.serve(180 + FORMING)  # 5d52910 wrote an interval of 60 s into its heartbeat
+    node.serve(OLD_WATCH + FORMING)
     assert "E2D-W23" in node.log()
 
 

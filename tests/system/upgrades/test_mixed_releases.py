@@ -9,6 +9,7 @@ from attrs import evolve
 from e2d.archive.change_log import LogName
 from tests.harness.nodes.clusters import FORMING
 from tests.harness.nodes.releases import (
+    OLD_WATCH,
     RELEASE_1_2,
     RELEASE_1_3,
     install,
@@ -143,6 +144,7 @@ class MixedRingTests(ReleaseCase):
         self.assertEqual(len(self.versions(nodes[0])), 1)
         lose(*nodes)
         start(*nodes)
+        cluster.await_voters(*cluster.nodes, seconds=OLD_WATCH + FORMING)
         self.assert_restored(cluster, *nodes)
         self.assert_calm(cluster)
 

@@ -11,7 +11,14 @@ from e2d import __version__
 from tests.harness.clients.load import Load
 from tests.harness.manual.pages import Reader, shell_of
 from tests.harness.nodes.clusters import FORMING, KEY
-from tests.harness.nodes.releases import FIRST, LAST, RELEASE_1_2, RELEASE_1_3, install
+from tests.harness.nodes.releases import (
+    FIRST,
+    LAST,
+    OLD_WATCH,
+    RELEASE_1_2,
+    RELEASE_1_3,
+    install,
+)
 from tests.harness.snapshots.change_log import LogCase
 from tests.harness.snapshots.restores import command, lose, start
 from tests.harness.snapshots.steady_writes import SteadyWriter
@@ -163,6 +170,7 @@ class UpgradeTests(LogCase):
             self.assert_calm(each)
         lose(*self.nodes)
         start(*self.nodes)
+        self.ring.await_voters(*self.ring.nodes, seconds=OLD_WATCH + FORMING)
         self.assert_restored(self.ring, *self.nodes)
         self.assertEqual(written - self.kept(), set())
 
