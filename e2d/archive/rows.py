@@ -111,6 +111,11 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
     raise BboltError("a row of the history is damaged")
 
 
+def is_tombstone(revision_key: bytes) -> bool:
+    """Whether the row with this key in the bucket ``key`` is a deletion."""
+    return len(revision_key) == _TOMBSTONE_BYTES
+
+
 def changes_in(database: Database, containing: bytes) -> Iterator[Change]:
     """
     Yield the changes in etcd's database that contain these bytes, oldest first.
@@ -120,7 +125,7 @@ def changes_in(database: Database, containing: bytes) -> Iterator[Change]:
     for key, row in database.pairs(b"key", containing):
         if row:  # `e2d.archive.bump` writes an empty row
             revision = int.from_bytes(key[:_REVISION_BYTES], "big", signed=True)
-            yield Change(revision, len(key) == _TOMBSTONE_BYTES, row)
+            yield Change(revision, is_tombstone(key), row)
 
 
 def compacted_revision(database: Database) -> int:

@@ -14,7 +14,6 @@ ended.
 
 from __future__ import annotations
 
-import os
 from bisect import bisect_right
 from collections.abc import Callable
 from heapq import nlargest
@@ -27,7 +26,7 @@ from twisted.internet.task import deferLater
 
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.interfaces import EtcdError, IEtcdClient
-from e2d.support.files import database_in
+from e2d.support.files import database_in, reader_of
 
 MOST_KEYS = 2000
 """The most keys in one range request. Larger pages are no faster."""
@@ -114,7 +113,7 @@ class PageLimit:
             raise OSError("a backup agent does not read etcd's files")
         largest = [0] * MOST_KEYS
         with open(database_in(self._data_directory), "rb") as file:
-            database = open_database(lambda at, size: os.pread(file.fileno(), size, at))
+            database = open_database(reader_of(file))
             pages = range(database.meta.page_count)
             for first in pages[::_HEADERS_AT_ONCE]:
                 leaf_sizes = map(

@@ -154,6 +154,16 @@ def require_room(directory: str, size_bytes: int, remark: str = "") -> None:
         )
 
 
+def reader_of(file: BinaryIO | int) -> Callable[[int, int], bytes]:
+    """A function ``read(offset, size)`` that leaves the file's position alone."""
+
+    def read(offset: int, size: int) -> bytes:
+        # Asked each time: a thread may still read after the file was closed.
+        return os.pread(file if isinstance(file, int) else file.fileno(), size, offset)
+
+    return read
+
+
 def database_in(data_directory: str) -> str:
     """The path of etcd's database."""
     return os.path.join(data_directory, "member", "snap", "db")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -33,6 +32,7 @@ from e2d.snapshots.reading.cluster_state import folder_of
 from e2d.snapshots.reading.contents import answer
 from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
+from e2d.support.files import reader_of
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.temporary_files import UndoError, require_space, scratch_file
 
@@ -287,7 +287,7 @@ class Backups:
     async def _walk(
         self, file: int, selection: Selection, take: Callable[[Sequence[Change]], None]
     ) -> int:
-        database = open_database(lambda at, size: os.pread(file, size, at), whole=True)
+        database = open_database(reader_of(file), whole=True)
         compacted = compacted_revision(database)
         batch = []
         size = 0

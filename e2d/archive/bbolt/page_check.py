@@ -30,7 +30,7 @@ from e2d.archive.bbolt.layout import (
     Meta,
     parse_meta,
 )
-from e2d.archive.errors import ArchiveError
+from e2d.archive.errors import ArchiveError, bad_snapshot
 
 _MAX_DEPTH = 32
 """The maximum depth of nested bucket trees, in levels. One tree has about five."""
@@ -231,4 +231,4 @@ class PageCheck:
 
 
 def _damaged(number: int, problem: str) -> ArchiveError:
-    return ArchiveError(f"the snapshot's database is damaged: page {number} {problem}")
+    return bad_snapshot(f"is damaged: page {number} {problem}")

@@ -9,7 +9,6 @@ at once, perhaps on another node.
 
 from __future__ import annotations
 
-import os
 from contextlib import suppress
 from typing import BinaryIO
 
@@ -18,7 +17,7 @@ from attrs import frozen
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.rows import key_in
 from e2d.cluster.etcd_keys import INITIALIZE_SUFFIX
-from e2d.support.files import database_in
+from e2d.support.files import database_in, reader_of
 from e2d.undo.kubernetes_roots import MARKER
 
 KUBERNETES_WARNING = """\
@@ -91,9 +90,7 @@ def member_has(ending: bytes, data_dir: str) -> bool | None:
 
 def _has_key(file: BinaryIO, ending: bytes) -> bool | None:
     try:
-        database = open_database(
-            lambda at, size: os.pread(file.fileno(), size, at), whole=True
-        )
+        database = open_database(reader_of(file), whole=True)
         rows = database.pairs(b"key", containing=ending)
         return any(key_in(row).endswith(ending) for _, row in rows)
     except BboltError:

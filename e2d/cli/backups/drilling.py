@@ -9,7 +9,6 @@ from functools import partial
 from tempfile import gettempdir
 
 import click
-from attrs import evolve
 
 from e2d.archive.refusals import NotRestorable
 from e2d.cli.terminal import Failed
@@ -56,9 +55,14 @@ async def drill_by_hand(
     with ExitStack() as stack:
         directory = _directory(configuration, stack)
         drill = make_drill(
-            configuration, fetcher.store, pool, keys, directory, as_root=as_root
+            configuration,
+            fetcher.store,
+            pool,
+            keys,
+            directory,
+            as_root=as_root,
+            pauses=False,
         )
-        drill = evolve(drill, pauses=False)
         try:
             result = await drill.run(fetcher, backup, stage_printer())
         except (DrillSkipped, JobFailed) as error:

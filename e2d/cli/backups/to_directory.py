@@ -253,7 +253,9 @@ class RestoreToDirectory:
         if (quota := self._quota(setup)) is not None and quota > 0:
             etcd = evolve(settings.etcd, quota_backend_bytes=quota)
             settings = evolve(settings, etcd=etcd)
-        restorer = LazyRestorer(self._pool.reactor, settings, work, own)
+        restorer = LazyRestorer(
+            self._pool.reactor, settings, work, own, owns_file=True, pauses=False
+        )
         data = await restorer.prepare(request, stage_printer())
         self._require_fit(data.database_bytes, setup)
         return line, data

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import BinaryIO
@@ -31,7 +30,7 @@ from e2d.interfaces import (
 )
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
-from e2d.support.files import database_in
+from e2d.support.files import database_in, reader_of
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.undo.sources import look_at_cluster
 from e2d.undo.temporary_files import UndoError, require_space, scratch_file
@@ -139,9 +138,7 @@ def _read_steady(file: BinaryIO) -> _Users:
 
 def read_users(file: BinaryIO) -> _Users:
     """Read the users and roles from an etcd database file."""
-    database = open_database(
-        lambda offset, size: os.pread(file.fileno(), size, offset), whole=True
-    )
+    database = open_database(reader_of(file), whole=True)
     auth, users, roles = (
         dict(database.pairs(bucket)) for bucket in (b"auth", b"authUsers", b"authRoles")
     )

@@ -37,6 +37,7 @@ from e2d.etcd.data.membership import (
 from e2d.etcd.data.wal import WalError, opened
 from e2d.model import EtcdMember, EtcdRole, MemberID
 from e2d.model.etcd import MinorVersion
+from e2d.support.files import database_in, reader_of
 
 APPLIED_INDEX = b"consistent_index"
 """The key in the bucket ``meta`` that has the index of the last applied Raft entry."""
@@ -64,7 +65,7 @@ def open_unused_database(path: str) -> Iterator[Database | None]:
         if os.fstat(descriptor).st_size == 0:
             yield None
         else:
-            yield open_database(lambda at, size: os.pread(descriptor, size, at))
+            yield open_database(reader_of(descriptor))
 
 
 def members_in_database(database: Database) -> tuple[EtcdMember, ...]:
@@ -197,7 +198,7 @@ def read_data_format(
     member = os.path.join(data_dir, "member")
     wal = os.path.join(member, "wal")
     try:
-        stored = _read_unlocked(os.path.join(member, "snap", "db"))
+        stored = _read_unlocked(database_in(data_dir))
     except (OSError, BboltError):
         return None
     members = stored.members
@@ -240,7 +241,7 @@ def read_auth_enabled(data_dir: str) -> bool | None:
     :return: None if there is no database, or if it can't be read.
     """
     try:
-        return _read_unlocked(os.path.join(data_dir, "member", "snap", "db")).has_auth
+        return _read_unlocked(database_in(data_dir)).has_auth
     except (OSError, BboltError):
         return None
 
@@ -257,7 +258,7 @@ def read_user(data_dir: str, name: str) -> bytes | None:
         users = database.pairs(b"authUsers")
         return next((user for key, user in users if key == name.encode()), None)
 
-    return _between_commits(os.path.join(data_dir, "member", "snap", "db"), read)
+    return _between_commits(database_in(data_dir), read)
 
 
 def read_applied_index(path: str) -> int:
@@ -299,7 +300,7 @@ def _between_commits(path: str, read: Callable[[Database], _T]) -> _T:
     with opened(path) as descriptor:
 
         def newest() -> Database:
-            return open_database(lambda at, size: os.pread(descriptor, size, at))
+            return open_database(reader_of(descriptor))
 
         for _ in range(_READ_ATTEMPTS):
             database = newest()

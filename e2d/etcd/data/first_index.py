@@ -17,7 +17,6 @@ from __future__ import annotations
 import os
 from datetime import datetime
 
-from e2d.archive.bbolt.writer import open_for_writing
 from e2d.etcd.data.database import APPLIED_INDEX
 from e2d.etcd.data.wal import (
     SNAPSHOT_RECORD,
@@ -31,6 +30,7 @@ from e2d.etcd.data.wal import (
 from e2d.etcd.data.wal_commit import append_records, encode_fields
 from e2d.etcd.data.wal_tail import records_backwards
 from e2d.model.recovery import MIN_RESTORED_INDEX
+from e2d.support.editing import edit_database
 
 _UNSEEN_ENTRIES = MIN_RESTORED_INDEX
 """How far a cluster may be beyond its last known index: a month of 38,000 a second."""
@@ -104,9 +104,7 @@ def _set_in_snapshot(path: str, index: int) -> None:
 
 
 def _set_in_database(path: str, index: int) -> None:
-    with open(path, "r+b") as file:
-        writer = open_for_writing(file)
+    with edit_database(path) as writer:
         meta = dict(writer.old.pairs(b"meta"))
         meta[APPLIED_INDEX] = index.to_bytes(8, "big")
         writer.replace(b"meta").add(sorted(meta.items()))
-        file.truncate(writer.commit())

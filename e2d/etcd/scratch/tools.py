@@ -14,7 +14,6 @@ from zope.interface import implementer
 
 from e2d.advice import Advice
 from e2d.archive.bbolt.reader import BboltError
-from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.bump import bump_revision
 from e2d.etcd.data.database import (
     DatabaseSummary,
@@ -46,6 +45,7 @@ from e2d.interfaces import (
 )
 from e2d.model import EtcdVersion, JobProgress, RestoredData, SurvivorSource
 from e2d.model.etcd import line_text, parse_line
+from e2d.support.editing import edit_database
 from e2d.support.files import RunInPool, database_in, explain_error
 
 ADDED_REVISIONS = 1_000_000_000
@@ -259,10 +259,8 @@ async def _chosen(choice: Awaitable[Binary]) -> Binary:
 
 def _raise_revision(database: str, revision: int) -> None:
     """Raise the revision of a freshly restored database file. Blocks."""
-    with open(database, "r+b") as file:
-        writer = open_for_writing(file)
+    with edit_database(database) as writer:
         bump_revision(writer, revision)
-        file.truncate(writer.commit())
 
 
 @contextmanager

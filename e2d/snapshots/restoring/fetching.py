@@ -13,7 +13,7 @@ from typing import BinaryIO
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.database import SnapshotChecksum
-from e2d.archive.errors import ArchiveError
+from e2d.archive.errors import ArchiveError, bad_snapshot
 from e2d.archive.packing import require_checksum
 from e2d.archive.replay import Replay
 from e2d.interfaces import (
@@ -21,7 +21,7 @@ from e2d.interfaces import (
 )
 from e2d.model import Revision
 from e2d.snapshots.reading.choosing import Backup, BackupChooser
-from e2d.support.files import create_private_file, explain_error
+from e2d.support.files import create_private_file, explain_error, reader_of
 from e2d.support.temporary import new_file
 
 _PIECE_BYTES = 1024 * 1024
@@ -154,9 +154,7 @@ def _as_damage(backup: Backup) -> Iterator[None]:
     try:
         yield
     except BboltError as error:
-        raise ArchiveError(
-            f"{backup.title}: the snapshot is damaged: {error}; use another one"
-        ) from None
+        raise bad_snapshot(f"is damaged: {error}").about(backup.title) from None
 
 
 def _later_check(backup: Backup, file: BinaryIO) -> Callable[[], None]:
@@ -166,10 +164,7 @@ def _later_check(backup: Backup, file: BinaryIO) -> Callable[[], None]:
     A replay overwrites only the two meta pages and what follows the last page, so these
     are read now. Every snapshot that has a change log has a checksum.
     """
-
-    def read(at: int, size: int) -> bytes:
-        return os.pread(file.fileno(), size, at)
-
+    read = reader_of(file)
     file.flush()
     meta = open_database(read).meta
     start = 2 * meta.page_size

@@ -6,7 +6,7 @@ import zlib
 
 from attrs import define, field
 
-from e2d.archive.rows import REVISION_KEY, key_in
+from e2d.archive.rows import is_tombstone, key_in
 
 _MAX_SAMPLE = 50_000
 """The most keys whose sizes are remembered."""
@@ -32,8 +32,7 @@ class LiveSize:
             return
         self._all_bytes += len(row)
         key = zlib.crc32(key_in(row))
-        is_deletion = len(revision) > REVISION_KEY.size
-        if is_deletion or key % self._unit >= len(row):
+        if is_tombstone(revision) or key % self._unit >= len(row):
             self._sizes.pop(key, None)
             return
         self._sizes[key] = len(row)

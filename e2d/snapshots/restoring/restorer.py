@@ -55,6 +55,8 @@ class Restorer:
     :param threads: runs blocking calls, also those of the tools and the store.
     :param stored: None if no snapshot store is configured.
     :param member: see `RestoreSteps`. Only a command gives one.
+    :param owns_file: see `RestoreSteps`.
+    :param pauses: see `Scanner`.
     """
 
     _clock: IReactorTime
@@ -64,6 +66,8 @@ class Restorer:
     _stored: StoredBackups | None
     _quota_bytes: int
     _member: FirstMember | None = None
+    _owns_file: bool = False
+    _pauses: bool = True
 
     async def prepare(
         self, request: RestoreRequest, progress: ReportProgress
@@ -76,15 +80,14 @@ class Restorer:
         self._work.beside_etcd = request.old_serves
         steps = RestoreSteps(
             run_in_pool=self._threads.run,
-            scanner=Scanner(
-                self._clock, self._threads.run, pauses=self._member is None
-            ),
+            scanner=Scanner(self._clock, self._threads.run, self._pauses),
             tools=self._tools,
             directory=self._work.path,
             require_space=self._work.require_space,
             progress=progress,
             quota_bytes=self._quota_bytes,
             member=self._member,
+            owns_file=self._owns_file,
         )
         source = request.source
         with self._work.locked():
@@ -161,7 +164,7 @@ class Restorer:
                 request, path, written_by, check_pages=request.old_serves
             )
         except ArchiveError as error:
-            raise JobFailed(Advice(error, "; choose another snapshot")) from None
+            raise JobFailed(Advice(error)) from None
         return evolve(data, as_of=as_of)
 
     async def _save_survivor(

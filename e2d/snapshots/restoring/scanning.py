@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import asynccontextmanager, suppress
 from itertools import islice, starmap
@@ -16,11 +15,10 @@ from twisted.internet.task import deferLater
 
 from e2d.archive.bbolt.page_check import PageCheck
 from e2d.archive.bbolt.reader import BboltError, Read, open_database
-from e2d.archive.errors import ArchiveError
+from e2d.archive.errors import bad_snapshot
 from e2d.snapshots.restoring.live_size import LiveSize
-from e2d.support.files import RunInPool
+from e2d.support.files import RunInPool, reader_of
 
-_C = TypeVar("_C")
 _T = TypeVar("_T")
 
 _BATCH = 2000
@@ -69,9 +67,9 @@ class Scanner:
     async def _opened(self, path: str) -> AsyncIterator[Read]:
         with await self._run_in_pool(lambda: open(path, "rb", buffering=0)) as file:
             try:
-                yield lambda at, size: os.pread(file.fileno(), size, at)
+                yield reader_of(file)
             except BboltError as error:
-                raise ArchiveError(f"the snapshot is damaged: {error}") from None
+                raise bad_snapshot(f"is damaged: {error}") from None
 
     async def _advance(self, work: Iterator[object]) -> bool:
         """Do the next batch, and return whether more may follow."""
@@ -86,20 +84,20 @@ class Scanner:
 
 
 async def check_beside(
-    check: Coroutine[Any, Any, _C], step: Coroutine[Any, Any, _T]
-) -> tuple[_C, _T]:
+    check: Coroutine[Any, Any, None], step: Coroutine[Any, Any, _T]
+) -> _T:
     """
-    Run a check beside a step, until both have ended.
+    Run a check beside a step, until both have ended, and return the step's result.
 
     A failed check cancels the step. Its error is raised even if the step failed first,
     because it names the cause.
     """
     running = Deferred.fromCoroutine(step)
     try:
-        checked = await check
+        await check
     except Exception:
         running.cancel()
         with suppress(Exception):
             await running
         raise
-    return checked, await running
+    return await running

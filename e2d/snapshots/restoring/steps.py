@@ -26,7 +26,9 @@ makes its copy.
 
 A member whose quota is nearly filled always compacts, since etcd's first start would
 grow the file. So does e2d 1.3. The hashes are equal even if only some members have
-compacted, because raising the revision marks the whole history as compacted.
+compacted, because raising the revision marks the whole history as compacted. An
+unknown or disabled quota counts as the configured one, or else as etcd's default: a
+needless compaction only costs time, while a missing one can stop all writes.
 """
 
 from __future__ import annotations
@@ -81,7 +83,8 @@ class RestoreSteps:
 
     :param require_space: raises unless there is room for so many bytes; blocks.
     :param member: replaces the member of the request; see Note [One of several].
-        With it, the caller must have verified the snapshot file, which is deleted.
+    :param owns_file: whether the caller has fetched and verified the file that it
+        supplies. That file is then not hashed again, and is deleted after use.
     :param inspect: called with the etcd of the trial start, before anything is written.
     """
 
@@ -93,6 +96,7 @@ class RestoreSteps:
     _progress: ReportProgress
     _quota_bytes: int
     _member: FirstMember | None
+    _owns_file: bool = False
     _inspect: Callable[[IEtcdClient, RestoredData], Awaitable[None]] | None = None
     _log: Logger = field(factory=Logger)
 
@@ -138,7 +142,7 @@ class RestoreSteps:
         else:
             step = self._restore(request, path, written_by, verified=is_own)
         if check_pages:
-            _, data = await check_beside(check(), step)
+            data = await check_beside(check(), step)
         else:
             data = await step
         if is_own:
@@ -155,7 +159,7 @@ class RestoreSteps:
 
         A daemon has not verified a file from a command, and may need it again.
         """
-        return path == self.snapshot or self._member is not None
+        return path == self.snapshot or self._owns_file
 
     async def _must_shrink(self, request: RestoreRequest, path: str, size: int) -> bool:
         source = request.source
@@ -290,7 +294,9 @@ class RestoreSteps:
                 partial(shutil.copytree, self.restored, self.scratch)
             )
         else:
-            await self.restore_to_scratch(database, written_by)
+            await self._tools.restore(  # a database has no checksum
+                database, self.scratch, verified=True, written_by=written_by
+            )
         async with self.scratch_etcd() as client:
             if self._inspect is not None:
                 await self._inspect(client, data)

@@ -153,11 +153,13 @@ def make_drill(
     directory: str,
     *,
     as_root: bool = False,
+    pauses: bool = True,
 ) -> Drill:
     """
     Create a drill whose programs run at the lowest priority.
 
     :param as_root: see ``make_tools``.
+    :param pauses: see ``Scanner``.
     """
     # Imported late, since ``e2d snapshot save`` does not need them.
     from e2d.snapshots.restoring.drill.trial import Drill
@@ -174,5 +176,6 @@ def make_drill(
         directory=directory,
         timeout=configuration.snapshot.drill.timeout,
         quota_bytes=configuration.etcd.quota_backend_bytes or DEFAULT_QUOTA_BYTES,
+        pauses=pauses,
         is_agent=configuration.is_agent,
     )

@@ -46,13 +46,15 @@ class LazyRestorer:
     :param work: the directory in which the data is built. A CLI command keeps it locked
         until the data has been moved into place.
     :param member: the etcd member to build the data for, instead of the one in the
-        request; see ``Restorer``.
+        request; see ``Restorer``, also for ``owns_file`` and ``pauses``.
     """
 
     _reactor: IDaemonReactor
     _configuration: Configuration
     work: WorkDirectory
     _member: FirstMember | None = None
+    _owns_file: bool = False
+    _pauses: bool = True
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Use the etcd settings and login of a new configuration for later restores."""
@@ -91,6 +93,8 @@ class LazyRestorer:
                 tools=make_tools(configuration, pool, run_in_pool=threads.run),
                 work=self.work,
                 member=self._member,
+                owns_file=self._owns_file,
+                pauses=self._pauses,
                 quota_bytes=EtcdSettings.from_configuration(
                     configuration, self.work.data_directory
                 ).quota_bytes,

@@ -64,7 +64,9 @@ class PassTests(ScratchTestCase):
             generation=0,
             old_serves=True,
         )
-        restorer = LazyRestorer(REACTOR, self.configuration(), work, member)
+        restorer = LazyRestorer(
+            REACTOR, self.configuration(), work, member, owns_file=member is not None
+        )
         return await restorer.prepare(request, lambda _progress: None)
 
     async def drill(self, *, is_agent: bool) -> None:

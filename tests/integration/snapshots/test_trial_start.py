@@ -155,7 +155,7 @@ class TrialTests(TrialTestCase):
         assert meta is not None
         database[database.index(b"alarm", meta.root * meta.page_size)] = ord("z")
         given.write_bytes(database + hashlib.sha256(database).digest())
-        await self.refused("has keys out of order; choose another snapshot")
+        await self.refused("has keys out of order; use another snapshot")
 
 
 class FullDisk(WorkDirectory):

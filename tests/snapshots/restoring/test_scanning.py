@@ -29,8 +29,8 @@ class BesideTests(SynchronousTestCase):
         self.step.callback("data")
         self.process.callback(None)
         self.assertNoResult(self.both)
-        self.check.callback(7)
-        self.assertEqual(self.successResultOf(self.both), (7, "data"))
+        self.check.callback(None)
+        self.assertEqual(self.successResultOf(self.both), "data")
 
     def test_failed_check(self) -> None:
         """The step is cancelled, and its end is awaited."""

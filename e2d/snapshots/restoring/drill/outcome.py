@@ -8,7 +8,6 @@ end of the database's tree.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable
 
 from attrs import define, field
@@ -18,6 +17,7 @@ from e2d.archive.database import AuthState
 from e2d.archive.rows import REVISION_KEY, compacted_revision, key_in
 from e2d.interfaces import IEtcdClient, JobFailed
 from e2d.model import RestoredData, Revision
+from e2d.support.files import reader_of
 
 _NEWEST_REVISIONS = 1000
 """The keys of so many revisions are compared; far more than fit into one page."""
@@ -78,9 +78,7 @@ class Outcome:
         first = REVISION_KEY.pack(max(0, self._revision - _NEWEST_REVISIONS), b"_", 0)
         try:
             with open(path, "rb") as file:
-                database = open_database(
-                    lambda at, size: os.pread(file.fileno(), size, at), whole=True
-                )
+                database = open_database(reader_of(file), whole=True)
                 pairs = database.pairs
                 return {
                     "keys": _digest_of_live(database.pairs_from(b"key", first)),

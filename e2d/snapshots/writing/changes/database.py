@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from functools import partial
 from itertools import groupby
@@ -19,7 +18,7 @@ from e2d.archive.segments import PIECE_BYTES
 from e2d.interfaces import EtcdRefused, IChangeSource
 from e2d.model import LeaseID
 from e2d.model.changes import Change, Changes, TakeChanges
-from e2d.support.files import RunInPool
+from e2d.support.files import RunInPool, reader_of
 
 _T = TypeVar("_T")
 
@@ -93,10 +92,7 @@ class DatabaseChanges:
         See Note [Locked database] in `e2d.etcd.data.database`.
         """
         with open(self.path, "rb") as file:
-
-            def read(offset: int, size: int) -> bytes:
-                return os.pread(file.fileno(), size, offset)
-
+            read = reader_of(file)
             database = open_database(read, whole=True)
             result = question(database)
             if open_database(read).meta != database.meta:
