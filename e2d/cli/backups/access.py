@@ -236,6 +236,8 @@ async def make_fetcher(
     keys = await pool.run(
         lambda: load_keys(configuration, opening.files, only_to_open=only_to_open)
     )
+    if opening.reports_signature:
+        keys = evolve(keys, has_given=False)
     return SnapshotFetcher(
         store, keys, opening.unsigned, run_in_pool=pool.run, warn=cache(_print_weakness)
     )

@@ -39,6 +39,8 @@ class KeyOptions:
 
     files: tuple[str, ...]
     unsigned: bool
+    reports_signature: bool = False
+    """Whether the command's own result says that a backup is not signed."""
 
 
 def key_arguments(opening: KeyOptions) -> list[str]:

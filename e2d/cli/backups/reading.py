@@ -172,6 +172,7 @@ def verify(
 
     needed = needs.DRILL if drill else needs.OPEN
     configuration, opening = settings_to_open(config, needed, version, opening)
+    opening = evolve(opening, reports_signature=True)
     drilled: dict[str, object] = {}
     backup, revision = with_backup(version, configuration, opening, check, wanted)
     if as_json:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sqlite3
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -21,6 +22,8 @@ from e2d.cli.config import file_or_packaged, load_or_refuse
 from e2d.cli.key_access import with_etcd, word
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note
 from e2d.config import needs
+from e2d.config.configuration import Configuration
+from e2d.etcd.client.access import client_tls
 from e2d.etcd.client.building import peers_of
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.records import read_identity
@@ -202,7 +205,10 @@ def with_session(
         except (EtcdUnavailable, Failed) as error:
             if needs_cluster or store is None:
                 raise
-            echo("warning: only the backups are read: " + str(error), err=True)
+            reason = str(error)
+            if on_disk is None and _lacks_certificate(configuration):
+                reason = "this machine is not a node, and has no certificate for etcd"
+            echo("warning: only the backups are read: " + reason, err=True)
         if store is not None:
             fetcher = await make_fetcher(
                 configuration, opening, pool, store, only_to_open=True
@@ -230,6 +236,16 @@ def with_session(
             await peers.close()
 
     with_etcd(configuration, lambda pool, client: _explained(run(pool, client)))
+
+
+def _lacks_certificate(configuration: Configuration) -> bool:
+    """Whether a node's certificate was never issued here, as on a laptop."""
+    tls = None if configuration.is_agent else client_tls(configuration)
+    if tls is None or tls.fallback is None:
+        return False
+    can_look = os.access(os.path.dirname(tls.fallback[1]), os.X_OK)
+    paths = filter(None, (tls.cert, tls.key, *tls.fallback))
+    return can_look and not any(map(os.path.lexists, paths))
 
 
 async def _recognized(cluster: ServingCluster, store: ISnapshotStore) -> ServingCluster:

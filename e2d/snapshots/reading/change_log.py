@@ -192,7 +192,7 @@ class LogReader:
             header was changed.
         """
         key = self._unwrap(segment.header)
-        if key is not None or self._keys.encrypts or self._keys.misread_keys:
+        if key is not None or self._keys.expects_signature or self._keys.misread_keys:
             signed = segment.document is self._last_verified
             _, weaknesses = examine(
                 segment.document, segment.header.keys, self._keys, signed=signed

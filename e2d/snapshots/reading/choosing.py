@@ -379,7 +379,7 @@ class BackupChooser:
         manifest = backup.manifest
         subject = f"snapshot {backup.title}"
         if manifest is None:
-            if self.keys.encrypts:
+            if self.keys.expects_signature:
                 self._warn(subject, Weakness.UNSIGNED)
             return backup
         try:

@@ -60,6 +60,8 @@ class SnapshotKeys:
     :param trusted_keys: the keys whose signatures are accepted, including older ones.
     :param missing: one line for each configured file that could not be read.
     :param encrypts: whether ``snapshot.encryption`` is on, even if its keys are lost.
+    :param has_given: whether the operator has given a key, as with ``--key``, to
+        read backups with it, and not only to test it.
     :param passphrases: the passphrases that check signatures; misread ones come last.
     :param misread_keys: the trusted keys that result from how e2d 1.1 misread a file.
     :param only_decrypting: the names of opening keys whose signatures are not accepted.
@@ -71,9 +73,15 @@ class SnapshotKeys:
     trusted_keys: tuple[bytes, ...] = ()
     missing: tuple[str, ...] = ()
     encrypts: bool = False
+    has_given: bool = False
     passphrases: tuple[Passphrase, ...] = ()
     misread_keys: tuple[bytes, ...] = field(default=(), repr=False)
     only_decrypting: frozenset[str] = frozenset()
+
+    @property
+    def expects_signature(self) -> bool:
+        """Whether to warn of any unsigned backup: a forger would not encrypt it."""
+        return self.encrypts or self.has_given
 
     @property
     def claim_keys(self) -> list[Key]:
@@ -223,6 +231,7 @@ def load_keys(
         misread_keys=tuple(misread),
         only_decrypting=frozenset(key.name for key in keys.values()) - trusted_names,
         encrypts=snapshot.encryption,
+        has_given=bool(extra_files) and not alone,
         passphrases=_passphrases([*given, *passphrase_lines]),
         missing=tuple(files.missing),
     )

@@ -75,7 +75,7 @@ def examine(
     weaknesses = []
     if keys.encrypts and not wrapped:
         weaknesses.append(Weakness.UNENCRYPTED if signed else Weakness.UNPROTECTED)
-    elif keys.encrypts and not signed:
+    elif keys.expects_signature and not signed:
         weaknesses.append(Weakness.UNSIGNED)
     if _is_misread(wrapped, keys):
         weaknesses.append(Weakness.MISREAD)

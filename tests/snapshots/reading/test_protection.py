@@ -303,6 +303,14 @@ class SignatureTests(StoreCase):
         self.assertEqual(self.verify(), [Weakness.UNSIGNED] * 2)
         self.assertEqual((self.rekey(), self.verify()), ([], []))
 
+    def test_only_a_given_key(self) -> None:
+        """With ``--key`` alone, an unchecked backup warns, encrypted or not."""
+        for name in ("plain", "signed-mark"):
+            self.use(name)
+            self.settings = {}
+            found = self.verify(str(self.secret))
+            self.assertEqual(found, [Weakness.UNSIGNED] * 2, name)
+
     def test_declined(self) -> None:
         """Only unsigned snapshots and logs are named, and they stay unsigned."""
         asked = []

@@ -74,6 +74,9 @@ class LaptopTests(SynchronousTestCase):
         reader.type_only([3], self.laptop)
         until("etcd has stopped", lambda: not is_running(pid))
 
+        history = self.laptop("e2d keys history -c keep/node/e2d.yaml /shop/greeting")
+        self.assertIn("backups are read: this machine is not a node", history.stdout)
+
         shutil.move(self.home / "keep/escrow.key", self.home)
         shutil.rmtree(self.home / "keep")
         (text,) = blocks(PAGE, "yaml")
