@@ -10,6 +10,22 @@ x-node: &node
   image: localhost/e2d
   # It is built once, for etcd-0.
   pull_policy: never
+  # With init's e2d.yaml the data is in /var/lib/e2d, and with the one in git it is in data/
+  # below that. If git puts its file back, a node must not take its volume for empty.
+  entrypoint:
+    - sh
+    - -c
+    - |
+      if [ "$$1" = run ] && [ -d /var/lib/e2d/e2d ] &&
+          ! grep -Eq '^[^#]*(portable|dataDir)' /etc/e2d/e2d.yaml; then
+        echo "config/e2d.yaml is not the file that init wrote for this cluster; git may have" \
+          "replaced it. The data is unchanged. Put the file back, for example with" \
+          "'git stash pop' or from keep/node/e2d.yaml." >&2
+        exit 2
+      fi
+      exec tini -s -- e2d "$$@"
+    - sh
+  command: [run, -c, /etc/e2d/e2d.yaml]
   restart: unless-stopped
   # A node hands over its leadership and stores the last writes before it stops.
   stop_grace_period: 2m

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 
 from tests.harness.cases import SynchronousTestCase
@@ -53,8 +54,28 @@ class ComposeTests(SynchronousTestCase):
         """Run a command of Compose, which must succeed."""
         return must(self.attempt(line, *variables)).out
 
-    def assert_init_refuses(self) -> None:
-        """The service ``init`` fails, and leaves the configuration as it is."""
+    def paste(self, text: str) -> None:
+        """Run the two commands of Compose in a text, which must succeed."""
+        lines = re.findall(r"(?m)^ +docker compose (.*)", text)
+        self.assertEqual(len(lines), 2, text)
+        for line in lines:
+            must(self.podman.run("sh", "-c", f"cd {self.project} && {COMPOSE} {line}"))
+
+    def assert_shipped_file_refused(self) -> None:
+        """A node of a secure cluster does not start with the file that git tracks."""
+        shutil.copy(ROOT / "deploy/compose/config/e2d.yaml", self.project / "config")
+        self.compose("run --detach --name stashed etcd-0")
+        until(
+            "the node names the cause",
+            lambda: "not the file that init wrote" in self.podman.logs("stashed"),
+            PATIENCE,
+            poll=1,
+        )
+        self.assertEqual(self.podman("wait", "stashed"), "2")
+        self.podman("rm", "stashed")
+
+    def assert_init_refuses(self) -> str:
+        """``init`` fails, and leaves the configuration as it is. Return its message."""
         before = (self.project / "config/e2d.yaml").read_text()
         # With --rm, Compose on podman 4.3 exits with 0 whatever the container does.
         done = self.attempt("run --name refused init")
@@ -62,6 +83,8 @@ class ComposeTests(SynchronousTestCase):
         self.assertEqual(done.code, 1)
         self.assertIn("only for a new cluster", done.out + done.err)
         self.assertEqual((self.project / "config/e2d.yaml").read_text(), before)
+        self.assertIn("DELETING ALL ITS DATA", done.out + done.err)
+        return done.out + done.err
 
     def healed(self) -> int:
         """Wait until all three are healthy, and return the ID of their cluster."""
@@ -96,16 +119,22 @@ class ComposeTests(SynchronousTestCase):
         self.assertEqual({path.stat().st_uid for path in keep.rglob("*")}, {1234})
         for line in START:
             self.compose(line)
-        self.assert_init_refuses()
+        start_over = self.assert_init_refuses()
         self.compose("exec etcd-0 e2d snapshot save")
         self.assertNotRegex(self.compose("exec etcd-0 e2d status"), "E2D-W5[34]")
+        tests, restore = (keep / "README").read_text().split("If the host is lost")
+        self.assertNotIn("node/e2d.yaml", tests + restore)
+        self.assertIn(INIT, restore)
+        self.paste(tests.replace("<keep/", f"<{keep}/"))
+        self.compose("down")
+        self.assert_shipped_file_refused()
 
-        self.compose("down")  # only the store and keep/ are left, as on a new host
+        # Only the store and keep/ are left, as on a new host.
         self.podman("volume", "rm", *(f"e2d_{each}" for each in SERVICES))
         shutil.rmtree(self.project)
         shutil.copytree(ROOT / "deploy/compose", self.project)
         shutil.copytree(keep, self.project / "keep")
-        self.compose(INIT)
+        self.assertIn("delete the line 'requireSnapshot: true'", self.compose(INIT))
         self.assertIn("requireSnapshot", (self.project / "config/e2d.yaml").read_text())
         self.bring_back()
         etcdctl = (
@@ -121,6 +150,14 @@ class ComposeTests(SynchronousTestCase):
             done = self.podman.run(*get, "--cert=client.crt", "--key=client.key")
             self.assertEqual(must(done).out, "greeting\nhello\n")
         self.assertNotEqual(self.podman.run(*get).code, 0)
+
+        self.paste(start_over)
+        shutil.rmtree(self.project / "keep")
+        self.compose(INIT)
+        self.assertNotEqual(
+            (self.project / "config/pki/ca.crt").read_text(),
+            (keep / "client/ca.crt").read_text(),
+        )
 
     def test_story(self) -> None:
         """The cluster heals after each loss, while a client writes."""
