@@ -12,6 +12,15 @@ from e2d.advice import HERE, Advice, Command
 PACKAGED_SOCKET = "/run/e2d/e2d.sock"
 """The control socket of the packaged service, which commands find without an option."""
 
+LOAD_VARIABLES = "set -a; . /etc/e2d.conf; set +a"
+"""Gives the commands of root's shell the variables of the packaged service."""
+
+VARIABLES_ADVICE = (
+    "The service reads /etc/e2d.conf (NAME='value', without export) when it starts;"
+    f" commands do not, unless you first run `{LOAD_VARIABLES}`"
+)
+"""For missing credentials. It must be true in a daemon and in a command."""
+
 UNKNOWN_CONFIG = ("-c", "CONFIG")
 """
 The placeholder option for a command that needs a configuration file whose path is not

@@ -188,6 +188,12 @@ def read_configuration(
             name, "this is a directory", "give the path of the configuration file"
         ) from None
     except PermissionError:
+        if path is None:
+            raise _unusable(
+                name,
+                "no permission to read it, or to look for it in the working directory",
+                "if there is none, change directory",
+            ) from None
         raise _unusable(name, "no permission to read it") from None
     except OSError as error:
         raise _unusable(name, f"it can't be read: {error.strerror}") from None

@@ -66,7 +66,7 @@ def outlook(status: Status) -> Iterator[str]:
         return
     if (wait := status.etcd.retry_in_seconds) is not None:
         yield f"e2d tries to start etcd again in {duration_text(wait)}"
-    elif status.plan.kind == "halt":
+    elif status.plan.kind == "halt" and "e2d retries" not in (status.plan.remedy or ""):
         yield "nothing happens until an operator acts"
 
 

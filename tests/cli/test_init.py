@@ -320,6 +320,11 @@ class EnvironmentTests(SynchronousTestCase):
         self.assertEqual(needs.files, {"node/pki/store-ca.crt": ca})
         self.assertEqual(needs.variables["AWS_CA_BUNDLE"], "/etc/e2d/pki/store-ca.crt")
 
+    def test_loading_variables(self):
+        """The steps say how to write them, and how a command gets them."""
+        text = " ".join(instructions.needs_in_readme(self.needs()).split())
+        self.assertRegex(text, r"without `export`.*set -a; \. /etc/e2d.conf")
+
     def test_proxy(self):
         """It is named without its login, and not for a directory."""
         self.variables["https_proxy"] = "http://me:a@hidden@proxy.test:3128"

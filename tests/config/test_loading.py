@@ -84,7 +84,9 @@ class ReadingTests(SynchronousTestCase):
     def test_unreadable(self) -> None:
         """Without permission nothing else is tried, even for config.yaml."""
         said = self.refusal(None, _failing(PermissionError(13, "Permission denied")))
-        self.assertEqual("config.yaml: no permission to read it", said)
+        self.assertRegex(said, "^config.yaml: no permission to read it, or to look")
+        said = self.refusal("a", _failing(PermissionError(13, "Permission denied")))
+        self.assertEqual("a: no permission to read it", said)
 
     def test_broken_disk(self) -> None:
         """Any other error is told in the system's words."""

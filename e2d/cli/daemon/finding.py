@@ -25,6 +25,9 @@ from e2d.status.text import printable
 _NOT_FOUND = "is e2d running? If it is, point to it with -c FILE"
 _NOT_RUNNING = "e2d is not running, or is still starting; try again, or see its log"
 
+UNIT_DIRECTORY = "/usr/lib/systemd/system"
+"""Where the packages and ``install.sh`` put the service."""
+
 
 @frozen(kw_only=True)
 class SocketCandidate:
@@ -90,6 +93,7 @@ def find_daemon(
     if not answering:
         is_named = any(candidate.asked_for for candidate in candidates)
         not_found = _NOT_FOUND + (" or --socket PATH" if has_socket_option else "")
+        not_found += _service_advice()
         raise unreachable(failures, _NOT_RUNNING if is_named else not_found)
     if len(answering) > 1:
         daemons = [
@@ -108,6 +112,14 @@ def find_daemon(
     if status.get("agent") is not None:
         require_agent_command(_node_field(status, "config"))
     return path, status
+
+
+def _service_advice() -> str:
+    for unit in ("e2d", "e2d-agent"):
+        if os.path.exists(f"{UNIT_DIRECTORY}/{unit}.service"):
+            log = quoted("journalctl", "-u", unit)
+            return f". If its service is starting or has failed, see `{log}`"
+    return ""
 
 
 def _is_worth_saying(candidate: SocketCandidate, error: NoAnswer) -> bool:

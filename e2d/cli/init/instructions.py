@@ -10,6 +10,7 @@ from pathlib import Path
 from textwrap import wrap
 
 from e2d.advice import Command, quoted
+from e2d.advice.target import LOAD_VARIABLES
 from e2d.cli.etcdctl import default_etcdctl
 from e2d.cli.init.distributions import Distribution
 from e2d.cli.init.service_needs import SECRET, ServiceNeeds
@@ -54,7 +55,7 @@ def _used_by_service() -> str | None:
 
 
 def _needs(needs: ServiceNeeds) -> Iterator[str]:
-    runner, place = "The service", "/etc/e2d.conf (mode 600)"
+    runner, place = "The service", "/etc/e2d.conf (mode 600, without `export`)"
     if _in_image():
         runner, place = "A container", "its environment"
     text = f"{runner} has neither your variables nor your home. {needs.credentials}"
@@ -67,6 +68,9 @@ def _needs(needs: ServiceNeeds) -> Iterator[str]:
         yield _pasted(f"{name}={quoted(value)}")
     if needs.variables:
         yield "Commands that open the store, such as `e2d snapshot`, need them too."
+        if not _in_image():
+            yield f"Root can load them with `{LOAD_VARIABLES}`."
+            yield "For that, put single quotes around a secret with & or other symbols."
 
 
 def needs_in_readme(needs: ServiceNeeds) -> str:

@@ -222,7 +222,7 @@ def _drill(drill: Drill | None) -> list[str]:
     if drill is None:
         return []
     if drill.verified is None:
-        return ["none verified by a drill (a trial restore) yet"]
+        return ["none verified by a scheduled drill (a trial restore) yet"]
     age = duration_text(drill.verified.age_seconds)
     line = f"{drill.verified.version} verified by a drill (a trial restore) {age} ago"
     if drill.verified.keys_compared is False:

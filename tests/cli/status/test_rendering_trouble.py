@@ -94,6 +94,14 @@ class TroubleTests(SynchronousTestCase):
             ],
         )
 
+    def test_halted_but_retrying(self) -> None:
+        """A halt that can end by itself is not said to need an operator."""
+        report = starting_report()
+        plan = evolve(report.plan, kind="halt", code="E2D-H07", remedy="e2d retries")
+        text = shown(evolve(report, plan=plan))
+        self.assertIn("e2d retries", text)
+        self.assertNotIn("nothing happens", text)
+
     def test_halted_while_etcd_starts(self) -> None:
         """The same holds for a start that waits for members that are gone."""
         report = starting_report()

@@ -45,6 +45,7 @@ class SettingsTests(SynchronousTestCase):
     def test_missing(self) -> None:
         """Neither a metadata service nor another account's key is tried unasked."""
         self.assertIn("[first]", self.refusal())
+        self.assertIn(". /etc/e2d.conf", self.refusal())
         other = {"AZURE_STORAGE_ACCOUNT": "other", "AZURE_STORAGE_KEY": "SECRET"}
         self.assertIn("[first]", self.refusal(**other))
         self.assertIn("ACCOUNT", self.refusal(url="az://backups"))

@@ -6,13 +6,16 @@ import os
 from io import BytesIO
 
 from botocore.awsrequest import AWSPreparedRequest, AWSResponse
+from botocore.exceptions import NoCredentialsError
 from urllib3 import HTTPResponse
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.problems import ConfigurationError
+from e2d.interfaces import StoreError
 from e2d.snapshots.stores.s3.client import S3Location, S3Timeouts, connect
 from e2d.snapshots.stores.s3.session import shared_loader
+from e2d.snapshots.stores.s3.store import as_store_error
 from tests.config.loading import loaded
 from tests.options import slow
 
@@ -98,3 +101,14 @@ class ClientTests(SynchronousTestCase):
                 self.asked("s3://backups/etcd/", keys, **OF_AMAZON)
             (problem,) = caught.exception.problems
             self.assertIn("needs `snapshot.s3.sse: aws:kms`", str(problem))
+
+
+class AdviceTests(SynchronousTestCase):
+    """`as_store_error`."""
+
+    def test_no_credentials(self) -> None:
+        """The advice also fits a command beside a healthy service."""
+        with self.assertRaises(StoreError) as caught, as_store_error(SPACE, "list"):
+            raise NoCredentialsError
+        self.assertIn("set -a; . /etc/e2d.conf", str(caught.exception))
+        self.assertNotIn("restart", str(caught.exception))

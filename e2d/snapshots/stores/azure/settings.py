@@ -8,6 +8,8 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
+from e2d.advice.target import VARIABLES_ADVICE
+
 URL = re.compile(
     r"az://((?P<host>(?P<account>[a-z0-9]{3,24})(\.[a-z0-9-]{1,63}){1,8})/)?"
     r"(?P<container>[a-z0-9][a-z0-9-]{2,62})"
@@ -85,7 +87,8 @@ def settings_for(url: re.Match[str], environment: Mapping[str, str]) -> dict[str
     if not settings.setdefault("credential_type", next(implied, "")):
         raise ValueError(
             "there are no credentials; set AZURE_STORAGE_KEY, AZURE_STORAGE_SAS_TOKEN"
-            f" or AZURE_CREDENTIAL_TYPE=managed_identity below [{account}] in {path}"
+            f" or AZURE_CREDENTIAL_TYPE=managed_identity below [{account}] in {path},"
+            f" or as a variable. {VARIABLES_ADVICE}"
         )
     host = url["host"] or f"{account}.blob.core.windows.net"
     settings["endpoint"] = settings.get("endpoint", f"https://{host}").rstrip("/")

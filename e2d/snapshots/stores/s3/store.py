@@ -33,6 +33,7 @@ from botocore.parsers import ResponseParserError
 
 from zope.interface import implementer
 
+from e2d.advice.target import VARIABLES_ADVICE
 from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import ClusterFolder
 from e2d.archive.retention import NO_ROOM_ADVICE
@@ -113,10 +114,10 @@ _REMEDIES = {
     "ExpiredToken": _CREDENTIALS,
     "InternalError": _SERVER_TROUBLE,
     "InvalidAccessKeyId": _UNKNOWN_KEY,
-    "InvalidBucketName": "correct snapshot.file",
+    "InvalidBucketName": "correct the store's URL",
     "InvalidObjectState": "the object is archived: restore it in the bucket first",
     "InvalidToken": _UNKNOWN_KEY,
-    "NoSuchBucket": "create the bucket, or correct snapshot.file",
+    "NoSuchBucket": "create the bucket, or correct the store's URL",
     "PermanentRedirect": _REGION,
     "QuotaExceeded": NO_ROOM_ADVICE,
     "RequestTimeTooSkewed": "correct this machine's clock",
@@ -135,8 +136,8 @@ _NETWORK = "check snapshot.s3.endpoint and the network connection to it"
 _BOTO_REMEDIES: tuple[tuple[type[BotoCoreError], str], ...] = (
     (
         NoCredentialsError,
-        "put a key in ~/.aws/credentials of e2d's user, give the host a role, or set"
-        " AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY and restart e2d",
+        "use ~/.aws/credentials or a role, or set AWS_ACCESS_KEY_ID and"
+        f" AWS_SECRET_ACCESS_KEY. {VARIABLES_ADVICE}",
     ),
     (PartialCredentialsError, _CREDENTIALS),
     (ProfileNotFound, "put it in ~/.aws of e2d's user, and run commands as that user"),
