@@ -16,11 +16,11 @@ x-node: &node
     - sh
     - -c
     - |
-      if [ "$$1" = run ] && [ -d /var/lib/e2d/e2d ] &&
+      if [ "$$*" = "run -c /etc/e2d/e2d.yaml" ] && [ -d /var/lib/e2d/e2d ] &&
           ! grep -Eq '^[^#]*(portable|dataDir)' /etc/e2d/e2d.yaml; then
         echo "config/e2d.yaml is not the file that init wrote for this cluster; git may have" \
-          "replaced it. The data is unchanged. Put the file back, for example with" \
-          "'git stash pop' or from keep/node/e2d.yaml." >&2
+          "replaced it. The data is unchanged. Put the file back with 'git stash pop'," \
+          "or copy keep/node/e2d.yaml and add the settings that you had changed." >&2
         exit 2
       fi
       exec tini -s -- e2d "$$@"

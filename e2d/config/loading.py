@@ -192,7 +192,7 @@ def read_configuration(
             raise _unusable(
                 name,
                 "no permission to read it, or to look for it in the working directory",
-                "if there is none, change directory",
+                "use -c FILE, or run the command in a directory that you can read",
             ) from None
         raise _unusable(name, "no permission to read it") from None
     except OSError as error:

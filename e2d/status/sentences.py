@@ -66,8 +66,8 @@ def outlook(status: Status) -> Iterator[str]:
         return
     if (wait := status.etcd.retry_in_seconds) is not None:
         yield f"e2d tries to start etcd again in {duration_text(wait)}"
-    elif status.plan.kind == "halt" and "e2d retries" not in (status.plan.remedy or ""):
-        yield "nothing happens until an operator acts"
+    elif status.plan.kind == "halt":
+        yield "nothing happens until the cause is removed"
 
 
 def without_e2d(cluster: Cluster) -> str:

@@ -242,7 +242,7 @@ class RereadTests(SynchronousTestCase):
         self.write("etcd: {auth: {rootPasswordFile: /nowhere/password}}")
         reload = self.daemon._reloader._reload_or_refuse
         refused = self.assertRaises(ConfigurationRefused, reload)
-        self.assertIn("cannot read /nowhere/password", str(refused))
+        self.assertIn("/nowhere/password could not be read", str(refused))
 
     def test_gone(self) -> None:
         """A file that is gone is no wish for the defaults."""

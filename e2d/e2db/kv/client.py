@@ -401,7 +401,8 @@ class Client:
         ``v3_server.go``), so logins with one limit would pile up, and all fail. Only a
         member that serves gets more time: one that hangs must not delay the failover.
         """
-        if (longer := self.connection.login_seconds) > seconds:
+        longer = self.connection.login_seconds
+        if longer > seconds and not self.connection.closed.is_set:
             await check_quorum(self.runtime, channel, seconds)
             seconds = longer
         login = {"name": self.settings.user, "password": self.settings.password}

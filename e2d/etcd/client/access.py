@@ -56,22 +56,21 @@ def own_etcd_tls(configuration: Configuration) -> ClientTLS | None:
 
 
 def password_file_warnings(configuration: Configuration) -> tuple[str, ...]:
-    """A warning if the file with e2d's password for etcd is unusable. Blocks."""
+    """
+    A warning if the file with e2d's password for etcd can't be read.
+
+    The warning stays until a reload, so it ignores the content, which may come later.
+    """
     auth = configuration.etcd.auth
     login = etcd_login(configuration)
-    if login is None or (path := login.password_file) is None:
+    path = None if login is None else login.password_file
+    if path is None or (os.access(path, os.R_OK) and not os.path.isdir(path)):
         return ()
-    if os.access(path, os.R_OK) and not (os.path.isfile(path) or os.path.isdir(path)):
-        return ()  # reading a pipe would wait for a writer, and use up the password
-    try:
-        usable_passwords(login)
-    except EtcdError as error:
-        key = "passwordFile" if auth and auth.password_file else "rootPasswordFile"
-        return (
-            f"etcd.auth.{key}: {error}; e2d cannot log in to etcd or back it up. Make"
-            " sure that e2d's user can read the password there, and reload e2d",
-        )
-    return ()
+    key = "passwordFile" if auth and auth.password_file else "rootPasswordFile"
+    return (
+        f"etcd.auth.{key}: {path} could not be read, so e2d cannot log in to etcd or"
+        " back it up; make the file readable by e2d's user, and reload e2d",
+    )
 
 
 def usable_passwords(login: Login) -> list[str]:

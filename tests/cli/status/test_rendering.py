@@ -291,7 +291,7 @@ class StatusTests(SynchronousTestCase):
             [
                 "serving, but halted (E2D-H10): gone",
                 "do:       save",
-                "then:     nothing happens until an operator acts",
+                "then:     nothing happens until the cause is removed",
             ],
         )
 

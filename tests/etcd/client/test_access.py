@@ -56,28 +56,12 @@ class LoginTests(SynchronousTestCase):
         """A password file that can't be read is a warning."""
         text = "etcd: {auth: {user: root, passwordFile: /nowhere/password}}"
         (warning,) = password_file_warnings(configured(text))
-        self.assertIn("etcd.auth.passwordFile: cannot read /nowhere/password", warning)
+        self.assertIn("etcd.auth.passwordFile: /nowhere/password", warning)
 
     def test_a_directory(self) -> None:
         """So is a directory in its place."""
         text = "etcd: {auth: {user: root, passwordFile: /usr}}"
         self.assertEqual(len(password_file_warnings(configured(text))), 1)
-
-    def test_content(self) -> None:
-        """So is a file without text. A long password or a second line may work."""
-        path = os.path.abspath(self.mktemp())
-        configuration = configured(f"etcd: {{auth: {{rootPasswordFile: {path}}}}}")
-        for content, count in ((b"\n", 1), (b"\xe4", 1), (b"x" * 73, 0), (b"\nx", 0)):
-            with open(path, "wb") as stream:
-                stream.write(content)
-            self.assertEqual(len(password_file_warnings(configuration)), count, content)
-
-    def test_a_pipe(self) -> None:
-        """A pipe is not opened."""
-        path = os.path.abspath(self.mktemp())
-        os.mkfifo(path)
-        text = f"etcd: {{auth: {{rootPasswordFile: {path}}}}}"
-        self.assertEqual(password_file_warnings(configured(text)), ())
 
     def test_a_file_that_can_be_read(self) -> None:
         """A password file that can be read is not a warning."""

@@ -136,7 +136,7 @@ _NETWORK = "check snapshot.s3.endpoint and the network connection to it"
 _BOTO_REMEDIES: tuple[tuple[type[BotoCoreError], str], ...] = (
     (
         NoCredentialsError,
-        "use ~/.aws/credentials or a role, or set AWS_ACCESS_KEY_ID and"
+        "use ~/.aws/credentials of e2d's user or a role, or set AWS_ACCESS_KEY_ID and"
         f" AWS_SECRET_ACCESS_KEY. {VARIABLES_ADVICE}",
     ),
     (PartialCredentialsError, _CREDENTIALS),
