@@ -68,7 +68,7 @@ class LibraryTests(DebianTestCase):
         """Those of the code that uses libraries pass with them."""
         self.assert_pass(
             "api", "archive", "cli", "config", "convergence", "discovery", "etcd",
-            "gossip", "pki", "snapshots",
+            "gossip", "pki", "snapshots", "tap",
             "test_private_names", "integration.etcd.test_private_names",
             "integration.etcd.test_etcd_client", "integration.snapshots.test_drill",
             "integration.daemon.test_counts",

@@ -13,7 +13,7 @@ from e2d.gossip.building import _gossip_logger, _read_keys, make_gossip, ring_se
 from e2d.gossip.keys.configured import ORIGINAL_ZERO_KEY, RingKeyError
 from e2d.model import Address
 from e2d.swim.settings import LAN, WAN
-from simulation.network.reactor import MemoryDaemonReactor, MemoryNames
+from simulation.network.reactor import MemoryDaemonReactor
 from tests.tap.samples import configured
 
 BETA = "apiVersion: e2d.crit.sh/v1beta1\n"
@@ -118,7 +118,6 @@ class PartsTests(SynchronousTestCase):
     def test_parts(self) -> None:
         """Services, and what they tell before they start."""
         reactor = MemoryDaemonReactor()
-        reactor.installNameResolver(MemoryNames())
         parts = make_gossip(
             reactor,
             configured(BETA + "discovery: {initialPeers: ['10.0.0.1:7980']}"),

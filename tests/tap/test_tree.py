@@ -9,7 +9,7 @@ from twisted.logger import globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.tap import makeService
-from simulation.network.reactor import MemoryDaemonReactor, MemoryNames
+from simulation.network.reactor import MemoryDaemonReactor
 from tests.options import slow
 from tests.packaging.tree import ROOT
 
@@ -44,7 +44,6 @@ class TreeTests(SynchronousTestCase):
         path = self.directory / "e2d.yaml"
         path.write_text(f"apiVersion: e2d.crit.sh/v1beta1\n{text}")
         self.reactor = MemoryDaemonReactor()
-        self.reactor.installNameResolver(MemoryNames())
         tree = makeService({"config": str(path)}, self.reactor)
         globalLogPublisher.removeObserver(tree.complete_advice)
         return tree
