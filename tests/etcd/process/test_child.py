@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
+import sys
+from pathlib import Path
 
 from twisted.internet.error import ProcessTerminated
 from twisted.python.failure import Failure
@@ -19,6 +22,14 @@ from e2d.etcd.process.child import (
 from e2d.etcd.process.diagnosis import Exit
 from e2d.etcd.process.procfs import Processes
 from simulation.network.reactor import MemoryDaemonReactor
+from tests.harness.watching import until
+
+_MAIN_THREAD_ENDS = """
+import ctypes, os, threading
+os.read(0, 1)
+threading.Thread(target=lambda: os._exit(len(os.read(0, 1)))).start()
+ctypes.CDLL(None).pthread_exit(None)
+"""
 
 
 class SpawnedChildTests(SynchronousTestCase):
@@ -240,6 +251,26 @@ class AdoptedChildTests(SynchronousTestCase):
         self.reactor.advance(0.5)
         self.assertEqual(self.exits, [Exit()])
         self.assertEqual(self.reactor.getDelayedCalls(), [])
+
+    def test_threads_end_later(self) -> None:
+        """A real process has ended, and is reaped, only when its last thread has."""
+        with subprocess.Popen(  # noqa: S603 - this Python
+            [sys.executable, "-c", _MAIN_THREAD_ENDS], stdin=subprocess.PIPE, bufsize=0
+        ) as process:
+            pid, processes = process.pid, Processes()
+            started, stat = processes.start_time(pid), Path(f"/proc/{pid}/stat")
+            AdoptedChild(
+                self.reactor, processes, pid, started, None, self.exits.append
+            ).watch()
+            process.stdin.write(b"x")
+            until("the main thread has ended", lambda: ") Z " in stat.read_text())
+            self.reactor.advance(0.5)
+            early = list(self.exits)
+            process.stdin.close()
+            os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+            self.reactor.advance(0.5)
+            self.assertFalse(stat.exists(), "a zombie is left")
+            self.assertEqual((early, self.exits), ([], [Exit()]))
 
     def test_wrapper(self) -> None:
         """Signals and the end concern the whole group of a wrapper."""
