@@ -231,7 +231,7 @@ class Processes:
         # The second field is the program's name in parentheses, with any characters.
         fields = content.rpartition(b")")[2].split()
         # The state is the first thread's. Other threads may outlast it, and keep the
-        # files and ports open; field 17 is num_threads (proc_pid_stat(5)).
+        # files and ports open. Position 17 is num_threads in proc_pid_stat(5).
         has_ended = fields[:1] in ([b"Z"], [b"X"]) and fields[17:18] in ([b"0"], [b"1"])
         number = fields[position : position + 1]
         if has_ended or not number or not number[0].isdigit():
