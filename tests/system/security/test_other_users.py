@@ -261,6 +261,11 @@ class AllKindsTests(Case):
             self.look()
         passed(node)
 
+        # An agent starts a third etcd only if there is history to compact.
+        for _ in range(10):
+            put = node.etcdctl(*self.credentials, "put", "large", "x" * 100_000)
+            self.assertEqual(put.code, 0)
+        self.assertEqual(node.e2d("snapshot", "save").code, 0)
         node.kill()  # its etcd goes on
         node.configure(kind="BackupAgent", dataDir=str(node.data / "agent"))
         node.configure(peerAddr=None, unsafeNoFsync=None, metrics=None)
