@@ -65,7 +65,7 @@ chown -R e2d: $staged/pki
 mv --backup=numbered $staged/* config
 rm -r $staged
 
-echo "Wrote config/pki/ and a new config/e2d.yaml. The old file is beside it, with a number."
+echo "Wrote config/pki/ and a new config/e2d.yaml. The old file is now config/e2d.yaml.~NUMBER~."
 echo "If you had changed settings in the old file, copy them to the new one."
 echo "A client certificate is in keep/client/."
 echo "Move keep/ to a safe place: if this host is lost, only its keys decrypt the backups."

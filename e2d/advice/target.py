@@ -16,8 +16,9 @@ LOAD_VARIABLES = "set -a; . /etc/e2d.conf; set +a"
 """Gives the commands of root's shell the variables of the packaged service."""
 
 VARIABLES_ADVICE = (
-    "The systemd service reads /etc/e2d.conf (NAME='value', without export) at start;"
-    f" commands do not, unless you first run `{LOAD_VARIABLES}`"
+    "A running daemon does not see new variables. The packaged service reads them at"
+    " start from /etc/e2d.conf (NAME='value', without export); commands do not, unless"
+    f" you first run `{LOAD_VARIABLES}`"
 )
 """For missing credentials. It must be true in a daemon and in a command."""
 

@@ -169,7 +169,7 @@ def _reasons(
                 raise
             answer = WaitAnswer(error.message, answer.goal)
         if answer.reason is None:
-            _say_done(condition, has_printed=has_printed)
+            _say_done(has_printed=has_printed)
             return
         yield answer.reason
         if waited > _QUIET_SECONDS and not has_printed:
@@ -178,10 +178,10 @@ def _reasons(
         time.sleep(min(_LEAST_PAUSE_SECONDS + waited / 20, _MOST_PAUSE_SECONDS))
 
 
-def _say_done(condition: str, *, has_printed: bool) -> None:
+def _say_done(*, has_printed: bool) -> None:
     """Keep "still waiting" from being the last line of a success."""
     if has_printed:
-        echo(f"done waiting: {condition}", err=True)
+        echo("done waiting", err=True)
 
 
 def _warning_of(answer: WaitAnswer) -> str | None:

@@ -207,7 +207,7 @@ def with_session(
                 raise
             reason = str(error)
             if on_disk is None and _lacks_certificate(configuration):
-                reason = "this machine is not a node, and has no certificate for etcd"
+                reason = "this machine has no certificate for etcd"
             echo("warning: only the backups are read: " + reason, err=True)
         if store is not None:
             fetcher = await make_fetcher(

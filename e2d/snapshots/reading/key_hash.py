@@ -71,8 +71,8 @@ async def compare_keys(restored: IEtcdClient, manifest: Manifest | None) -> str 
     if manifest is None or manifest.key_hash is None:
         await restored.hash_kv(None)  # shows that etcd can read all keys
         return (
-            "no hash of the keys was stored with the snapshot (only those taken for a"
-            " scheduled drill get one)"
+            "no hash of the keys was stored with the snapshot (only a snapshot that is"
+            " taken for a scheduled drill gets one)"
         )
     return await _compare(restored, manifest.key_hash, manifest.etcd_version)
 

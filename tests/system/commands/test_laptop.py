@@ -75,7 +75,9 @@ class LaptopTests(SynchronousTestCase):
         until("etcd has stopped", lambda: not is_running(pid))
 
         history = self.laptop("e2d keys history -c keep/node/e2d.yaml /shop/greeting")
-        self.assertIn("backups are read: this machine is not a node", history.stdout)
+        self.assertIn(
+            "backups are read: this machine has no certificate", history.stdout
+        )
 
         shutil.move(self.home / "keep/escrow.key", self.home)
         shutil.rmtree(self.home / "keep")

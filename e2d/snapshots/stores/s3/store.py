@@ -136,8 +136,8 @@ _NETWORK = "check snapshot.s3.endpoint and the network connection to it"
 _BOTO_REMEDIES: tuple[tuple[type[BotoCoreError], str], ...] = (
     (
         NoCredentialsError,
-        "use ~/.aws/credentials of e2d's user or a role, or set AWS_ACCESS_KEY_ID and"
-        f" AWS_SECRET_ACCESS_KEY. {VARIABLES_ADVICE}",
+        "give the machine an IAM role, create ~/.aws/credentials for e2d's user, or set"
+        f" AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. {VARIABLES_ADVICE}",
     ),
     (PartialCredentialsError, _CREDENTIALS),
     (ProfileNotFound, "put it in ~/.aws of e2d's user, and run commands as that user"),
