@@ -65,7 +65,9 @@ class Authentication:
 
         :raises EtcdError: it failed, or a user or a password is unusable.
         """
-        passwords = await self._run_in_pool(self._passwords)
+        passwords = await self._run_in_pool(
+            lambda: declared_passwords(self._configuration())
+        )
         root = {"name": ROOT, "password": passwords.pop(ROOT)[0]}
         await self._ensure(methods.USER_ADD, root)
         await self._require_root_role(ROOT, may_grant=True)  # etcd demands it
@@ -120,9 +122,6 @@ class Authentication:
                 f"the etcd user {own.user} exists, and its password is not the one in"
                 f" {own.source}"
             )
-
-    def _passwords(self) -> dict[str, list[str]]:
-        return declared_passwords(self._configuration())
 
 
 def declared_passwords(configuration: Configuration) -> dict[str, list[str]]:

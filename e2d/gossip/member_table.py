@@ -24,6 +24,7 @@ from e2d.model import (
     OriginalMeta,
     PeerReport,
 )
+from e2d.model.ring import CLASH_SECONDS
 from e2d.swim.effects import (
     Event,
     NameConflict,
@@ -36,13 +37,7 @@ from e2d.swim.effects import (
     PeerUpdated,
     StateMerged,
 )
-
-CLASH_SECONDS = 300.0
-"""
-Seconds for which a name clash is remembered, and so delays a bootstrap or a restore.
-
-While both nodes live, each push/pull reports the clash again.
-"""
+from e2d.swim.messages import MemberState
 
 _MAX_CLASHES = 64
 """The maximum number of duplicate node names to remember: more than mistakes cause."""
@@ -226,7 +221,7 @@ class MemberTable:
             and now - before.last < CLASH_SECONDS
         ):
             overlap = before.overlap_seconds
-            if GossipState[conflict.held.state.name] is GossipState.ALIVE:
+            if conflict.held.state is MemberState.ALIVE:
                 overlap += now - before.last
         self._clashes[name] = NameClash(
             name=name_of(name),

@@ -12,6 +12,13 @@ from e2d.model.identities import Address, NodeID, NodeName
 from e2d.model.peer_state import PeerReport, PeerState
 from e2d.model.summary import RingTraffic
 
+CLASH_SECONDS = 300.0
+"""
+Seconds for which a name clash is remembered, and so delays a bootstrap or a restore.
+
+While both nodes live, each push/pull reports the clash again.
+"""
+
 _MOVE_SECONDS = 30.0
 """
 Seconds for which the ring may still announce the old address of a node that has moved.

@@ -94,3 +94,6 @@ ROLE_ADD = Method("Auth", "RoleAdd", "AuthRoleAdd")
 ROLE_DELETE = Method("Auth", "RoleDelete", "AuthRoleDelete")
 ROLE_LIST = Method("Auth", "RoleList", "AuthRoleList")
 ROLE_GET = Method("Auth", "RoleGet", "AuthRoleGet")
+
+MAX_LOGIN_SECONDS = 120.0
+"""The longest wait for `AUTHENTICATE`, whose bcrypt check is slow on a busy member."""

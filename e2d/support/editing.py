@@ -26,8 +26,10 @@ def edit_database(path: str) -> Iterator[BboltWriter]:
                 f"a temporary etcd or etcdutl still runs on {path}: stop it. If"
                 " etcd.binary is a shell script, put `exec` before its etcd command"
             ) from None
-        writer = open_for_writing(file)
-        yield writer
-        file.truncate(writer.commit())
-        # Closing would leave the lock with a child process that has just been forked.
-        fcntl.flock(file, fcntl.LOCK_UN)
+        try:
+            writer = open_for_writing(file)
+            yield writer
+            file.truncate(writer.commit())
+        finally:
+            # Closing would leave the lock with a child that has just been forked.
+            fcntl.flock(file, fcntl.LOCK_UN)

@@ -10,7 +10,7 @@ from e2d.config.sections.gossip import GossipCompatibility
 from e2d.gossip.codec.errors import PayloadError
 from e2d.gossip.codec.metadata import encode_meta
 from e2d.gossip.codec.reports import encode_report
-from e2d.gossip.member_table import CLASH_SECONDS, MemberTable, name_of
+from e2d.gossip.member_table import MemberTable, name_of
 from e2d.gossip.original.messages import (
     OriginalMember,
     OriginalStatus,
@@ -21,6 +21,7 @@ from e2d.gossip.original.messages import (
 from e2d.gossip.payloads import Payloads
 from e2d.model import GossipState as ModelRank
 from e2d.model import NodeID, NodeMeta, NodeStatus, OriginalMeta, UndecodableMeta
+from e2d.model.ring import CLASH_SECONDS
 from e2d.swim.effects import (
     BroadcastDone,
     BroadcastSubject,

@@ -234,10 +234,13 @@ async def make_fetcher(
     with ``--key``.
     """
     keys = await pool.run(
-        lambda: load_keys(configuration, opening.files, only_to_open=only_to_open)
+        lambda: load_keys(
+            configuration,
+            opening.files,
+            only_to_open=only_to_open,
+            reports_signature=opening.reports_signature,
+        )
     )
-    if opening.reports_signature:
-        keys = evolve(keys, has_given=False)
     return SnapshotFetcher(
         store, keys, opening.unsigned, run_in_pool=pool.run, warn=cache(_print_weakness)
     )

@@ -157,7 +157,7 @@ def verify(
     ) -> Revision:
         nonlocal has_warned
         # With encryption, choosing the backup has warned of a missing signature.
-        has_warned = fetcher.keys.encrypts
+        has_warned = fetcher.keys.expects_signature
         files = opening.files
         if files:
             given = partial(load_keys, configuration, files, alone=True)

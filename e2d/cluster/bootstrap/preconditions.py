@@ -47,6 +47,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names, list_with_states
 from e2d.model import Address, DataKind, NodeID, NodeStatus
+from e2d.model.ring import CLASH_SECONDS
 
 _UNCLEAR = UNCLEAR | {DataKind.LOST}
 
@@ -136,9 +137,9 @@ def _name_taken(observation: Observation) -> Wait | None:
                     code=Code.NAME_TAKEN,
                     reason=f"this node's name {clash.name} was also seen at {other} in"
                     " the gossip ring, so no new cluster is created yet",
-                    remedy="if this node only moved from there, wait about 5 minutes;"
-                    " if another node runs there, give it its own overrideName and"
-                    " data directory",
+                    remedy="if this node only moved from there, wait about"
+                    f" {CLASH_SECONDS / 60:.0f} minutes; if another node runs there,"
+                    " give it its own overrideName and data directory",
                 )
             return Wait(
                 code=Code.NAME_TAKEN,

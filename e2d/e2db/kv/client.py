@@ -37,7 +37,7 @@ from e2d.rpc.errors import (
     one_line,
     tls_error_in,
 )
-from e2d.rpc.methods import Fields, Metadata, Method, Reply
+from e2d.rpc.methods import MAX_LOGIN_SECONDS, Fields, Metadata, Method, Reply
 
 _LIST_SECONDS = 5.0
 """
@@ -66,9 +66,6 @@ The timeout for finding a member at which to revoke leases when the connection c
 As with any call's timeout, one attempt gets only a part of it, and only one attempt is
 made. If no member is found, the leases are left to expire.
 """
-
-_MAX_LOGIN_SECONDS = 120.0
-"""The time limit of a slow login grows up to this, which is also the daemon's."""
 
 _FIRST_BACKOFF_SECONDS = 0.002
 _MAX_BACKOFF_DOUBLINGS = 6
@@ -412,5 +409,5 @@ class Client:
             )
         except CallError as error:
             if error.code == "DEADLINE_EXCEEDED":
-                self.connection.login_seconds = min(10 * seconds, _MAX_LOGIN_SECONDS)
+                self.connection.login_seconds = min(10 * seconds, MAX_LOGIN_SECONDS)
             raise

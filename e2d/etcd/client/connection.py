@@ -125,7 +125,7 @@ class Timeouts:
     request: float = 5.0
     slow: float = 600.0
     stall: float = 60.0
-    login: float = 120.0
+    login: float = methods.MAX_LOGIN_SECONDS
 
 
 @define(eq=False, repr=False)

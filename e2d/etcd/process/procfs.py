@@ -23,6 +23,7 @@ from contextlib import suppress
 from attrs import define, field, frozen
 
 from e2d.etcd.process.command_line import LAUNCH_VARIABLE
+from e2d.support.files import database_in
 
 LONGEST_PATH_BYTES = 4096
 """Linux' ``PATH_MAX``."""
@@ -42,7 +43,6 @@ _LOCK = re.compile(rb"\d+: \w+ +\w+ +\w+ +(\d+) [0-9a-f]+:[0-9a-f]+:(\d+) ")
 _LISTENING = re.compile(
     rb" *\d+: [0-9A-F]+:([0-9A-F]{4}) [0-9A-F:]+ 0A \S+ \S+ \S+ +\d+ +\d+ (\d+)"
 )
-_DATABASE = os.path.join("member", "snap", "db")
 
 
 @frozen(kw_only=True)
@@ -178,7 +178,7 @@ class Processes:
 
         :return: None if there is none.
         """
-        database = os.path.join(data_dir, _DATABASE)
+        database = database_in(data_dir)
         if is_database_open(data_dir):
             return self._lock_holder(database) or RunningProcess(pid=0, name="")
         for pid in self._pids():
@@ -355,7 +355,7 @@ def _data_dir_of(command_line: tuple[str, ...]) -> str | None:
 
 def is_database_open(data_dir: str) -> bool | None:
     """Whether a process holds the lock of etcd's database; None if not known."""
-    path = os.path.join(data_dir, _DATABASE)
+    path = database_in(data_dir)
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
     except OSError:

@@ -60,8 +60,8 @@ class SnapshotKeys:
     :param trusted_keys: the keys whose signatures are accepted, including older ones.
     :param missing: one line for each configured file that could not be read.
     :param encrypts: whether ``snapshot.encryption`` is on, even if its keys are lost.
-    :param has_given: whether the operator has given a key, as with ``--key``, to
-        read backups with it, and not only to test it.
+    :param expects_signature: whether to warn of any unsigned backup, since a forger
+        would not encrypt it.
     :param passphrases: the passphrases that check signatures; misread ones come last.
     :param misread_keys: the trusted keys that result from how e2d 1.1 misread a file.
     :param only_decrypting: the names of opening keys whose signatures are not accepted.
@@ -73,15 +73,10 @@ class SnapshotKeys:
     trusted_keys: tuple[bytes, ...] = ()
     missing: tuple[str, ...] = ()
     encrypts: bool = False
-    has_given: bool = False
+    expects_signature: bool = False
     passphrases: tuple[Passphrase, ...] = ()
     misread_keys: tuple[bytes, ...] = field(default=(), repr=False)
     only_decrypting: frozenset[str] = frozenset()
-
-    @property
-    def expects_signature(self) -> bool:
-        """Whether to warn of any unsigned backup: a forger would not encrypt it."""
-        return self.encrypts or self.has_given
 
     @property
     def claim_keys(self) -> list[Key]:
@@ -147,6 +142,7 @@ def load_keys(
     *,
     only_to_open: bool = False,
     alone: bool = False,
+    reports_signature: bool = False,
 ) -> SnapshotKeys:
     """
     Read the files with the keys that encrypt, decrypt and sign backups. Blocks.
@@ -157,6 +153,8 @@ def load_keys(
         may be missing, since they may have been lost with the machines.
     :param alone: like ``only_to_open``, and only ``extra_files`` are used to decrypt,
         to show that they can.
+    :param reports_signature: whether the caller itself says that a backup is unsigned,
+        so that ``extra_files`` are no reason for a warning.
     :raises StoreError: a file can't be read, or holds no key.
     """
     files = _KeyFiles(only_to_open or alone)
@@ -231,7 +229,8 @@ def load_keys(
         misread_keys=tuple(misread),
         only_decrypting=frozenset(key.name for key in keys.values()) - trusted_names,
         encrypts=snapshot.encryption,
-        has_given=bool(extra_files) and not alone,
+        expects_signature=snapshot.encryption
+        or (bool(extra_files) and not alone and not reports_signature),
         passphrases=_passphrases([*given, *passphrase_lines]),
         missing=tuple(files.missing),
     )
