@@ -26,6 +26,12 @@ def change_ca(node: Node) -> str:
     return str(old)
 
 
+def private_keys(node: Node) -> set[bytes]:
+    """The keys of the node's own certificates."""
+    kinds = ("server", "peer", "client")
+    return {(node.root / f"pki/{kind}.key").read_bytes() for kind in kinds}
+
+
 @long
 class StolenKeyTests(RestoreTestCase):
     """A single node whose CA came from an earlier rotation."""
@@ -43,7 +49,10 @@ class StolenKeyTests(RestoreTestCase):
         save(cluster, node)
         signed = newest_version(node)
 
+        leaked = private_keys(node)
+        command(node, "certs", "generate", "all")
         stolen = change_ca(node)
+        self.assertEqual(private_keys(node) & leaked, set())
         command(node, "snapshot", "save")
         command(node, "snapshot", "verify", signed)
         shutil.move(node.root / "pki/aside" / stolen, node.root / "stolen")
