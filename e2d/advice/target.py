@@ -16,11 +16,13 @@ LOAD_VARIABLES = "set -a; . /etc/e2d.conf; set +a"
 """Gives the commands of root's shell the variables of the packaged service."""
 
 VARIABLES_ADVICE = (
-    "A running daemon does not see new variables. The packaged service reads them at"
-    " start from /etc/e2d.conf (NAME='value', without export); commands do not, unless"
-    f" you first run `{LOAD_VARIABLES}`"
+    "A daemon gets variables at start, the packaged one from /etc/e2d.conf"
+    f" (NAME='value', no export). For commands, first run `{LOAD_VARIABLES}`"
 )
-"""For missing credentials. It must be true in a daemon and in a command."""
+"""
+For missing credentials. It must be true in a daemon and in a command, and short enough
+for the status line that systemd shows.
+"""
 
 UNKNOWN_CONFIG = ("-c", "CONFIG")
 """

@@ -15,7 +15,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from e2d.archive.bbolt.reader import BboltError, open_database
-from e2d.archive.errors import bad_snapshot
+from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import Histories
 from e2d.archive.names import ClusterFolder
 from e2d.archive.rows import Selection, changes_in, compacted_revision
@@ -281,7 +281,8 @@ class Backups:
             try:
                 return await self._walk(file.fileno(), selection, take)
             except BboltError as error:
-                raise bad_snapshot(f"is damaged: {error}").about(backup.title) from None
+                damaged = f"{backup.title}: the snapshot is damaged: {error}"
+                raise ArchiveError(damaged) from None
 
     async def _walk(
         self, file: int, selection: Selection, take: Callable[[Sequence[Change]], None]
