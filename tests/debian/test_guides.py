@@ -142,10 +142,14 @@ class TakeoverTests(DebianTestCase):
         for host in self.hosts:
             host.install(package())
         self.prepare("from-kubeadm", "https", KUBEADM_CERTIFICATES + KUBEADM_POD)
+        reader.type_next(*shells)
         reader.type_next(shells[0])
         reader.type_next(*shells)
         reader.type_next(*shells)
         self.assert_same_cluster()
+        # The service may write there, as a renewal has to.
+        self.hosts[0].sh(f"rm {PKI}/server.crt")
+        self.hosts[0].wait(f"test -s {PKI}/server.crt")
 
 
 @long

@@ -178,7 +178,7 @@ class PageTests(Case):
             node.write_config(text.replace("ADDRESS", node.machine.host))
             node.configure(snapshot=snapshot, cluster={"name": "e2d"})
         self.kube.stop("kube-apiserver")
-        reader = Reader(self, "from-kubeadm", slice(2, None))
+        reader = Reader(self, "from-kubeadm", slice(3, None))
         reader.type_next(*shells)
         reader.type_next(*shells)
         self.serve()
