@@ -13,8 +13,9 @@ Note [New channel after a failure]
 After a failed attempt to connect, gRPC waits at least 100 ms, and longer each time. But
 e2d must know at once when an etcd that was just started serves. So a channel that could
 not connect is dropped, and the next call makes a new one, which connects immediately
-and reads renewed credentials. The old channel is not closed, because other calls on it
-may still succeed.
+and reads renewed credentials. Other calls on the old channel may still succeed. It is
+closed after the last of them, or gRPC would reconnect it every second with the old
+certificate, until the garbage collector runs.
 
 Note [Deadlines]
 ----------------
@@ -38,6 +39,7 @@ header makes it ignore the certificate, at the price of a warning in its log. Se
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
@@ -167,6 +169,7 @@ class Connection:
     _channel: GrpcChannel | None = field(default=None, init=False)
     _channel_address: Address | None = field(default=None, init=False)
     _channel_lock: DeferredLock = field(factory=DeferredLock, init=False)
+    _calls: Counter[GrpcChannel] = field(factory=Counter, init=False)
     _http2: Http2Channel | None = field(default=None, init=False)
     _http2_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _session: Session | None = field(default=None, init=False)
@@ -399,6 +402,7 @@ class Connection:
         cancel = channel.call(
             method, fields, seconds + GRPC_EXTRA_SECONDS, metadata, settled
         )
+        self._calls[channel] += 1
         return await self._within(seconds, answer)
 
     async def _within(
@@ -442,6 +446,7 @@ class Connection:
         broken = code == "UNAVAILABLE" and not is_from_etcd(details)
         if broken and self._channel is channel:
             self._channel = None
+        self._end_call(channel)
         if code is None or broken:
             self.tls_error = tls_error_in(details)
         if answer.called:
@@ -465,6 +470,14 @@ class Connection:
                 if self._session is not None:
                     self._session.forget()
             return self._channel
+
+    def _end_call(self, channel: GrpcChannel) -> None:
+        """Close a dropped channel after its last call, unless a snapshot may use it."""
+        self._calls[channel] -= 1
+        if self._calls[channel] == 0:
+            del self._calls[channel]
+            if channel is not self._channel and not (self._closed or self._snapshots):
+                self._pool.callInThread(channel.close)
 
     def _check_not_closed(self) -> None:
         if self._closed:

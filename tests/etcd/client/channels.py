@@ -18,6 +18,7 @@ class SilentChannel:
     calls: list[tuple[float, OnReply]] = field(factory=list)
     metadata: list[object] = field(factory=list)
     cancelled: int = 0
+    closed: bool = False
 
     def call(
         self,
@@ -37,6 +38,13 @@ class SilentChannel:
 
         return cancel
 
+    def stream(self, *_request: object) -> None:
+        """Start a stream that is never read."""
+
+    def close(self) -> None:
+        """Record that the channel is closed."""
+        self.closed = True
+
 
 @frozen
 class Header:
@@ -53,6 +61,10 @@ class AtOnce:
     ) -> None:
         """Call the function at once."""
         done(True, function())
+
+    def callInThread(self, function: Callable[[], Any]) -> None:
+        """Call the function at once."""
+        function()
 
 
 class SilentConnection(Connection):

@@ -59,6 +59,7 @@ class CallTests(SynchronousTestCase):
         self.reactor.advance(0.2)
         self.failureResultOf(self.call, EtcdUnavailable)
         self.assertEqual(self.channel.cancelled, 1)
+        self.assertFalse(self.channel.closed)
 
     def test_a_pause(self) -> None:
         """
@@ -69,6 +70,23 @@ class CallTests(SynchronousTestCase):
         settled(None, "", "well")
         self.assertEqual(self.successResultOf(self.call), "well")
         self.assertEqual(self.reactor.getDelayedCalls(), [])
+
+    def test_dropped_channel(self) -> None:
+        """It is closed after its last call, so that it does not keep reconnecting."""
+        other = Deferred.fromCoroutine(self.connection.call(methods.STATUS, {}))
+        self.channel.calls[0][1]("UNAVAILABLE", "Connection refused", None)
+        self.failureResultOf(self.call, EtcdUnavailable)
+        self.assertFalse(self.channel.closed)
+        self.channel.calls[1][1](None, "", "well")
+        self.assertEqual(self.successResultOf(other), "well")
+        self.assertTrue(self.channel.closed)
+
+    def test_snapshot_outlasts_its_channel(self) -> None:
+        """A failed call does not end the download of a snapshot."""
+        self.successResultOf(self.connection.open_snapshot())
+        self.channel.calls[0][1]("UNAVAILABLE", "Connection refused", None)
+        self.failureResultOf(self.call, EtcdUnavailable)
+        self.assertFalse(self.channel.closed)
 
     def test_tls_that_fails(self) -> None:
         """A TLS error is remembered until the member answers."""
