@@ -290,7 +290,8 @@ def open_channel(
 
 
 def _cancel(future: Reply) -> None:
-    if future is not None:
+    # At exit, Python may have stopped a thread that holds the call's lock.
+    if future is not None and not sys.is_finalizing():
         future.cancel()
 
 

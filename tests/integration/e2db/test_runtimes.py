@@ -411,6 +411,36 @@ class BlockingTests(ConcurrentTestCase):
         """)
         self.assert_ends(process, "Note(id=1)\n")
 
+    def test_lock_held_at_exit(self) -> None:
+        """Python may stop a watch's thread while that holds a lock of gRPC's."""
+        process = self.program("""
+            import builtins, threading
+            import grpc._channel
+
+            make_handler, locked = grpc._channel._event_handler, threading.Event()
+
+            def stall(*arguments):  # gRPC calls this with the lock
+                if threading.current_thread().name == "e2db-watch":
+                    locked.set()
+                    threading.Event().wait()
+                return make_handler(*arguments)
+
+            def watching():
+                try:
+                    with e2db.connect(**where) as db, db.table(Note).watch() as watch:
+                        while not locked.is_set():
+                            watch.next(0.1)
+                        yield
+                finally:
+                    print("closed")
+
+            grpc._channel._event_handler = stall
+            # The stalled thread keeps this module's variables alive.
+            builtins.suspended = watching()
+            next(builtins.suspended)
+        """)
+        self.assert_ends(process, "closed\n")
+
     def test_functions_wait_for_each_other(self) -> None:
         """Of two updates whose functions write the other's row, one is refused."""
         users, both = self.db.table(User), threading.Barrier(2)
