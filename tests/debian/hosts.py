@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import json
 import os
+import re
 import signal
 import subprocess
 import tempfile
@@ -16,6 +17,7 @@ from typing import Any
 
 from twisted.trial.unittest import SkipTest
 
+from e2d import __version__
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.machines.network import Machine, Network
 from tests.harness.packaging.environments import (
@@ -33,6 +35,16 @@ DEBIAN = ROOT / "build/debian/root"
 APT = "apt-get -y -qq"
 SHARED = "/mnt"
 """Where hosts see the `workshop`."""
+
+_LATE_IMPORT = re.compile(
+    r"Traceback .*\n( .*\n)+builtins\.(TypeError: Scrape.__init__\(\) missing"
+    r"|ImportError: cannot import name 'tls_options' from 'e2d.etcd.client.scrape') .*"
+)
+"""
+e2d 1.0 and 1.1 import this module whenever they read metrics. If dpkg has replaced the
+files before the first time, they log the error and go on. Later releases load their
+code at start.
+"""
 
 _BOOT = """
 set -e
@@ -250,6 +262,18 @@ class DebianTestCase(SynchronousTestCase):
         """Boot a host with an older Debian, which has neither Python nor etcd."""
         must(run(ROOT / "scripts/make-debian-root", str(release), seconds=scaled(900)))
         return self.host(number, ROOT / f"build/debian-{release}/root")
+
+    def assert_no_traceback(self, host: Host, *, late_import: bool = False) -> None:
+        """
+        The service has logged no traceback.
+
+        :param late_import: whether to allow `_LATE_IMPORT` until this version runs.
+        """
+        log = host.journal()
+        if late_import:
+            before, after = log.split(f": e2d {__version__} (pid", 1)
+            log = _LATE_IMPORT.sub("", before) + after
+        self.assertNotIn("Traceback", log)
 
     def installed(self, number: int = 1, deb: str | None = None) -> Host:
         """Boot a host with the package, and without Debian's etcd.service."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 
 from e2d import __version__
 from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, package_of
@@ -15,14 +14,6 @@ from tests.options import long, scaled
 LOWER_VERSION = """
 sed -i '1s/(.*)/(0.0.1)/' debian/changelog
 sed -i 's/^__version__ = .*/__version__ = "0.0.1"/' e2d/__init__.py
-"""
-
-LATE_IMPORT = re.compile(
-    r"Traceback .*\n( .*\n)+builtins.TypeError: Scrape.__init__\(\) missing .*"
-)
-"""
-e2d 1.0 and 1.1 import this class when they first read metrics. If dpkg has replaced the
-files by then, they log the error and go on. Later releases load their code at start.
 """
 
 
@@ -96,10 +87,7 @@ class ClusterTests(DebianTestCase):
         for host in self.hosts:
             self.assertEqual(host.sh("cat /etc/e2d/e2d.yaml"), settings.strip())
             self.assertIn("yes", host.sh("etcdctl get kept"))
-            before, after = host.journal().split(f": e2d {__version__} (pid", 1)
-            if version in {"1.0.0", "1.1.0"}:
-                before = LATE_IMPORT.sub("", before)
-            self.assertNotIn("Traceback", before + after)
+            self.assert_no_traceback(host, late_import=version in {"1.0.0", "1.1.0"})
         first.sh(f"e2d snapshot verify --drill {old}")
         header = json.loads(first.sh("etcdctl put new yes -w json"))["header"]
         first.wait(f"e2d snapshot verify --drill --revision {header['revision']}")
