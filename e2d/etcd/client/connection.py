@@ -13,9 +13,9 @@ Note [New channel after a failure]
 After a failed attempt to connect, gRPC waits at least 100 ms, and longer each time. But
 e2d must know at once when an etcd that was just started serves. So a channel that could
 not connect is dropped, and the next call makes a new one, which connects immediately
-and reads renewed credentials. Other calls on the old channel may still succeed. It is
-closed after the last of them, or gRPC would reconnect it every second with the old
-certificate, until the garbage collector runs.
+and reads renewed credentials. Other calls and snapshots on the old channel may still
+succeed. It is closed after the last of them, or gRPC would reconnect it every second
+with the old certificate, until the garbage collector runs.
 
 Note [Deadlines]
 ----------------
@@ -313,13 +313,14 @@ class Connection:
         metadata = () if session is None else session.metadata
         channel = await self._open_channel()
         stream = channel.stream(methods.SNAPSHOT, {}, metadata)
+        self._calls[channel] += 1
         snapshot = SnapshotStream(
             self._reactor,
             self._pool,
             self.current_endpoint,
             stream,
             self._timeouts.stall,
-            self._snapshots.discard,
+            partial(self._end_snapshot, channel),
         )
         self._streams.add(snapshot)
         self._snapshots.add(snapshot)
@@ -375,11 +376,12 @@ class Connection:
             self._session.close()
         if self._http2 is not None:
             self._http2.abort(_CLOSED)
-        channel = self._channel
+        channels = {self._channel, *self._calls}
         self._channel = None
+        self._calls.clear()
         for stream in tuple(self._streams):
             stream.stop()
-        if channel is not None:
+        for channel in filter(None, channels):
             await self._in_pool(channel.close)
 
     # -- calls ------------------------------------------------------------------
@@ -465,19 +467,28 @@ class Connection:
             if self._channel is None or self._channel_address != address:
                 channel = await self._in_pool(lambda: self._make_channel(address, tls))
                 self._check_not_closed()  # the garbage collector closes the new channel
+                dropped = self._channel
                 self._channel = channel
                 self._channel_address = address
+                if dropped is not None:
+                    self._close_if_unused(dropped)
                 if self._session is not None:
                     self._session.forget()
             return self._channel
 
+    def _end_snapshot(self, channel: GrpcChannel, snapshot: SnapshotStream) -> None:
+        if snapshot in self._snapshots:
+            self._snapshots.remove(snapshot)
+            self._end_call(channel)
+
     def _end_call(self, channel: GrpcChannel) -> None:
-        """Close a dropped channel after its last call, unless a snapshot may use it."""
-        self._calls[channel] -= 1
-        if self._calls[channel] == 0:
-            del self._calls[channel]
-            if channel is not self._channel and not (self._closed or self._snapshots):
-                self._pool.callInThread(channel.close)
+        self._calls -= Counter([channel])
+        self._close_if_unused(channel)
+
+    def _close_if_unused(self, channel: GrpcChannel) -> None:
+        # `close` closes all channels, and the pool may have stopped since.
+        if not (self._closed or channel is self._channel or channel in self._calls):
+            self._pool.callInThread(channel.close)
 
     def _check_not_closed(self) -> None:
         if self._closed:

@@ -7,8 +7,10 @@ from typing import Any, cast
 
 from attrs import define, field, frozen
 
+from twisted.python.failure import Failure
+
 from e2d.etcd.client.connection import Connection
-from e2d.rpc.channel import GrpcChannel, OnReply
+from e2d.rpc.channel import GrpcChannel, GrpcStream, OnReply
 
 
 @define(eq=False)
@@ -38,8 +40,9 @@ class SilentChannel:
 
         return cancel
 
-    def stream(self, *_request: object) -> None:
-        """Start a stream that is never read."""
+    def stream(self, *_request: object) -> GrpcStream:
+        """Start a stream that has no messages."""
+        return GrpcStream(None)
 
     def close(self) -> None:
         """Record that the channel is closed."""
@@ -57,10 +60,18 @@ class AtOnce:
     """A thread pool without threads."""
 
     def callInThreadWithCallback(
-        self, done: Callable[[bool, Any], None], function: Callable[[], Any]
+        self,
+        done: Callable[[bool, Any], None],
+        function: Callable[..., Any],
+        *args: object,
     ) -> None:
         """Call the function at once."""
-        done(True, function())
+        try:
+            result = function(*args)
+        except OSError:
+            done(False, Failure())
+        else:
+            done(True, result)
 
     def callInThread(self, function: Callable[[], Any]) -> None:
         """Call the function at once."""

@@ -52,6 +52,11 @@ class CallTests(SynchronousTestCase):
             self.connection.call(methods.STATUS, {}, 5.0)
         )
 
+    def drop_channel(self) -> None:
+        """Make the first call fail to connect."""
+        self.channel.calls[0][1]("UNAVAILABLE", "Connection refused", None)
+        self.failureResultOf(self.call, EtcdUnavailable)
+
     def test_no_answer(self) -> None:
         """The call ends after its time on the reactor's clock, and is cancelled."""
         self.reactor.advance(4.9)
@@ -74,19 +79,38 @@ class CallTests(SynchronousTestCase):
     def test_dropped_channel(self) -> None:
         """It is closed after its last call, so that it does not keep reconnecting."""
         other = Deferred.fromCoroutine(self.connection.call(methods.STATUS, {}))
-        self.channel.calls[0][1]("UNAVAILABLE", "Connection refused", None)
-        self.failureResultOf(self.call, EtcdUnavailable)
+        self.drop_channel()
         self.assertFalse(self.channel.closed)
         self.channel.calls[1][1](None, "", "well")
         self.assertEqual(self.successResultOf(other), "well")
         self.assertTrue(self.channel.closed)
 
     def test_snapshot_outlasts_its_channel(self) -> None:
-        """A failed call does not end the download of a snapshot."""
-        self.successResultOf(self.connection.open_snapshot())
-        self.channel.calls[0][1]("UNAVAILABLE", "Connection refused", None)
-        self.failureResultOf(self.call, EtcdUnavailable)
+        """A dropped channel stays open until its last snapshot is closed."""
+        first = self.successResultOf(self.connection.open_snapshot())
+        second = self.successResultOf(self.connection.open_snapshot())
+        self.drop_channel()
+        for _ in range(2):
+            self.successResultOf(first.close())
         self.assertFalse(self.channel.closed)
+        self.successResultOf(second.close())
+        self.assertTrue(self.channel.closed)
+
+    def test_close_with_a_dropped_channel(self) -> None:
+        """The channel is closed although it is still in use."""
+        self.successResultOf(self.connection.open_snapshot())
+        self.drop_channel()
+        self.successResultOf(self.connection.close())
+        self.assertTrue(self.channel.closed)
+
+    def test_redirect(self) -> None:
+        """The channel to the earlier address is closed."""
+        self.channel.calls[0][1](None, "", "well")
+        self.connection.channel = SilentChannel()
+        self.connection.follow(lambda: Address("127.128.0.1", 2379))
+        Deferred.fromCoroutine(self.connection.call(methods.STATUS, {}))
+        self.assertTrue(self.channel.closed)
+        self.assertFalse(self.connection.channel.closed)
 
     def test_tls_that_fails(self) -> None:
         """A TLS error is remembered until the member answers."""

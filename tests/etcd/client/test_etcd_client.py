@@ -19,7 +19,8 @@ from e2d.model import Address
 from e2d.rpc import methods
 from e2d.rpc.messages import message_class
 from simulation.network.reactor import MemoryDaemonReactor
-from tests.etcd.client.responses import AtOnce, response
+from tests.etcd.client.channels import AtOnce
+from tests.etcd.client.responses import response
 
 METRICS = b"etcd_debugging_auth_revision 7\netcd_server_has_leader 1\n"
 

@@ -19,7 +19,8 @@ from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdUnavailable, IEtcdPeers
 from e2d.model import Address, MemberID
 from simulation.network.reactor import MemoryDaemonReactor
-from tests.etcd.client.responses import AtOnce, response
+from tests.etcd.client.channels import AtOnce
+from tests.etcd.client.responses import response
 
 METRICS = b"""\
 etcd_network_peer_received_bytes_total{From="7"} 2166
