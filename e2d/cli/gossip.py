@@ -86,7 +86,12 @@ def list_keys(where: DaemonLocation, *, as_json: bool) -> None:
 def rotate(
     where: DaemonLocation, *, key_file: str | None, generate: bool, as_json: bool
 ) -> None:
-    """Replace the key on all nodes: add a new one, then use it."""
+    """
+    Replace the key on all nodes: add a new one, then use it.
+
+    The new key is sent to the other nodes encrypted with the old one. If the old key
+    has leaked, do not use this command: see "Changing gossip keys" in the manual.
+    """
     _change_key(where, "rotate", key_file, generate, as_json)
 
 

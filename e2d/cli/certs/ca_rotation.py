@@ -48,7 +48,8 @@ _NO_ROTATION = Advice(
 
 _PREVIEWS = {
     "trust": "Each node will trust the CA {new} as well as {old}, and restart its"
-    " etcd in turn.",
+    " etcd in turn. Nodes with caKey keep the private keys of their certificates, so"
+    ' replace stolen ones first: see "If keys were stolen" in the manual.',
     "issue": "Each node changes to certificates of the CA {new}. Clients that do not"
     " trust it can no longer connect. First restart each client that reads its CA file"
     " only when it starts, such as kube-apiserver: its open connections would hide the"
