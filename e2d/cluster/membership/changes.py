@@ -53,7 +53,7 @@ from e2d.cluster.steps import (
 from e2d.cluster.wording import list_names
 from e2d.model import NodeStatus, format_id
 
-CLASH_SECONDS = 45.0
+CURRENT_CLASH_SECONDS = 45.0
 """
 Seconds for which a clash of node names counts as current after it was last seen.
 
@@ -479,7 +479,7 @@ def _disk_copied(observation: Observation, view: MemberView) -> Halt | Wait | No
         return duplicate
     now = observation.now
     for clash in observation.clashes:
-        if clash.ours and now - clash.last < CLASH_SECONDS:
+        if clash.ours and now - clash.last < CURRENT_CLASH_SECONDS:
             return Wait(
                 code=Code.NAME_TAKEN,
                 reason=f"this node's name {clash.name} was also seen at"

@@ -298,7 +298,7 @@ def _explain(error: EtcdError, program: Program) -> str:
     if isinstance(error, EtcdDenied):
         return (
             f"denied access: {error.message}; set etcd.auth to a user that has the role"
-            " root in this data"
+            " root in this data, with the password that it had at the time"
         )
     if isinstance(error, EtcdUnavailable):
         return f"failed: {error.reason}"

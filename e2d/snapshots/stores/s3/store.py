@@ -136,7 +136,7 @@ _NETWORK = "check snapshot.s3.endpoint and the network connection to it"
 _BOTO_REMEDIES: tuple[tuple[type[BotoCoreError], str], ...] = (
     (
         NoCredentialsError,
-        "use a role or the ~/.aws/credentials of e2d's user, or set"
+        "use an IAM role or the ~/.aws/credentials of e2d's user, or set"
         f" AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. {VARIABLES_ADVICE}",
     ),
     (PartialCredentialsError, _CREDENTIALS),
