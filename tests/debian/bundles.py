@@ -104,7 +104,7 @@ class BundleTestCase(DebianTestCase):
         host.wait("journalctl -t e2d | grep Reloaded")
 
     def replace(
-        self, host: Host, command: str, directory: str, *, late_import: bool = False
+        self, host: Host, command: str, directory: str, *, upgraded_from: str = ""
     ) -> str:
         """After a command the daemon runs from a directory, and no pid has changed."""
         kept = f"cat {CONFIG}; systemctl is-enabled e2d"
@@ -114,5 +114,5 @@ class BundleTestCase(DebianTestCase):
         host.wait_serving()
         self.assertEqual((processes(host), host.sh(kept)), before)
         self.assertIn(directory, program(host, host.unit("MainPID")))
-        self.assert_no_traceback(host, late_import=late_import)
+        self.assert_no_traceback(host, upgraded_from=upgraded_from)
         return said

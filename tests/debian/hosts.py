@@ -36,12 +36,12 @@ APT = "apt-get -y -qq"
 SHARED = "/mnt"
 """Where hosts see the `workshop`."""
 
-_LATE_IMPORT = re.compile(
-    r"Traceback .*\n( .*\n)+builtins\.(TypeError: Scrape.__init__\(\) missing"
-    r"|ImportError: cannot import name 'tls_options' from 'e2d.etcd.client.scrape') .*"
-)
+_LATE_IMPORT_ERRORS = {
+    "1.0.0": "ImportError: cannot import name 'tls_options'",
+    "1.1.0": "TypeError: Scrape.__init__() missing",
+}
 """
-e2d 1.0 and 1.1 import this module whenever they read metrics. If dpkg has replaced the
+e2d 1.0 and 1.1 import a module whenever they read metrics. If dpkg has replaced the
 files before the first time, they log the error and go on. Later releases load their
 code at start.
 """
@@ -263,16 +263,18 @@ class DebianTestCase(SynchronousTestCase):
         must(run(ROOT / "scripts/make-debian-root", str(release), seconds=scaled(900)))
         return self.host(number, ROOT / f"build/debian-{release}/root")
 
-    def assert_no_traceback(self, host: Host, *, late_import: bool = False) -> None:
+    def assert_no_traceback(self, host: Host, *, upgraded_from: str = "") -> None:
         """
         The service has logged no traceback.
 
-        :param late_import: whether to allow `_LATE_IMPORT` until this version runs.
+        :param upgraded_from: a release whose entry in `_LATE_IMPORT_ERRORS`, if any, is
+            allowed until this version runs.
         """
         log = host.journal()
-        if late_import:
+        if error := _LATE_IMPORT_ERRORS.get(upgraded_from):
             before, after = log.split(f": e2d {__version__} (pid", 1)
-            log = _LATE_IMPORT.sub("", before) + after
+            allowed = rf"Traceback .*\n( .*\n)+builtins\.{re.escape(error)} .*"
+            log = re.sub(allowed, "", before) + after
         self.assertNotIn("Traceback", log)
 
     def installed(self, number: int = 1, deb: str | None = None) -> Host:

@@ -289,7 +289,9 @@ class TakeoverTests(BundleTestCase):
         host.sh(f"dpkg-deb --control {deb()} /root/control")
         said = host.sh("DPKG_MAINTSCRIPT_PACKAGE=e2d /root/control/preinst upgrade")
         self.assertIn("keeps its code", said)
-        self.replace(host, f"{APT} install {package()}", "/usr/bin/", late_import=True)
+        self.replace(
+            host, f"{APT} install {package()}", "/usr/bin/", upgraded_from="1.1.0"
+        )
         self.assertIn(f'version="{__version__}"', host.sh(METRICS))
         self.assertEqual(host.sh("find /usr/lib/python3 -name .running"), "")
 

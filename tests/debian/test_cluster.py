@@ -87,7 +87,7 @@ class ClusterTests(DebianTestCase):
         for host in self.hosts:
             self.assertEqual(host.sh("cat /etc/e2d/e2d.yaml"), settings.strip())
             self.assertIn("yes", host.sh("etcdctl get kept"))
-            self.assert_no_traceback(host, late_import=version in {"1.0.0", "1.1.0"})
+            self.assert_no_traceback(host, upgraded_from=version)
         first.sh(f"e2d snapshot verify --drill {old}")
         header = json.loads(first.sh("etcdctl put new yes -w json"))["header"]
         first.wait(f"e2d snapshot verify --drill --revision {header['revision']}")

@@ -276,7 +276,7 @@ class UntidyTests(DebianTestCase):
         for host in self.hosts:
             keys = host.sh("e2d etcdctl get --prefix --keys-only steady/").split()
             self.assertEqual(written - set(keys), set())
-            self.assertNotIn("Traceback", host.journal())
+            self.assert_no_traceback(host)
 
     def check_network(self) -> None:
         """So far nothing has listened in public, or asked the proxy for a member."""

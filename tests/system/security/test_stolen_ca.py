@@ -55,10 +55,12 @@ class StolenKeyTests(RestoreTestCase):
         self.assertEqual(private_keys(node) & leaked, set())
         command(node, "snapshot", "save")
         command(node, "snapshot", "verify", signed)
-        shutil.move(node.root / "pki/aside", node.root / "stolen")
+        # First only that CA, to show that the rest has no copy of its key.
+        shutil.move(node.root / "pki/aside" / stolen, node.root / "stolen")
         refused = command(node, "snapshot", "verify", signed, code=1)
         self.assertIn("sign", refused.out + refused.err)
-        key = str(node.root / "stolen" / stolen / "ca.key")
+        shutil.move(node.root / "pki/aside", node.root / "earlier")
+        key = str(node.root / "stolen/ca.key")
         command(node, "snapshot", "verify", signed, "--open-with", key)
 
         save(cluster, node)
