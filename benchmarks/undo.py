@@ -186,7 +186,8 @@ def filled(keys: int, size: int) -> Iterator[tuple[Path, int]]:
             until(lambda: writes(FIRST), directory)
             fill(range(logged), size)
         (directory / "store").mkdir()
-        store = f"snapshot: {{file: 'file://{directory}/store/'}}\n"
+        url = f"file://{directory}/store/"
+        store = f"snapshot: {{file: '{url}', drill: {{enabled: false}}}}\n"
         config.write_text(config.read_text() + store)
         with started(daemon, directory):
             until(lambda: any(directory.glob("store/*/*/head.json")), directory, 0.2)
