@@ -80,6 +80,8 @@ class CrashRun:
         self._node = node
         self._writers = writers
         self._chance = chance
+        # Listed beforehand: on a busy machine that takes longer than etcd's stop.
+        self._stopping_etcds: list[int] = []
         self._reach: dict[Moment, Callable[[Target], bool]] = {
             Moment.BEFORE_SPAWN: self._before_spawn,
             Moment.BEFORE_READY: self._before_ready,
@@ -95,14 +97,15 @@ class CrashRun:
                 break
         else:
             raise AssertionError(f"{point} was missed {ATTEMPTS} times")
-        etcds = self._node.etcds()
+        is_stopping = point.moment is Moment.STOPPING
+        etcds = self._stopping_etcds if is_stopping else self._node.etcds()
         if point.target is not Target.ETCD:
             self._node.send(signal.SIGKILL)
         if point.target is not Target.E2D:
             kill_all(etcds)
         if point.target is not Target.ETCD:
             self._node.wait()
-        elif point.moment is Moment.STOPPING:
+        elif is_stopping:
             code = self._node.wait()
             assert code == 0, f"e2d was told to stop and exited with {code}"
 
@@ -134,11 +137,12 @@ class CrashRun:
         return self._ready()
 
     def _stopping(self, target: Target) -> bool:
+        self._stopping_etcds = self._node.etcds()
         self._node.send(signal.SIGTERM)
         # etcd ends within milliseconds, and e2d within a tenth of a second.
         self._pause(0.005 if target is Target.ETCD else 0.1)
         if target is Target.ETCD:
-            still_there = any(map(is_running, self._node.etcds()))
+            still_there = any(map(is_running, self._stopping_etcds))
         else:
             still_there = self._node.alive
         if not still_there:
