@@ -37,7 +37,9 @@ SHARED = "/mnt"
 """Where hosts see the `workshop`."""
 
 _LATE_IMPORT_ERRORS = {
-    "1.0.0": "ImportError: cannot import name 'tls_options'",
+    "1.0.0": (
+        "ImportError: cannot import name 'tls_options' from 'e2d.etcd.client.scrape'"
+    ),
     "1.1.0": "TypeError: Scrape.__init__() missing",
 }
 """
