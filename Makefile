@@ -69,7 +69,7 @@ coverage: $(for_test)  ## the lines that CI's unit tests run, in build/coverage
 check: $(for_check)  ## style, types, layers, documentation
 	@scripts/check
 docs: $(for_check)  ## build/docs and build/apidocs; warnings are errors
-	$(bin)/python -m sphinx -W --keep-going -q -b html docs build/docs
+	$(bin)/python -m sphinx -E -W --keep-going -q -b html docs build/docs
 	$(bin)/python -m pydoctor -q -W
 bench: $(for_test) short-programs  ## each promise about speed, measured side by side
 	@scripts/fetch rclone patroni radosgw
