@@ -9,9 +9,10 @@ from tests.options import scaled
 NO_UDP = "meta l4proto udp drop"
 
 
-def warns(node):
-    """Whether a node's status blames UDP."""
-    return any("E2D-W74" in warning for warning in node.status()["warnings"])
+def warns(node, address=""):
+    """Whether a node's status blames UDP, for an address if one is given."""
+    warnings = node.status()["warnings"]
+    return any("E2D-W74" in warning and address in warning for warning in warnings)
 
 
 class FirewallTests(NetworkTestCase):
@@ -27,6 +28,8 @@ class FirewallTests(NetworkTestCase):
         _, nodes = self.found(*machines, gossip={"profile": "lan", "keys": [KEY]})
         until("all warn", lambda: all(map(warns, nodes)), scaled(60))
         address = nodes[2].ring()["n1"]["address"]
+        # The probes of each peer are counted apart, so n2 may be named before n1.
+        until("n3 names n1", lambda: warns(nodes[2], address), scaled(60))
         self.assertRegex(nodes[2].e2d("status").out, f"(?s)E2D-W74.*{address}.*UDP")
 
         def logged(words):
