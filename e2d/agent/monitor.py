@@ -37,6 +37,7 @@ from e2d.model import (
     StoreState,
     format_id,
 )
+from e2d.rpc.errors import is_leader_change
 from e2d.snapshots.reading.cluster_state import read_own_keys
 from e2d.snapshots.writing.generations import GenerationCheck
 from e2d.status.node_status import plan_report
@@ -47,9 +48,6 @@ POLL_SECONDS = 2.0
 
 _JOIN_SECONDS = 600.0
 """How long a new member may take to receive the database: 8 GB at 15 MB a second."""
-
-_LEADER_CHANGED = "etcdserver: leader changed"
-"""etcd's error for a read that has waited for an election: ``ErrGRPCLeaderChanged``."""
 
 _LEAST_LAG_SECONDS = 8
 """
@@ -126,7 +124,7 @@ class EtcdMonitor(PeriodicService):
             )
             observation, obstacle = await self._observe(observation, status)
         except EtcdError as error:
-            if _LEADER_CHANGED in str(error):
+            if is_leader_change(str(error)):
                 return 0.0
             obstacle = verdicts.no_answer(error, observation.status)
         except Exception as error:

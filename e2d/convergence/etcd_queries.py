@@ -54,6 +54,7 @@ from e2d.model import (
     format_id,
 )
 from e2d.model.recovery import MIN_RESTORED_INDEX
+from e2d.rpc.errors import is_leader_change
 from e2d.support.deadlines import TimedOut, within
 
 _T = TypeVar("_T")
@@ -129,6 +130,9 @@ class EtcdQueries:
         """
         for urls in other_urls[:MAX_ASKED]:
             self._peers.client(urls)
+        return await self._ask(may_repeat=True)
+
+    async def _ask(self, may_repeat: bool) -> Answers:
         # All queries are under way before the first is awaited.
         status_query = Deferred.fromCoroutine(_answer(self._client.status()))
         members_query = Deferred.fromCoroutine(_answer(self._client.members()))
@@ -138,6 +142,12 @@ class EtcdQueries:
         members = await members_query
         alarms = await alarms_query
         keys = await keys_query
+        if may_repeat and any(
+            isinstance(answer, EtcdError) and is_leader_change(str(answer))
+            for answer in (members, keys)
+        ):
+            # There is a new leader, so this failure does not mean that quorum is lost.
+            return await self._ask(may_repeat=False)
         denials = [
             answer.message
             for answer in (members, status, alarms, keys)

@@ -108,6 +108,11 @@ def is_compacted(details: str) -> bool:
     return "required revision has been compacted" in details
 
 
+def is_leader_change(details: str) -> bool:
+    """Whether a read has waited for an election: etcd's ``ErrGRPCLeaderChanged``."""
+    return "etcdserver: leader changed" in details
+
+
 def is_from_etcd(details: str) -> bool:
     """Whether an error message comes from etcd itself, so the connection works."""
     return details.startswith(_ETCD_PREFIXES)

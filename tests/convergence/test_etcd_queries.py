@@ -24,7 +24,7 @@ from e2d.cluster.etcd_keys import (
     leaving_key,
 )
 from e2d.convergence.etcd_queries import MAX_ASKED, Answers, EtcdQueries
-from e2d.interfaces import EtcdDenied, IEtcdClient, IEtcdPeers, Put
+from e2d.interfaces import EtcdDenied, EtcdUnavailable, IEtcdClient, IEtcdPeers, Put
 from e2d.model import ClusterID, EtcdStatus, HoldsMember, MemberID, NodeID, format_id
 from simulation.etcd.peers import WorldPeers
 from tests.convergence.members import HurtClient, MembersCase
@@ -103,6 +103,23 @@ class AskTests(AskingCase):
             ),
         )
         self.assertEqual((answers.alarms, answers.denied), ((), None))
+
+    def test_leader_changed(self) -> None:
+        """A read that an election has ended is repeated, but only once."""
+        members = type(self.client).members
+        errors = []
+
+        async def interrupted(client):
+            if errors:
+                raise errors.pop()
+            return await members(client)
+
+        self.patch(type(self.client), "members", interrupted)
+        changed = EtcdUnavailable("a:2379", "etcdserver: leader changed")
+        errors[:] = [changed]
+        self.assertIsNotNone(self.asked().members)
+        errors[:] = [changed] * 2
+        self.assertIsNone(self.asked().members)
 
     def record_departures(self, count: int) -> None:
         """Write the keys of so many departed nodes, a hundred in a transaction."""
