@@ -24,6 +24,7 @@ from e2d.e2db.kv.events import EventStream
 from e2d.e2db.kv.scopes import Autocommit
 from e2d.e2db.kv.settings import check_count, check_timeout
 from e2d.e2db.kv.stm import Entry
+from e2d.e2db.kv.threads import refuse_at_exit
 from e2d.e2db.models.layout import Layout
 from e2d.e2db.models.results import also_dataclass
 from e2d.e2db.operations import (
@@ -179,6 +180,7 @@ class Watch(Block[Mode], Generic[Row, Mode]):
 
     async def _fill(self, deadline: float) -> bool:
         """Take a step towards more changes. Return whether another is due at once."""
+        refuse_at_exit()
         stream = self._stream
         try:
             if self._listing is not None:

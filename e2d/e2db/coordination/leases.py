@@ -12,6 +12,7 @@ from e2d.e2db.errors import Error, UsageError
 from e2d.e2db.kv.client import Client
 from e2d.e2db.kv.runtime import Event
 from e2d.e2db.kv.settings import check_seconds, check_timeout
+from e2d.e2db.kv.threads import refuse_at_exit
 from e2d.e2db.operations import Block, Mode, operation, operation_with_undo
 from e2d.rpc import methods
 
@@ -53,6 +54,7 @@ class Session:
     @classmethod
     async def start(cls, client: Client, ttl: int) -> Session:
         """Make a lease, and keep it until `end`, or until the connection is closed."""
+        refuse_at_exit()
         began = client.runtime.now()
         lease = await client.grant(ttl)
         session = cls(client, lease, ttl, client.restores.count, began + ttl)
@@ -93,6 +95,7 @@ class Session:
         while self.alive:
             if runtime.now() >= deadline:
                 return False
+            refuse_at_exit()
             await runtime.wait(self.ended, min(deadline, self._expiry) - runtime.now())
         self.ended.set()
         return True

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -15,7 +16,7 @@ from e2d.e2db.kv.restores import Restores
 from e2d.e2db.kv.runtime import Event
 from e2d.e2db.kv.search import Search
 from e2d.e2db.kv.settings import Endpoint, Settings
-from e2d.e2db.kv.threads import Workers, late
+from e2d.e2db.kv.threads import Workers, late, refuse_at_exit
 from e2d.rpc.channel import GrpcChannel, open_channel
 from e2d.rpc.methods import Metadata, Reply
 
@@ -42,6 +43,7 @@ class Connection:
     :ivar metadata: the gRPC metadata with the login token; None before the login.
     :ivar login_seconds: the time limit of the next login, if the last one timed out.
     :ivar leases: the leases to revoke when the connection is closed.
+    :ivar has_watched: whether a watch was ever started; see Note [Calls at exit].
     """
 
     _endpoints: Sequence[Endpoint]
@@ -49,6 +51,7 @@ class Connection:
     metadata: Metadata | None = field(default=None, init=False, repr=False)
     login_seconds: float = field(default=0.0, init=False)
     leases: set[int] = field(factory=set, init=False)
+    has_watched: bool = field(default=False, init=False)
     closed: Event = field(factory=Event, init=False)
     restores: Restores = field(factory=Restores, init=False)
     workers: Workers = field(factory=Workers, init=False)
@@ -95,6 +98,8 @@ class Connection:
         :return: the event that is set when a member is found; None without a search.
         """
         self.check_open()
+        if self.has_watched or self._guard.locked() or any(self._users.copy().values()):
+            refuse_at_exit()
         channel = self._channel
         if channel is not None:
             may_be_gone = self._is_learned or self._members.differ_from(self._endpoints)
@@ -103,6 +108,7 @@ class Connection:
             # gRPC would connect again, to whatever has that address now.
             self.fail_over(channel)
             self.close_unused()
+        refuse_at_exit()  # gRPC can't open a channel then, because imports fail
         with self._guard:
             self.check_open()
             if self._channel is None and self._members.differ_from(self._endpoints):
@@ -199,6 +205,8 @@ class Connection:
     def close(self) -> None:
         """Close the connection to etcd, which ends all its calls. Idempotent."""
         self.closed.set()
+        if sys.is_finalizing():  # a stopped thread may hold the locks below
+            return
         with self._guard:
             channels = {self._channel, *self._users.copy()}
             self._channel = None

@@ -194,6 +194,7 @@ class EventStream:
     async def _connect(self, deadline: float) -> tuple[GrpcChannel, GrpcStream]:
         check_can_watch()
         client = self._client
+        client.connection.has_watched = True
         left = min(max(deadline - client.runtime.now(), 0), client.settings.timeout)
         channel = await client.channel(left)  # a search goes on after the deadline
         timeout = min(max(left, _LEAST_OPEN_SECONDS), client.settings.timeout)

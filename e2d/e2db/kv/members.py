@@ -16,7 +16,6 @@ may be the only voter before the next list.
 from __future__ import annotations
 
 import queue
-import sys
 import threading
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -168,5 +167,5 @@ def _repeat(
 
 def join(thread: threading.Thread) -> None:
     """Wait briefly for a thread that was asked to end."""
-    if thread is not threading.current_thread() and not sys.is_finalizing():
+    if thread is not threading.current_thread():
         thread.join(_JOIN_SECONDS)

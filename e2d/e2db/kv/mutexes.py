@@ -11,7 +11,7 @@ from attrs import define, field
 
 from e2d.e2db.errors import Conflict, Error, OutcomeUnknown, Unavailable, UsageError
 from e2d.e2db.kv.runtime import Blocking, Event, Runtime
-from e2d.e2db.kv.threads import late
+from e2d.e2db.kv.threads import late, refuse_at_exit
 
 _R = TypeVar("_R")
 
@@ -64,6 +64,7 @@ class Mutexes:
                 queue.append(request)
                 is_first = len(queue) == 1
             if not is_first:
+                refuse_at_exit()
                 self._refuse_deadlock(request, queue)
                 await self._wait(request)
             return await work()

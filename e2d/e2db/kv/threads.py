@@ -11,6 +11,15 @@ and ``threading.Event`` and ``Thread.start`` use one too.
 So the main thread leaves these to a `Worker`. It uses only ``SimpleQueue`` and plain
 locks in ``with`` statements, which are written in C.
 
+Note [Calls at exit]
+--------------------
+After the ``atexit`` functions, Python stops all other threads wherever they are. Only
+then does it close suspended generators and call ``__del__`` methods. A stopped thread
+may hold the channel's lock, for which a call would wait for ever. That can be a thread
+with a call under way, or gRPC's own, which outlasts a watch by an unknown time. New
+threads never start, so a search, a lease or a watch would hang too. All these calls are
+refused.
+
 Note [Green threads]
 --------------------
 gevent may patch ``threading`` and ``queue`` after e2db is imported, as with gunicorn's
@@ -98,7 +107,7 @@ class Workers:
         self._idle.clear()
         is_last = set(_OPEN_UNDER_GEVENT) == {self}
         _OPEN_UNDER_GEVENT.discard(self)
-        if is_last and not sys.is_finalizing() and self._serves_caller():
+        if is_last and self._serves_caller():
             gevent = import_module("gevent")
             with gevent.Timeout(_POOL_SECONDS, False):
                 gevent.get_hub().threadpool.join()
@@ -127,6 +136,15 @@ def prepare_green_threads() -> None:
     """Turn on gRPC's support for gevent if need be."""
     if _uses_gevent():
         _init_gevent()
+
+
+def refuse_at_exit() -> None:
+    """Raise ``UsageError`` if other threads have stopped; see Note [Calls at exit]."""
+    if sys.is_finalizing():
+        raise UsageError(
+            "Python is exiting, and has stopped the threads that this call needs: make"
+            " the call earlier, or in an atexit function"
+        )
 
 
 def check_can_watch() -> None:

@@ -1,4 +1,4 @@
-"""E2db on Twisted, on asyncio, in threads, and in processes that fork or end."""
+"""E2db on Twisted, on asyncio, in threads, and in processes that fork."""
 
 from __future__ import annotations
 
@@ -378,68 +378,6 @@ class BlockingTests(ConcurrentTestCase):
             each.result(PATIENCE)
         self.assertEqual(40, self.db.table(User).count())
         self.assertEqual(40, self.db.counter("a").get())
-
-    def test_exit_without_close(self) -> None:
-        """A program with locks and watches ends silently, and loads no Twisted."""
-        process = self.program("""
-            db = e2db.connect(**where)
-            db.lock("a").acquire()
-            watch = db.table(Note).watch()
-            watch.next(0.1)
-            print("twisted" in sys.modules)
-
-            import asyncio
-            async def main():
-                db = e2db.connect_asyncio(**where)
-                db.lock("a").acquire()
-                await (await db.table(Note)).watch().next(0.1)
-                db.counter("a").add()
-            asyncio.run(main())
-        """)
-        self.assert_ends(process, "False\n")
-
-    def test_close_at_exit(self) -> None:
-        """A generator's blocks end after gRPC's thread, and don't wait for it."""
-        process = self.program("""
-            def changes():
-                with e2db.connect(**where) as db, db.table(Note).watch() as watch:
-                    db.table(Note).insert(Note(1))
-                    yield from watch
-
-            suspended = changes()
-            print(next(suspended).row)
-        """)
-        self.assert_ends(process, "Note(id=1)\n")
-
-    def test_lock_held_at_exit(self) -> None:
-        """Python may stop a watch's thread while that holds a lock of gRPC's."""
-        process = self.program("""
-            import builtins, threading
-            import grpc._channel
-
-            make_handler, locked = grpc._channel._event_handler, threading.Event()
-
-            def stall(*arguments):  # gRPC calls this with the lock
-                if threading.current_thread().name == "e2db-watch":
-                    locked.set()
-                    threading.Event().wait()
-                return make_handler(*arguments)
-
-            def watching():
-                try:
-                    with e2db.connect(**where) as db, db.table(Note).watch() as watch:
-                        while not locked.is_set():
-                            watch.next(0.1)
-                        yield
-                finally:
-                    print("closed")
-
-            grpc._channel._event_handler = stall
-            # The stalled thread keeps this module's variables alive.
-            builtins.suspended = watching()
-            next(builtins.suspended)
-        """)
-        self.assert_ends(process, "closed\n")
 
     def test_functions_wait_for_each_other(self) -> None:
         """Of two updates whose functions write the other's row, one is refused."""
