@@ -23,13 +23,11 @@ from twisted.logger import Logger
 
 from e2d.advice import Command
 from e2d.cluster.etcd_keys import LINEAGE, ClusterKeys, encode_lineage, read_keys
+from e2d.cluster.leases import MARK_SECONDS
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.interfaces import Compare, EtcdRefused, Page, Put
 from e2d.model import LeaseID, StoredCluster
 from e2d.snapshots.reading.cluster_state import read_own_keys
-
-MARK_SECONDS = 10 * 365 * 24 * 3600
-"""The TTL of the lease that identifies a cluster. It starts over with each leader."""
 
 
 def mark_of(lineage: str) -> LeaseID:

@@ -16,7 +16,6 @@ either. Only a segment with the whole revision proves that the two belong togeth
 from __future__ import annotations
 
 import heapq
-import struct
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -33,8 +32,8 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.rows import (
     REVISION_KEY,
     compacted_revision,
-    encode_varint,
     key_in,
+    lease_row,
     split_row,
 )
 from e2d.archive.segments import Header, Records, Segment, fingerprint
@@ -53,8 +52,6 @@ Without a lease, its keys would never expire.
 _OTHER_REVISIONS = "a segment does not have the revisions that its header states"
 
 _revision_of = itemgetter(0)
-
-_LEASE_ID = struct.Struct(">q")
 
 
 class OtherHistory(ArchiveError):
@@ -253,8 +250,10 @@ class Replay:
         assert self._file is not None
         if self._leases:
             leases = self._leases.items()
-            known = sorted(_lease_row(lease, ttl) for lease, ttl in leases if ttl)
-            ended = sorted(_lease_row(lease, ttl) for lease, ttl in leases if not ttl)
+            known = sorted(lease_row(lease, ttl) for lease, ttl in leases if ttl)
+            ended = sorted(
+                lease_row(lease, GONE_LEASE_SECONDS) for lease, ttl in leases if not ttl
+            )
             # The first row of an ID counts. It may have been granted again since.
             old = self._file.old.pairs(b"lease")
             merged = heapq.merge(known, old, ended, key=itemgetter(0))
@@ -297,9 +296,3 @@ def _without_hole(parts: Iterable[Records], after: int, last: int) -> Iterator[R
         yield part
     if reached != last:
         raise ArchiveError(_OTHER_REVISIONS)
-
-
-def _lease_row(lease: int, ttl: int) -> Row:
-    seconds = ttl if ttl > 0 else GONE_LEASE_SECONDS
-    message = b"\x08%b\x10%b" % (encode_varint(lease), encode_varint(seconds))
-    return _LEASE_ID.pack(lease), message

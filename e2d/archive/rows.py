@@ -1,4 +1,4 @@
-"""Reads the history of keys from etcd's database; see `e2d.archive.replay`."""
+"""The rows of keys and leases in etcd's database; see `e2d.archive.replay`."""
 
 from __future__ import annotations
 
@@ -18,10 +18,21 @@ The key of a change in etcd's database: the revision, ``_``, and the change's po
 in that revision.
 """
 
+LEASE_ID = struct.Struct(">q")
+"""The key of a lease in the bucket ``lease``."""
+
+# The protobuf tags of ``ID`` and ``TTL`` in etcd's ``server/lease/leasepb``.
+_ID = b"\x08"
+_TTL = b"\x10"
+
 _NUMBERS = re.compile(rb"(?:[\x10\x18\x20][\x80-\xff]*[\x00-\x7f])*")
 """The fields 2 to 4 of a ``KeyValue``, which lie between its key and its value."""
 
-# The protobuf tags of the fields 5 and 6 of a KeyValue.
+# The protobuf tags of the fields of a KeyValue, in etcd's ``api/mvccpb/kv.proto``.
+_KEY = b"\x0a"
+_CREATED = b"\x10"
+_MODIFIED = b"\x18"
+_VERSION = b"\x20"
 _VALUE = b"\x2a"
 _LEASE = b"\x30"
 
@@ -83,6 +94,52 @@ def split_row(row: bytes) -> tuple[bytes, bytes, int]:
     if at != len(row) or lease >> 64:
         raise BboltError("a row of the history is damaged")
     return key, value, lease - (1 << 64) if lease >> 63 else lease  # it is signed
+
+
+def next_row(
+    old: bytes | None, revision: int, key: bytes, value: bytes, lease: int
+) -> bytes:
+    """
+    Encode the ``KeyValue`` that etcd would store for a put.
+
+    :param old: the key's newest row; None if the key does not exist.
+    :raises BboltError: that row is damaged.
+    """
+    earlier = {}
+    numbers = numbers_in(old or b"")
+    at = 0
+    while at < len(numbers):
+        tag = numbers[at : at + 1]
+        earlier[tag], at = read_varint(numbers, at + 1)
+    fields = [
+        tombstone_row(key),
+        _CREATED + encode_varint(earlier.get(_CREATED, revision)),
+        _MODIFIED + encode_varint(revision),
+        _VERSION + encode_varint(earlier.get(_VERSION, 0) + 1),
+        _VALUE + encode_varint(len(value)) + value if value else b"",
+        _LEASE + encode_varint(lease) if lease else b"",
+    ]
+    return b"".join(fields)
+
+
+def tombstone_row(key: bytes) -> bytes:
+    """Encode the ``KeyValue`` of a deletion, which has only the key."""
+    return _KEY + encode_varint(len(key)) + key
+
+
+def lease_row(lease: int, ttl: int) -> tuple[bytes, bytes]:
+    """Encode a lease that was granted for so many seconds."""
+    return LEASE_ID.pack(lease), _ID + encode_varint(lease) + _TTL + encode_varint(ttl)
+
+
+def ttl_in(stored: bytes) -> int:
+    """
+    The seconds for which a stored lease was granted.
+
+    :raises BboltError: the row is damaged.
+    """
+    _lease, at = read_varint(stored, len(_ID))
+    return read_varint(stored, at + len(_TTL))[0]
 
 
 def encode_varint(number: int) -> bytes:

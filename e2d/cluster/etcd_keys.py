@@ -236,8 +236,8 @@ class ClusterKeys:
         from, if known.
     :param tokens_hang_since: the time of the restore, if it did not raise the Raft
         index and authentication is on. `read_keys` cannot know that.
-    :param kubernetes_restored_at: the time of the restore, if Kubernetes uses the data.
-        `read_keys` cannot know that either.
+    :param restored_at: the time of the restore. `read_keys` cannot know that either.
+    :param kubernetes_restored_at: the same time, if Kubernetes uses the data.
     :param patroni: what the restore has to tell Patroni's owner, with its time.
     :param size: the target size; None if it has not been written yet.
     :param size_overruled: whether ``size`` is not what etcd has. See Note [Confirmed
@@ -263,6 +263,7 @@ class ClusterKeys:
     restored: ClusterID | None = None
     restored_as_of: datetime | None = None
     tokens_hang_since: datetime | None = field(default=None, eq=False)
+    restored_at: datetime | None = field(default=None, eq=False)
     kubernetes_restored_at: datetime | None = field(default=None, eq=False)
     patroni: Mapping[str, datetime] = field(factory=dict)
     size: SizeInForce | None = None

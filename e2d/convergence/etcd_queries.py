@@ -117,7 +117,7 @@ class EtcdQueries:
     _clock: IReactorTime
     _client: IEtcdClient
     _peers: IEtcdPeers
-    _kubernetes_restored_at: dict[ClusterID, datetime | None] = field(factory=dict)
+    _restores: dict[ClusterID, tuple[datetime | None, bool]] = field(factory=dict)
     _hang_since: dict[ClusterID, datetime | None] = field(factory=dict)
 
     async def ask(self, other_urls: Sequence[Sequence[str]] = ()) -> Answers:
@@ -157,7 +157,7 @@ class EtcdQueries:
         own_status = None if isinstance(status, EtcdError) else status
         if own_status is not None and isinstance(keys, ClusterKeys):
             keys = await self._with_old_tokens(keys, own_status)
-            keys = await self._with_kubernetes(keys, own_status.cluster_id)
+            keys = await self._with_restore_time(keys, own_status.cluster_id)
         unproved = None
         if own_status is not None and isinstance(members, EtcdUnavailable):
             unproved = await self._within_limit(self._client.members_serializable())
@@ -258,24 +258,27 @@ class EtcdQueries:
         marker = await self._client.get(VOLATILE_MARKER) if has_logins else None
         self._hang_since[cluster] = read_restore_time(marker.value) if marker else None
 
-    async def _with_kubernetes(
+    async def _with_restore_time(
         self, keys: ClusterKeys, cluster: ClusterID
     ) -> ClusterKeys:
-        """Add ``kubernetes_restored_at`` to the keys, asking once for each restore."""
-        known = self._kubernetes_restored_at
-        if keys.restored == cluster and cluster not in known:
-            await self._within_limit(self._ask_about_kubernetes(cluster))
-        at = known.get(cluster)
-        return keys if at is None else evolve(keys, kubernetes_restored_at=at)
+        """Add the time of the restore to the keys, asking once for each restore."""
+        if keys.restored == cluster and cluster not in self._restores:
+            await self._within_limit(self._ask_about_applications(cluster))
+        at, has_kubernetes = self._restores.get(cluster, (None, False))
+        if at is None:
+            return keys
+        kubernetes_at = at if has_kubernetes else None
+        return evolve(keys, restored_at=at, kubernetes_restored_at=kubernetes_at)
 
-    async def _ask_about_kubernetes(self, cluster: ClusterID) -> None:
+    async def _ask_about_applications(self, cluster: ClusterID) -> None:
         marker = None
+        has_kubernetes = False
         with suppress(EtcdDenied):  # etcd would log each further attempt
+            marker = await self._client.get(VOLATILE_MARKER)
             for key in KUBERNETES_MARKERS:
-                if await self._client.get(key) is not None:
-                    marker = await self._client.get(VOLATILE_MARKER)
+                has_kubernetes |= await self._client.get(key) is not None
         at = read_restore_time(marker.value) if marker else None
-        self._kubernetes_restored_at[cluster] = at
+        self._restores[cluster] = at, has_kubernetes
 
     async def received_bytes(
         self, leader: MemberID, members: Sequence[EtcdMember]

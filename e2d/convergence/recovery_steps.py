@@ -53,7 +53,6 @@ from e2d.model import (
     RestoreRequest,
 )
 from e2d.operations.first_write import mark_restored
-from e2d.operations.patroni import prepare_election
 from e2d.support.jobs import JobRunner
 from e2d.support.services import for_each
 
@@ -150,7 +149,6 @@ class RecoveryRunner:
             raise StepRefused(
                 "the etcd at this node's client address is not the restored cluster"
             )
-        await prepare_election(self._client, self._log, status.cluster_id, step.now_at)
         await mark_restored(self._client, proposal, step.now_at)
 
     # -- jobs -----------------------------------------------------------------------

@@ -5,6 +5,7 @@ not use.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager
 
 from attrs import frozen
@@ -25,6 +26,8 @@ class FirstMember:
     :param token: etcd's ``--initial-cluster-token``; None for a random one.
     :param first_index: the Raft index at which all initial members begin. None chooses
         one above those of earlier clusters; 0 keeps that of etcd's restore tool.
+    :param ends_sessions: False to match members that e2d 1.4 or older has restored,
+        which keep all leases.
     """
 
     name: NodeName
@@ -32,6 +35,7 @@ class FirstMember:
     cluster: str | None = None
     token: str | None = None
     first_index: int | None = None
+    ends_sessions: bool = True
 
 
 SCRATCH_MEMBER = FirstMember(name=NodeName("scratch"), peer_url="http://127.0.0.1:0")
@@ -93,7 +97,18 @@ class IEtcdTools(Interface):
             if not known.
         """
 
-    def boot(directory: str) -> AbstractAsyncContextManager[IEtcdClient]:
+    async def set_passwords(directory: str) -> Mapping[str, str]:
+        """
+        With ``etcd.auth.enable``, give root and e2d's user in a restored directory the
+        passwords of the configuration, and the role root. Missing users are created.
+
+        :return: a sentence for the log about each user who was changed, or whose
+            password could not be read.
+        """
+
+    def boot(
+        directory: str, *, old_passwords: bool = False
+    ) -> AbstractAsyncContextManager[IEtcdClient]:
         """
         Run a temporary etcd on a restored directory, for an ``async with`` block.
 
@@ -102,6 +117,9 @@ class IEtcdTools(Interface):
         expire as usual. At the end etcd is killed, so its database has only what it
         had committed. An `EtcdError` of the block becomes `JobFailed`. So does a
         version of etcd that e2d would not start on this data.
+
+        :param old_passwords: whether `set_passwords` is still to come. If that will
+            set any, the client needs none, and etcd does not have the node's TLS.
         """
 
     async def try_out(client: IEtcdClient) -> str | None:
@@ -117,7 +135,7 @@ class IEtcdTools(Interface):
     ) -> AbstractAsyncContextManager[IEtcdClient]:
         """
         Run a temporary etcd, like `boot`, on a copy of a stopped member's data with its
-        whole write-ahead log applied.
+        whole write-ahead log applied. The copy has its old passwords.
 
         :param member: the path of ``member/``, which is only read. It must be as
             ``source`` describes it.

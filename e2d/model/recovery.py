@@ -140,6 +140,7 @@ class RestoredData:
     :param too_large: why it would take no writes here, in a line; None if it fits.
     :param database_bytes: the size of its database file.
     :param as_of: up to when the source has all writes; None if that is not known.
+    :param revoked_leases: how many leases of sessions the restore has revoked.
     """
 
     cluster_id: ClusterID
@@ -150,6 +151,7 @@ class RestoredData:
     too_large: str | None = None
     database_bytes: int = 0
     as_of: datetime | None = None
+    revoked_leases: int = 0
 
 
 @frozen

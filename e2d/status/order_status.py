@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
@@ -42,6 +42,7 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
         old_tokens_may_hang=old_tokens_may_hang(situation),
         kubernetes_restored=kubernetes_restored(situation),
         patroni=patroni_notes(situation),
+        restored_recently=keys is not None and _is_recent(situation, keys.restored_at),
         committed=view.committed_generation or None,
         restores=restores,
         two_clusters=two_clusters(situation) is not None
@@ -62,15 +63,16 @@ def old_tokens_may_hang(situation: Situation) -> bool:
     See Note [Old tokens] in ``e2d/etcd/data/first_index.py``.
     """
     keys = situation.observation.keys
-    if keys is None or keys.tokens_hang_since is None:
-        return False
-    return situation.observation.now_at - keys.tokens_hang_since < timedelta(days=1)
+    return keys is not None and _is_recent(situation, keys.tokens_hang_since)
 
 
 def kubernetes_restored(situation: Situation) -> bool:
     """Whether the data of Kubernetes was restored in the last day."""
     keys = situation.observation.keys
-    at = None if keys is None else keys.kubernetes_restored_at
+    return keys is not None and _is_recent(situation, keys.kubernetes_restored_at)
+
+
+def _is_recent(situation: Situation, at: datetime | None) -> bool:
     return at is not None and situation.observation.now_at - at < timedelta(days=1)
 
 

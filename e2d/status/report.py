@@ -368,6 +368,7 @@ class RecoveryReport:
     :param kubernetes_restored: whether data of Kubernetes was restored in the last day.
     :param patroni: ``switchover`` if a restore in the last day cancelled one of
         Patroni's, and ``sync`` if it found ``synchronous_mode`` in use.
+    :param restored_recently: whether the cluster was restored in the last day.
     """
 
     generation: int | None = None
@@ -384,6 +385,7 @@ class RecoveryReport:
     old_tokens_may_hang: bool = False
     kubernetes_restored: bool = False
     patroni: tuple[str, ...] = ()
+    restored_recently: bool = False
 
 
 @frozen(kw_only=True)

@@ -268,6 +268,12 @@ def doubt_rows(status: Status) -> Iterator[str]:
         )
 
 
+RESTART_CACHES = (
+    "Restart the clients that cache keys or hold locks: some do not notice that the"
+    " data has gone back"
+)
+"""The advice after every restore. e2d can only end the sessions that it recognizes."""
+
 RESTART_CLIENTS = (
     "Restart any client that last logged in with a password before the restore, such as"
     " Patroni: etcd may never answer its old token"
@@ -288,7 +294,7 @@ _PATRONI = {
     " primary after the restore, without its last commits. Check `patronictl list`. If"
     " no server leads, run `patronictl failover --candidate NAME` for the last primary",
 }
-"""See Note [Patroni's keys] in ``e2d/operations/patroni.py``."""
+"""See Note [Patroni's keys] in ``e2d/snapshots/restoring/patroni.py``."""
 
 
 def patroni_advice(notes: tuple[str, ...]) -> list[str]:
@@ -304,6 +310,8 @@ def restored_rows(status: Status) -> Iterator[str]:
     if (recovery.generation or 1) > 1:
         restored = f"the cluster was restored; this is generation {recovery.generation}"
         yield f"{restored}. {restore_loss(recovery.as_of)}"
+    if recovery.restored_recently:
+        yield RESTART_CACHES
     if recovery.old_tokens_may_hang:
         yield f"e2d 1.2 or older made that restore. {RESTART_CLIENTS}"
     if recovery.kubernetes_restored:

@@ -124,6 +124,7 @@ class ReadsTests(ReadsCase):
                     "patroni",
                     "problem",
                     "remedy",
+                    "restored_recently",
                     "restores",
                     "two_clusters",
                     "waits_for",

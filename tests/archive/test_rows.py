@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.bbolt.reader import BboltError
-from e2d.archive.rows import Selection, split_row
+from e2d.archive.rows import Selection, lease_row, split_row, ttl_in
 
 NUMBER = st.integers(0, (1 << 63) - 1)
 BYTES = st.binary(max_size=300) | st.sampled_from([b"\x10\x01", b"\x2a\x00", b"\x30"])
@@ -69,3 +69,11 @@ class SelectionTests(SynchronousTestCase):
         )
         self.assertEqual([*filter(one.has, keys)], [b"ab"])
         self.assertEqual([*filter(prefix.has, keys)], [b"ab", b"ab\0"])
+
+
+class LeaseTests(SynchronousTestCase):
+    """`lease_row` and `ttl_in`."""
+
+    def test_checkpoint(self) -> None:
+        """The time that was left at a checkpoint is not the TTL."""
+        self.assertEqual(ttl_in(lease_row(-(1 << 60), 300)[1] + b"\x18\x05"), 300)

@@ -372,7 +372,10 @@ class RestoredTests(AskingCase):
         self.assertEqual((times, client.probes), (["2026-05-04 03:02:01+00:00"] * 2, 1))
 
     def test_without_kubernetes(self) -> None:
-        """Other data needs no advice about pods."""
+        """Other data needs no advice about pods, but about its own clients."""
+        self.assertEqual(
+            str(self.asked().keys.restored_at), "2026-05-04 03:02:01+00:00"
+        )
         self.assertIsNone(self.asked().keys.kubernetes_restored_at)
 
     def test_with_kubernetes(self) -> None:

@@ -24,6 +24,7 @@ from e2d.status.events.facts import summarize
 from e2d.status.events.log import EventLog
 from e2d.status.order_status import patroni_notes
 from e2d.status.report import PlanReport
+from e2d.status.sentences import RESTART_CACHES
 from e2d.status.summary import other_nodes
 from e2d.status.verdict import BackupVerdict, verdict_of
 from e2d.status.warnings import coded
@@ -502,8 +503,8 @@ class TroubleTests(EventCase):
             self.assertEqual(patroni_notes(SimpleNamespace(observation=seen)), told)
 
     def test_restored_above_old_tokens(self) -> None:
-        """No client needs a restart."""
-        self.assertRegex(self.restored(), "may be lost.$")
+        """No client needs a restart because of its password."""
+        self.assertRegex(self.restored(), f"may be lost. {RESTART_CACHES}.$")
 
     def test_start_in_a_restored_cluster(self) -> None:
         """An old restore is no news."""

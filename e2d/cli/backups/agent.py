@@ -8,6 +8,7 @@ from e2d.advice import Command
 from e2d.agent.identity import own_lineage
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder
+from e2d.cli.backups.applications import REVOKE_SESSIONS
 from e2d.cli.backups.swapping import EtcdSetup
 from e2d.cli.init.distributions import Distribution
 from e2d.cli.terminal import Failed, print_note
@@ -149,5 +150,7 @@ async def restore_steps(
         clients=RESTART_CLIENTS,
         fetch=fetch.line,
         restore="\n  ".join(lines) or restore.line,
-        swap="\n".join(setup.steps("restored.etcd", name, line, _SHRINK)),
+        swap="\n".join(
+            setup.steps("restored.etcd", name, line, _SHRINK, REVOKE_SESSIONS)
+        ),
     )

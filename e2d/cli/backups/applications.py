@@ -17,6 +17,7 @@ from attrs import frozen
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.rows import key_in
 from e2d.cluster.etcd_keys import INITIALIZE_SUFFIX
+from e2d.cluster.leases import MARK_SECONDS
 from e2d.support.files import database_in, reader_of
 from e2d.undo.kubernetes_roots import MARKER
 
@@ -50,7 +51,7 @@ To prevent that:
    no server leads, run `patronictl failover --candidate NAME` for the last primary.
 4. Start Patroni on the replicas. Run `patronictl resume` if the list shows maintenance
    mode, which the restore may have ended already."""
-"""See Note [Patroni's keys] in ``e2d/operations/patroni.py``."""
+"""See Note [Patroni's keys] in ``e2d/snapshots/restoring/patroni.py``."""
 
 STOP_PATRONI = """\
 With Patroni, the backup may name a former leader, or hold an old switchover: either can
@@ -62,6 +63,18 @@ With Patroni, wait until `patronictl list` shows no servers. Then start it on th
 primary, which CANCELS a scheduled switchover. If that server does not lead, run
 `patronictl failover --candidate NAME` for it. Only then start Patroni on the replicas.
 Run `patronictl resume` if the list shows maintenance mode."""
+
+REVOKE_SESSIONS = r"""
+This restore keeps all leases, so a lock may have two holders, or never be released.
+With all clients stopped, revoke the leases of locks and those without a key. Run this
+once, with your etcdctl options in ETCDCTL_ variables. It frees the locks at once:
+  (export NO_PROXY='*'; list=$(etcdctl lease list) || exit
+    for id in $(echo "$list" | sed '1d; s/^0*//'); do
+      keys=$(etcdctl lease timetolive --keys "$id") || exit
+      case "$keys" in *"TTL(MARKs)"*) ;; *"keys([])" | *"keys("*"$id"[]\ ]*)
+        etcdctl lease revoke "$id" || exit ;; esac
+    done)""".lstrip().replace("MARK", str(MARK_SECONDS))
+"""For data in which e2d could not end the sessions itself."""
 
 KUBERNETES = b"/" + MARKER
 PATRONI = INITIALIZE_SUFFIX

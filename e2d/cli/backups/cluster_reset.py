@@ -13,6 +13,7 @@ from e2d.advice import quoted
 from e2d.cli.backups.applications import KUBERNETES_WARNING
 from e2d.cli.init.distributions import KUBERNETES, Distribution
 from e2d.cli.init.instructions import wrapped
+from e2d.status.sentences import RESTART_CACHES
 
 # ``pkg/cli/server/server.go`` refuses a reset with ``server``, or without a token.
 # With ``etcd-s3`` in the configuration, the path would be looked up in the bucket.
@@ -38,6 +39,7 @@ one, or it would create an empty cluster. Then run there, on one at a time:
 5. On ALL workers, since their caches are newer than the data:
   {restart}
 Also restart any controller that kept running, and delete the Nodes of lost machines.
+{clients}.
 Delete {snapshot}: it is not encrypted.
 Running backup agents continue by themselves; on a fresh machine, start e2d-agent."""
 
@@ -68,4 +70,5 @@ def reset_steps(distribution: Distribution, snapshot: str, label: str) -> list[s
         data=quoted(data),
         move=quoted("mv", "-T", data, f"{data}-old-{label}"),
         snapshot=snapshot,
+        clients=RESTART_CACHES,
     ).splitlines()

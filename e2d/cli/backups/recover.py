@@ -33,7 +33,12 @@ from e2d.cli.terminal import (
     require_terminal,
 )
 from e2d.model.recovery import CANCELLING
-from e2d.status.sentences import RESTART_CLIENTS, job_row, patroni_advice
+from e2d.status.sentences import (
+    RESTART_CACHES,
+    RESTART_CLIENTS,
+    job_row,
+    patroni_advice,
+)
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
@@ -178,17 +183,21 @@ def recover(
 
 
 async def _precautions(daemon: DaemonClient, preview: RecoveryAnswer) -> list[str]:
-    """Say what to stop first, for the applications that this node's data may have."""
+    """
+    Say what to stop first, for the applications that this node's data may have. Warn
+    if e2d could not log in to the backup.
+    """
     from e2d.cli.backups import applications
+    from e2d.cli.backups.logins import check_newest_backup
     from e2d.support.deadlines import TimedOut, within
     from e2d.support.machine.threads import SnapshotThreads
 
-    data_dir = (await daemon.status()).node.data_dir
+    node = (await daemon.status()).node
     pool = SnapshotThreads(daemon.reactor)
     pool.threads.start()
 
     async def has(marker: bytes) -> bool | None:
-        search = pool.run(partial(applications.member_has, marker, data_dir))
+        search = pool.run(partial(applications.member_has, marker, node.data_dir))
         try:
             return await within(daemon.reactor, _SEARCH_SECONDS, search)
         except TimedOut:
@@ -198,9 +207,11 @@ async def _precautions(daemon: DaemonClient, preview: RecoveryAnswer) -> list[st
         found = applications.Applications(
             await has(applications.KUBERNETES), await has(applications.PATRONI)
         )
+        is_backup = preview.action == "snapshot"
+        login = await check_newest_backup(node.config, pool) if is_backup else []
     finally:
         pool.stop()
-    lines = applications.preview_lines(found)
+    lines = [*applications.preview_lines(found), *login]
     if found.kubernetes and preview.action == "survivors":
         return [
             "If any writes are lost, this warning about Kubernetes applies:",
@@ -362,6 +373,7 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
     if status.ready and recovery.generation == generation:
         alarms = {alarm.alarm for alarm in status.cluster.alarms or ()}
         message = f"{done}: {_READS_ONLY if 'NOSPACE' in alarms else 'etcd serves'}"
+        message += f". {RESTART_CACHES}"
         if recovery.old_tokens_may_hang:
             message += f". {RESTART_CLIENTS}"
         message = ". ".join([message, *patroni_advice(recovery.patroni)])
@@ -371,7 +383,7 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
         return None
     reason = joined("; ", filter(None, (plan.reason, plan.remedy)))
     message = Advice(f"{done}, but etcd does not serve here yet: ", reason)
-    message = joined(". ", [message, *patroni_advice(recovery.patroni)])
+    message = joined(". ", [message, RESTART_CACHES, *patroni_advice(recovery.patroni)])
     return {"generation": generation, "ready": False, "message": message}
 
 

@@ -37,6 +37,7 @@ from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.status.document import Status
 from e2d.status.json_form import Document
 from e2d.status.node_status import describe_data
+from e2d.status.sentences import RESTART_CACHES
 from e2d.status.text import printable
 from e2d.support.files import explain_error
 from e2d.tap.offline import OfflineNode, offline_node
@@ -231,7 +232,8 @@ class RestoreByHand:
     def _restored(self, generation: int) -> str:
         return (
             f"restored as generation {generation} in {self._work.data_directory}: start"
-            " e2d on this node, and on the other nodes with empty data directories"
+            " e2d on this node, and on the other nodes with empty data directories."
+            f" {RESTART_CACHES}"
         )
 
 

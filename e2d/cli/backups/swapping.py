@@ -30,6 +30,7 @@ from e2d.cli.init.instructions import wrapped
 from e2d.cli.terminal import Failed, print_note
 from e2d.etcd.certs.pem_files import read_pem
 from e2d.model.etcd import MinorVersion, line_text, parse_line
+from e2d.status.sentences import RESTART_CACHES
 
 _PARKED = KUBEADM.root
 _MANIFESTS = f"{_PARKED}/manifests"
@@ -163,6 +164,7 @@ class EtcdSetup:
             yield "Then start its clients."
         elif distribution == KUBEADM and not self.is_pod:
             yield "Then start its clients: move the other manifests back."
+        yield f"{RESTART_CACHES}."
         yield _AGENTS
 
     def _swap(self, restored: str, label: str) -> Iterator[str]:

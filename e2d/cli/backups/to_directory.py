@@ -12,6 +12,9 @@ accept each other if they were built from the same arguments.
 
 An attempt of e2d 1.2 has no index, and its members keep that of etcd's tool. An attempt
 with an index has a longer checksum, so that 1.2 refuses it.
+
+An attempt of 1.4 or older has a shorter label, and its members keep all leases. If a
+later attempt revokes any, it is printed with a mark, so that those releases refuse it.
 """
 
 from __future__ import annotations
@@ -32,12 +35,12 @@ from attrs import evolve, frozen
 from e2d.advice import Command
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.cli.backups.agent import initial_cluster, last_heartbeat
-from e2d.cli.backups.applications import applications_in
+from e2d.cli.backups.applications import REVOKE_SESSIONS, applications_in
 from e2d.cli.backups.cluster_reset import reset_steps
 from e2d.cli.backups.drilling import stage_printer
+from e2d.cli.backups.logins import read_users
 from e2d.cli.backups.restoring import fetch_given
 from e2d.cli.backups.swapping import EtcdSetup, SetupFinder
-from e2d.cli.backups.users import read_users
 from e2d.cli.init.distributions import Distribution
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note
 from e2d.cluster.quota import DEFAULT_QUOTA_BYTES, why_too_large
@@ -64,6 +67,10 @@ from e2d.tap.backups.restoring import LazyRestorer
 from e2d.tap.backups.tools import make_tools
 
 _LIST_MEMBERS = "list all new members with --initial-cluster NAME=PEER_URL,..."
+
+_LABEL_DIGITS = 10
+_REVOKES = "s"
+"""The mark before the checksum, which is no digit; see Note [One attempt]."""
 
 
 @frozen(kw_only=True)
@@ -139,6 +146,7 @@ class RestoreToDirectory:
             raise Failed(f"{problem}: {_LIST_MEMBERS}")
         if problem:
             echo(f"WARNING: {problem}", err=True)
+        attempt = attempt and attempt.replace(f"-{_REVOKES}", "-")
         token = attempt or _new_attempt(heartbeat)
         state = await self._pool.run(self._name_state)
         own = evolve(own, token=_with_checksum(token, state, own))
@@ -189,18 +197,20 @@ class RestoreToDirectory:
                 first_index = max(first_index, _index_above(old_index))
                 token = f"{label}-{above}-{first_index}-"
                 own = evolve(own, token=_with_checksum(token, state, own))
-            own = evolve(own, first_index=first_index)
+            is_current = len(label) == _LABEL_DIGITS
+            own = evolve(own, first_index=first_index, ends_sessions=is_current)
             line, data = await self._prepare(work, own, int(above), setup)
             with open(database_in(work.path), "rb") as file:
                 auth = "on" if read_users(file).auth.enabled else "off"
                 found = await self._pool.run(partial(applications_in, file))
             os.rename(f"{work.path}/member", f"{directory}/member")
         sync_directory(directory)
+        then = [] if own.ends_sessions else [REVOKE_SESSIONS]
         steps = [
             *_summary(directory, line, data),
             f"Authentication is {auth}, as in the snapshot. TLS is not affected.",
             *(() if attempt else self._for_others(own, data)),
-            *evolve(setup, applications=found).steps(directory, label, line),
+            *evolve(setup, applications=found).steps(directory, label, line, *then),
         ]
         if auth == "on" and first_index <= old_index:
             steps.append(f"{RESTART_CLIENTS}.")
@@ -317,9 +327,11 @@ class RestoreToDirectory:
         if self._backup.manifest and not self._file:
             revision = self._backup.up_to or self._backup.manifest.revision
             command = command.with_options("--revision", str(revision))
+        start, _, checksum = str(own.token).rpartition("-")
+        attempt = f"{start}-{_REVOKES if data.revoked_leases else ''}{checksum}"
         command = command.with_options(
             *(*self._options, "--to-dir", self._directory),
-            *("--initial-cluster", str(own.cluster), "--attempt", str(own.token)),
+            *("--initial-cluster", str(own.cluster), "--attempt", attempt),
         )
         names = _peer_urls(str(own.cluster))
         for name in sorted(names.keys() - {own.name}):
@@ -328,6 +340,8 @@ class RestoreToDirectory:
         former = {old.name for old in data.old_members if old.started} - names.keys()
         add = "needs `etcdctl member add` and an empty directory"
         if len(names) > 1:
+            if data.revoked_leases:
+                yield "They need an e2d newer than 1.4, to revoke the same leases."
             yield "Each prints its own steps. Never use these commands again later:"
             yield f"a member that has run and lost its data {add}."
         for name in sorted(former):
@@ -335,10 +349,16 @@ class RestoreToDirectory:
 
 
 def _summary(path: str, line: MinorVersion, data: RestoredData) -> list[str]:
-    return [
+    lines = [
         f"Built {path} for etcd {line_text(line)}, and tried its data.",
         f"Revision {data.revision} becomes {data.first_revision}.",
     ]
+    if data.revoked_leases:
+        lines.append(
+            "The leases of locks, and those without a key, are revoked:"
+            f" {data.revoked_leases:,}. Each lock's key stays for one more TTL."
+        )
+    return lines
 
 
 def _make_snapshot(database: str) -> None:
@@ -352,7 +372,7 @@ def _new_attempt(heartbeat: ClusterHeartbeat | None) -> str:
     """A value for ``--attempt``, without its checksum; see Note [One attempt]."""
     revision = heartbeat.revision if heartbeat else 0
     index = _index_above(heartbeat.raft_index if heartbeat else 0)
-    return f"{secrets.token_hex(4)}-{revision}-{index}-"
+    return f"{secrets.token_hex(_LABEL_DIGITS // 2)}-{revision}-{index}-"
 
 
 def _with_checksum(token: str, state: str, own: FirstMember) -> str:

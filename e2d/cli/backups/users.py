@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from functools import partial
 from typing import BinaryIO
 
-from attrs import evolve, frozen
-
-from e2d.archive.bbolt.reader import BboltError, open_database
+from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.database import AuthState
-from e2d.archive.errors import ArchiveError
 from e2d.cli.backups.applications import (
     KUBERNETES,
     PATRONI,
@@ -19,30 +16,29 @@ from e2d.cli.backups.applications import (
     member_has,
     preview_lines,
 )
+from e2d.cli.backups.logins import (
+    READ_ERRORS,
+    Users,
+    check_login,
+    fetched,
+    needs_login_check,
+    read_users,
+    stale_files,
+)
 from e2d.cli.backups.output import progress_bar
 from e2d.cluster.wording import list_names
 from e2d.config.configuration import Configuration
+from e2d.etcd.client.access import declared_logins
 from e2d.etcd.client.building import make_client
 from e2d.interfaces import (
     EtcdError,
     EtcdUnavailable,
-    StoreError,
 )
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
-from e2d.support.files import database_in, reader_of
+from e2d.support.files import database_in
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.undo.sources import look_at_cluster
-from e2d.undo.temporary_files import UndoError, require_space, scratch_file
-
-
-@frozen
-class _Users:
-    """A database's users and roles, by their names, as etcd encodes them."""
-
-    auth: AuthState
-    users: Mapping[bytes, bytes]
-    roles: Mapping[bytes, bytes]
 
 
 async def describe_clients(
@@ -65,6 +61,8 @@ async def describe_clients(
     client = make_client(configuration, pool)
     current = None
     folder = None
+    warnings = []
+    own = {login.user.encode() for login in declared_logins(configuration)}
     try:
         try:
             folder = (await look_at_cluster(pool.reactor, client, progress_bar)).folder
@@ -76,27 +74,30 @@ async def describe_clients(
                 "etcd is not serving" if isinstance(error, EtcdUnavailable) else error
             )
             lines.append(f"Users and roles were not compared with today's: {reason}.")
-        if auth is None or (
-            current and (current.auth, folder) != (auth, backup.folder)
-        ):
-            restored, in_backup = await _fetch(fetcher, backup)
+        is_same = current and (current.auth, folder) == (auth, backup.folder)
+        must_check = current or needs_login_check(configuration, auth)
+        if auth is None or (must_check and not is_same):
+            async with fetched(fetcher, backup) as file:
+                restored, in_backup = read_users(file), applications_in(file)
+            warnings = check_login(configuration, restored)
             kubernetes = kubernetes or in_backup.kubernetes
             patroni = patroni or in_backup.patroni
             auth = restored.auth
             if current is not None:
-                lines += _differences("Users", current.users, restored.users)
+                lines += _differences("Users", current.users, restored.users, own)
                 lines += _differences("Roles", current.roles, restored.roles)
-    except (ArchiveError, StoreError, UndoError, OSError, BboltError) as error:
+    except READ_ERRORS as error:
         lines.append(f"WARNING: cannot read the snapshot's users and roles: {error}")
     finally:
         await client.close()
     lines = lines or ["Users and roles stay the same."]
     lines = [*preview_lines(Applications(kubernetes, patroni)), *lines]
-    return [*lines, _describe_auth(configuration, current, auth)]
+    warnings += stale_files(configuration, current) if current else []
+    return [*lines, _describe_auth(configuration, current, auth), *warnings]
 
 
 def _describe_auth(
-    configuration: Configuration, current: _Users | None, auth: AuthState | None
+    configuration: Configuration, current: Users | None, auth: AuthState | None
 ) -> str:
     declared = configuration.etcd.auth
     if declared and declared.enable and not (auth and auth.enabled):
@@ -109,23 +110,7 @@ def _describe_auth(
     return "Authentication will be on." if auth.enabled else off
 
 
-async def _fetch(
-    fetcher: SnapshotFetcher, backup: Backup
-) -> tuple[_Users, Applications]:
-    """Read a snapshot's users, and which applications it holds."""
-    size = 0 if backup.manifest is None else backup.manifest.snapshot_bytes
-    with scratch_file(size) as file, progress_bar("reading users", size) as show:
-
-        def grown(done: int) -> None:
-            require_space(0)
-            show(done)
-
-        await fetcher.write(evolve(backup, up_to=None), file, grown)
-        file.flush()
-        return read_users(file), applications_in(file)
-
-
-def _read_steady(file: BinaryIO) -> _Users:
+def _read_steady(file: BinaryIO) -> Users:
     """
     Read the users and roles of a database that etcd is writing.
 
@@ -136,17 +121,11 @@ def _read_steady(file: BinaryIO) -> _Users:
     return users
 
 
-def read_users(file: BinaryIO) -> _Users:
-    """Read the users and roles from an etcd database file."""
-    database = open_database(reader_of(file), whole=True)
-    auth, users, roles = (
-        dict(database.pairs(bucket)) for bucket in (b"auth", b"authUsers", b"authRoles")
-    )
-    return _Users(AuthState.of_bucket(auth), users, roles)
-
-
 def _differences(
-    kind: str, current: Mapping[bytes, bytes], restored: Mapping[bytes, bytes]
+    kind: str,
+    current: Mapping[bytes, bytes],
+    restored: Mapping[bytes, bytes],
+    left_out: Container[bytes] = (),
 ) -> Iterator[str]:
     for change, names in (
         ("come back", restored.keys() - current.keys()),
@@ -160,5 +139,6 @@ def _differences(
             },
         ),
     ):
-        if shown := [name[:64].decode(errors="replace") for name in sorted(names)]:
+        ordered = sorted(name for name in names if name not in left_out)
+        if shown := [name[:64].decode(errors="replace") for name in ordered]:
             yield f"{kind} that {change}: {list_names(shown)}"

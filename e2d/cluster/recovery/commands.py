@@ -48,6 +48,11 @@ from e2d.model import (
 from e2d.model.store import SHARED_LOG
 from e2d.model.warning_codes import WarningCode
 
+_SETS_PASSWORDS = (
+    "Root and e2d's own etcd user get the passwords in their files, because"
+    " etcd.auth.enable is set. Other users keep those of the restored data."
+)
+
 
 @frozen(kw_only=True)
 class RecoveryCommand:
@@ -485,6 +490,7 @@ def _preview_order(
         lines=(
             *_describe_losses(ordered, order),
             *_backup_warnings(ordered, command, order),
+            *([_SETS_PASSWORDS] if situation.observation.auth else []),
             *_last_failure(situation, order),
             *_unchecked_mounts(ordered),
             *_describe_fencing(ordered, order),

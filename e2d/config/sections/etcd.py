@@ -67,7 +67,8 @@ class EtcdAuth:
         default=False,
         about="If etcd's authentication is off, e2d creates `root` and "
         "`etcd.auth.user` and enables it, before it lets clients in. Users that exist "
-        "keep their passwords. `false` does not disable authentication.",
+        "keep their passwords, but a restore sets those of these two. `false` does not "
+        "disable authentication.",
     )
     root_password_file: str | None = key(
         "etcd.auth.rootPasswordFile",

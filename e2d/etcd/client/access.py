@@ -7,6 +7,7 @@ import os
 from attrs import evolve
 
 from e2d.config.configuration import Configuration
+from e2d.config.sections.etcd import ROOT
 from e2d.etcd.client.session import Login
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdError
@@ -96,3 +97,12 @@ def etcd_login(configuration: Configuration) -> Login | None:
     if auth.password is None and auth.password_file is None:
         return Login(auth.user, auth.root_password_file)
     return Login(auth.user, auth.password_file, auth.password)
+
+
+def declared_logins(configuration: Configuration) -> tuple[Login, ...]:
+    """The users that e2d maintains with ``etcd.auth.enable``: root, and its own."""
+    auth = configuration.etcd.auth
+    own = etcd_login(configuration)
+    if auth is None or own is None or not auth.enable:
+        return ()
+    return (own,) if own.user == ROOT else (Login(ROOT, auth.root_password_file), own)

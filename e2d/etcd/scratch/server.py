@@ -61,6 +61,13 @@ Seconds that a temporary etcd may take until it serves.
 Etcd reads all keys before it serves, which takes minutes for 8 GiB.
 """
 
+WAY_INTO_RESTORED_DATA = (
+    "set etcd.auth.enable and etcd.auth.rootPasswordFile, and reload e2d: a restore"
+    " then sets root's password to the one in that file. Or set etcd.auth to a user"
+    " that has the role root in this data, with the password that it had at the time"
+)
+"""The advice if e2d cannot log in to the data that it restores."""
+
 _POLL_SECONDS = 0.05
 
 _HOST = "127.0.0.1"
@@ -104,8 +111,8 @@ Matches the flags of ``etcd.extraArgs`` that a temporary etcd does not get.
 They need a connection or peers, or lock memory.
 """
 
-_CA_FLAGS = re.compile(r"crl-file|cert-allowed-")
-"""Matches etcd's flags that restrict which of the CA's certificates it accepts."""
+_CA_FLAGS = re.compile(r"crl-file|cert-allowed-|cipher-suites")
+"""Matches etcd's flags that may rule out a certificate which e2d has made for it."""
 
 _KEY_FILE = re.compile(r"(?<=-key=)[^,]+")
 """
@@ -296,10 +303,7 @@ def _explain(error: EtcdError, program: Program) -> str:
     if program.exit_code is not None:
         return f"exited: {program.problem}"
     if isinstance(error, EtcdDenied):
-        return (
-            f"denied access: {error.message}; set etcd.auth to a user that has the role"
-            " root in this data, with the password that it had at the time"
-        )
+        return f"denied access: {error.message}; {WAY_INTO_RESTORED_DATA}"
     if isinstance(error, EtcdUnavailable):
         return f"failed: {error.reason}"
     return f"failed: {error}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from datetime import datetime
 
@@ -15,6 +15,7 @@ from zope.interface import implementer
 from e2d.advice import Advice
 from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.bump import bump_revision
+from e2d.etcd.client.session import Login
 from e2d.etcd.data.database import (
     DatabaseSummary,
     DataFormat,
@@ -29,6 +30,7 @@ from e2d.etcd.process.choice import BinaryChooser
 from e2d.etcd.process.command_line import EtcdSettings, max_learners
 from e2d.etcd.process.upgrades import newer_line_needed, upgrade_problem
 from e2d.etcd.process.versions import version_refusal
+from e2d.etcd.scratch.passwords import set_passwords
 from e2d.etcd.scratch.programs import ProgramRunner
 from e2d.etcd.scratch.restore_tool import RestoreTool, find_restore_tool
 from e2d.etcd.scratch.server import ScratchServer
@@ -69,6 +71,7 @@ class EtcdTools:
     :param is_agent: whether e2d only backs etcd up, and so does not know its quota.
     :param as_root: whether to access a temporary etcd as root with a new certificate,
         instead of with the node's own certificate and login.
+    :param logins: the users whose passwords a restore sets.
     """
 
     _run_in_pool: RunInPool
@@ -79,6 +82,7 @@ class EtcdTools:
     _wall_clock: Callable[[], datetime]
     _is_agent: bool = False
     _as_root: bool = False
+    _logins: tuple[Login, ...] = ()
     _found: tuple[Binary, RestoreTool] | None = field(default=None, init=False)
 
     async def check(self, version: str = "") -> EtcdVersion:
@@ -146,19 +150,36 @@ class EtcdTools:
             old_members=old.members,
         )
 
+    async def set_passwords(self, directory: str) -> Mapping[str, str]:
+        """Set the passwords in a restored directory; see `IEtcdTools.set_passwords`."""
+        if not self._logins:
+            return {}
+        database = database_in(directory)
+        with _as_job_failure(database, "write"):
+            return await self._run_in_pool(
+                lambda: set_passwords(database, self._logins)
+            )
+
     @asynccontextmanager
-    async def boot(self, directory: str) -> AsyncIterator[IEtcdClient]:
+    async def boot(
+        self, directory: str, *, old_passwords: bool = False
+    ) -> AsyncIterator[IEtcdClient]:
         """Run a temporary etcd on a directory, and yield its client once it serves."""
         etcd = await _chosen(self._chooser.for_data(directory))
         written = await self._run_in_pool(
             lambda: read_data_format(directory, read_log=False)
         )
         self._require_fit(etcd.version, written)
-        server = self._server
-        if self._as_root:
-            server = await self._run_in_pool(lambda: server.as_root(directory))
+        server = await self._server_for(directory, old_passwords=old_passwords)
         async with server.serving(etcd, directory) as client:
             yield client
+
+    async def _server_for(
+        self, directory: str, *, old_passwords: bool
+    ) -> ScratchServer:
+        if self._as_root or (old_passwords and self._logins):
+            return await self._run_in_pool(lambda: self._server.as_root(directory))
+        return self._server
 
     async def try_out(self, client: IEtcdClient) -> str | None:
         """
@@ -198,7 +219,8 @@ class EtcdTools:
         finally:
             abandoned = True
         progress(JobProgress("replaying the log"))
-        alone = self._server.without_peer_tls()
+        server = await self._server_for(directory, old_passwords=True)
+        alone = server.without_peer_tls()
         async with alone.serving(etcd, directory, ["--force-new-cluster"]) as client:
             yield client
 

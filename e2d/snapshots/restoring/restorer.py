@@ -8,6 +8,8 @@ result is synced, and left where the node installs it from.
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -56,7 +58,7 @@ class Restorer:
     :param stored: None if no snapshot store is configured.
     :param member: see `RestoreSteps`. Only a command gives one.
     :param owns_file: see `RestoreSteps`.
-    :param pauses: see `Scanner`.
+    :param pauses: see `Scanner`. It never pauses while no cluster serves.
     """
 
     _clock: IReactorTime
@@ -78,9 +80,10 @@ class Restorer:
         See `IRestorer.prepare`.
         """
         self._work.beside_etcd = request.old_serves
+        pauses = self._pauses and request.old_serves
         steps = RestoreSteps(
             run_in_pool=self._threads.run,
-            scanner=Scanner(self._clock, self._threads.run, self._pauses),
+            scanner=Scanner(self._clock, self._threads.run, pauses),
             tools=self._tools,
             directory=self._work.path,
             require_space=self._work.require_space,
@@ -96,7 +99,8 @@ class Restorer:
                 await self._tools.check()
                 if isinstance(source, SurvivorSource):
                     version = await self._save_survivor(steps, source, progress)
-                    data = await steps.from_saved(request, version)
+                    with _as_job_failure():
+                        data = await steps.from_saved(request, version)
                 else:
                     data = await self._from_snapshot(steps, source, request, progress)
                 progress(JobProgress("syncing"))
@@ -159,12 +163,10 @@ class Restorer:
             raise JobFailed(
                 Advice(f"{path} is missing: run ", restore_command(), " again")
             )
-        try:
+        with _as_job_failure():
             data = await steps.from_snapshot(
                 request, path, written_by, check_pages=request.old_serves
             )
-        except ArchiveError as error:
-            raise JobFailed(Advice(error)) from None
         return evolve(data, as_of=as_of)
 
     async def _save_survivor(
@@ -182,6 +184,14 @@ class Restorer:
                 )
             await steps.disarm(client)
             return await steps.save(client)
+
+
+@contextmanager
+def _as_job_failure() -> Iterator[None]:
+    try:
+        yield
+    except ArchiveError as error:
+        raise JobFailed(Advice(error)) from None
 
 
 def _needed_for(member: str) -> int:

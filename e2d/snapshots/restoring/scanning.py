@@ -1,4 +1,4 @@
-"""Reads a whole snapshot file, to check its pages or to measure its live data."""
+"""Reads a whole snapshot file, to check its pages, or to measure or search its keys."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from twisted.internet.task import deferLater
 from e2d.archive.bbolt.page_check import PageCheck
 from e2d.archive.bbolt.reader import BboltError, Read, open_database
 from e2d.archive.errors import bad_snapshot
+from e2d.snapshots.restoring.key_editor import KeySearch
 from e2d.snapshots.restoring.live_size import LiveSize
 from e2d.support.files import RunInPool, reader_of
 
@@ -62,6 +63,18 @@ class Scanner:
             while await self._advance(rows):
                 pass
         return round(database.read_bytes * await self._run_in_pool(size.fraction))
+
+    async def search(self, path: str, endings: tuple[bytes, ...]) -> KeySearch | None:
+        """Find the keys with a lease or with these ends; None if there is no lease."""
+        async with self._opened(path) as read:
+            database = await self._run_in_pool(lambda: open_database(read, whole=True))
+            if await self._run_in_pool(lambda: database.last_key(b"lease")) is None:
+                return None
+            search = KeySearch(endings)
+            rows = starmap(search.add, database.pairs(b"key"))
+            while await self._advance(rows):
+                pass
+        return search
 
     @asynccontextmanager
     async def _opened(self, path: str) -> AsyncIterator[Read]:

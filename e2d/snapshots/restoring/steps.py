@@ -59,9 +59,13 @@ from e2d.model import (
     format_id,
 )
 from e2d.operations.compacting import shrink
+from e2d.snapshots.restoring import patroni
+from e2d.snapshots.restoring.key_editor import KeyEditor
 from e2d.snapshots.restoring.leases import prolong_leases, put_leases
 from e2d.snapshots.restoring.scanning import Scanner, check_beside
+from e2d.snapshots.restoring.sessions import Edits, end_sessions
 from e2d.support.files import RunInPool, create_private_file, database_in, remove_file
+from e2d.support.machine.clock import wall_clock
 
 _COMPACTION_QUOTA_FRACTION = 0.7
 """
@@ -97,7 +101,7 @@ class RestoreSteps:
     _quota_bytes: int
     _member: FirstMember | None
     _owns_file: bool = False
-    _inspect: Callable[[IEtcdClient, RestoredData], Awaitable[None]] | None = None
+    _inspect: Callable[[IEtcdClient, Edits], Awaitable[None]] | None = None
     _log: Logger = field(factory=Logger)
 
     @property
@@ -183,7 +187,7 @@ class RestoreSteps:
         if request.old_serves:
             await self._require_space_for(database)
         leases = await self.run_in_pool(partial(prolong_leases, database))
-        async with self._tools.boot(self.scratch) as client:
+        async with self._tools.boot(self.scratch, old_passwords=True) as client:
             version = (await client.status()).version
             await self.disarm(client)
             await shrink(client)
@@ -208,9 +212,10 @@ class RestoreSteps:
         )
 
     @asynccontextmanager
-    async def scratch_etcd(self) -> AsyncIterator[IEtcdClient]:
-        """Run a temporary etcd on `scratch`, and then delete that directory."""
-        async with self._tools.boot(self.scratch) as client:
+    async def scratch_etcd(self, *, old_passwords: bool) -> AsyncIterator[IEtcdClient]:
+        """Run `IEtcdTools.boot` on `scratch`, and then delete that directory."""
+        booted = self._tools.boot(self.scratch, old_passwords=old_passwords)
+        async with booted as client:
             yield client
         await self.run_in_pool(partial(shutil.rmtree, self.scratch))
 
@@ -264,12 +269,52 @@ class RestoreSteps:
     ) -> RestoredData:
         await self.run_in_pool(partial(remove_file, self.snapshot))
         database = database_in(self.restored)
+        edits = evolve(
+            await self._end_sessions(data), users=await self._set_passwords()
+        )
+        data = evolve(
+            data, first_revision=edits.first_revision, revoked_leases=len(edits.revoked)
+        )
         size = await self.run_in_pool(partial(os.path.getsize, database))
-        too_large = await self._start_on_trial(request, data, written_by)
+        too_large = await self._start_on_trial(request, edits, written_by)
         return evolve(data, database_bytes=size, too_large=too_large)
 
+    async def _end_sessions(self, data: RestoredData) -> Edits:
+        """Revoke the leases of sessions; in a cluster of e2d's, also help Patroni."""
+        database = database_in(self.restored)
+        search = None
+        if self._member is None or self._member.ends_sessions:
+            search = await self.scanner.search(database, patroni.ENDINGS)
+        if search is None:
+            return Edits(first_revision=data.first_revision)
+        deleted: dict[bytes, bytes] = {}
+
+        def before(keys: KeyEditor) -> None:
+            if self._member is None:  # the note differs from member to member
+                cluster = data.cluster_id
+                deleted.update(patroni.prepare_election(keys, cluster, wall_clock()))
+
+        edits = await self.run_in_pool(
+            partial(end_sessions, database, search, data.first_revision, before)
+        )
+        patroni.log_deleted(self._log, deleted)
+        if edits.revoked:
+            self._log.info(
+                "Revoked the leases of sessions in the restored data: {count}, of"
+                " which {with_keys} held keys. Those keys expire after one more TTL",
+                count=len(edits.revoked),
+                with_keys=sum(map(bool, edits.revoked.values())),
+            )
+        return edits
+
+    async def _set_passwords(self) -> tuple[str, ...]:
+        notes = await self._tools.set_passwords(self.restored)
+        for note in notes.values():
+            self._log.warn("{note}", note=note)
+        return tuple(notes)
+
     async def _start_on_trial(
-        self, request: RestoreRequest, data: RestoredData, written_by: str
+        self, request: RestoreRequest, edits: Edits, written_by: str
     ) -> str | None:
         """
         Start etcd on a copy of the restored data, to test it: see Note [Trial start].
@@ -297,9 +342,9 @@ class RestoreSteps:
             await self._tools.restore(  # a database has no checksum
                 database, self.scratch, verified=True, written_by=written_by
             )
-        async with self.scratch_etcd() as client:
+        async with self.scratch_etcd(old_passwords=False) as client:
             if self._inspect is not None:
-                await self._inspect(client, data)
+                await self._inspect(client, edits)
             return await self._tools.try_out(client)
 
     async def _require_space_for(self, path: str) -> None:

@@ -28,6 +28,7 @@ from e2d.status.events.facts import ClusterSummary, Summary
 from e2d.status.json_form import to_json
 from e2d.status.sentences import (
     CHECK_PODS,
+    RESTART_CACHES,
     RESTART_CLIENTS,
     patroni_advice,
     restore_loss,
@@ -304,7 +305,7 @@ def _restore(before: Summary | None, now: Summary) -> Change | None:
         generation = cluster.keys.generation
         text = (
             f"The cluster was restored, and serves as generation {generation}."
-            f" {restore_loss(cluster.keys.restored_as_of)}"
+            f" {restore_loss(cluster.keys.restored_as_of)}. {RESTART_CACHES}"
         )
         if cluster.old_tokens_may_hang:
             text += f". {RESTART_CLIENTS}"

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from functools import partial
 
 from e2d.config.configuration import Configuration
-from e2d.etcd.client.access import etcd_login, own_etcd_tls
+from e2d.etcd.client.access import declared_logins, etcd_login, own_etcd_tls
 from e2d.etcd.client.connection import Timeouts
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.process.binary import BinaryFinder
@@ -68,4 +68,5 @@ def make_tools(
         wall_clock=partial(datetime.now, UTC),
         is_agent=configuration.is_agent,
         as_root=as_root or configuration.is_agent,
+        logins=declared_logins(configuration),
     )

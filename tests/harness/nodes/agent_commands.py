@@ -1,5 +1,6 @@
 """A test case for commands with an agent's configuration."""
 
+import os
 import re
 import shlex
 
@@ -30,8 +31,8 @@ class CommandCase(AgentTestCase):
             script += [line, f"ETCD_DATA_DIR={each.directory / each.name}"]
             script += [swap_in(done.err), "rmdir restored.etcd"]
             (each.directory / f"{each.name}.log").unlink()
-        done = agent.run("sh", "-ec", "\n".join(script))
-        self.assertEqual(done.code, 0, done)
+        swapped = agent.run("sh", "-ec", "\n".join(script))
+        self.assertEqual(swapped.code, 0, swapped)
         for each in members:
             each.start()
         until(
@@ -41,6 +42,15 @@ class CommandCase(AgentTestCase):
         )
         for command in shrink:
             self.ctl(*command.split()[1:])
+        self.revoke_as_printed(agent, members[0], done.err)
+
+    def revoke_as_printed(self, agent, member, printed) -> None:
+        """Run the loop that revokes the leases of sessions."""
+        loop = re.search(r"(?s)\(export .*?done\)", printed)[0]
+        variables = [f"PATH={self.etcds.line.directory}:{os.defpath}"]
+        variables.append(f"ETCDCTL_ENDPOINTS={member.client}")
+        done = agent.run("env", *variables, "sh", "-c", loop)
+        self.assertEqual(done.code, 0, done)
 
     def refused_as_other(self, agent, *commands) -> None:
         """The commands change neither the store nor etcd."""

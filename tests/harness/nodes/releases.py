@@ -21,6 +21,7 @@ __all__ = [
     "OLD_WATCH",
     "RELEASE_1_2",
     "RELEASE_1_3",
+    "RELEASE_1_4",
     "install",
     "old_source",
     "roll_back",
@@ -36,6 +37,8 @@ LAST = "ba3a8d1"
 RELEASE_1_2 = "fb4ffc6"
 
 RELEASE_1_3 = "a3f33ebb"
+
+RELEASE_1_4 = "74afada0"
 
 OLD_WATCH = 3 * 60
 """Seconds that a restore waits if 1.0 or older wrote the last heartbeat."""

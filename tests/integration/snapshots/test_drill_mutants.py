@@ -19,10 +19,11 @@ from tests.simulation.changed import load_changed
 
 STEPS, LEASES = "snapshots.restoring.steps", "snapshots.restoring.leases"
 TOOLS, BUMP, INDEX = "etcd.scratch.tools", "archive.bump", "etcd.data.first_index"
+SESSIONS = "snapshots.restoring.sessions"
 SHRINK = "await shrink(client)"
 
 LOSES_KEYS = ("number of keys", BUMP, 'append_to(b"key")', 'replace(b"key")')
-FINISH = "        too_large = await self._start_on_trial(request, data, written_by)\n"
+FINISH = "        too_large = await self._start_on_trial(request, edits, written_by)\n"
 BUMP_AGAIN = """\
         os.rename(database, self.snapshot)
         shutil.rmtree(self.restored)
@@ -37,6 +38,7 @@ MUTANTS = [
     ("exited", INDEX, "state | {3: index}", "state | {3: index + 1}"),
     ("wrong .*revision", STEPS, FINISH, "        too_large = None\n"),
     ("wrong compact revision", STEPS, FINISH, FINISH + BUMP_AGAIN),
+    ("wrong leases", SESSIONS, ".add(sorted(rows.items()))", ""),
 ]
 """The words of the failure, and the edit."""
 
@@ -51,7 +53,7 @@ MUTANTS_OF_COMPACTING = [
 
 
 class MutantCase(ScratchTestCase):
-    """A snapshot with history, a lease, a user and an alarm."""
+    """A snapshot with history, a lease, a lock, a user and an alarm."""
 
     timeout = 900
 
@@ -61,6 +63,8 @@ class MutantCase(ScratchTestCase):
         client = await self.found()
         self.etcds.etcdctl("user", "add", "app:secret")
         await client.put(b"leased", b"", await client.grant_lease(600))
+        session = await client.grant_lease(600)
+        await client.put(b"lock/%x" % session, b"", session)
         await client.put(b"colour", b"green", None)
         await client.put(b"deleted", b"", None)
         await client.delete(b"deleted", None)
@@ -81,7 +85,7 @@ class MutantCase(ScratchTestCase):
 
     async def catches(self, words: str, *edit: str) -> None:
         """The drill fails with this edit of the source."""
-        copied = (STEPS, LEASES, TOOLS, BUMP, INDEX)
+        copied = (STEPS, LEASES, SESSIONS, TOOLS, BUMP, INDEX)
         changed = load_changed(str(edit), copied, [edit], (STEPS, TOOLS))
         self.patch(trial, "RestoreSteps", changed[STEPS].RestoreSteps)
         self.patch(e2d.etcd.scratch.tools, "EtcdTools", changed[TOOLS].EtcdTools)

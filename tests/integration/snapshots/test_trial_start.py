@@ -5,43 +5,19 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
-from pathlib import Path
 
 from attrs import evolve
 
 from e2d.archive.bbolt.layout import parse_meta
 from e2d.interfaces import JobFailed
-from e2d.model import GIVEN_FILE, NodeName, RestoredData, RestoreRequest, SnapshotSource
+from e2d.model import GIVEN_FILE, NodeName, RestoreRequest, SnapshotSource
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.tap.backups.restoring import LazyRestorer
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import line_at_hand, newest, on_newest_line
-from tests.harness.etcd.scratch import REACTOR, ScratchTestCase, processes_in
+from tests.harness.etcd.scratch import REACTOR
+from tests.harness.etcd.trials import TrialTestCase
 from tests.options import long
-
-
-class TrialTestCase(ScratchTestCase):
-    """Restores a given file in place of a cluster that serves."""
-
-    def give(self, *options: str) -> Path:
-        """Save a snapshot where a command puts one."""
-        self.work.parent.mkdir(parents=True)
-        given = self.work.parent / "given-snapshot.db"
-        return Path(shutil.move(self.save(*options), given))
-
-    async def restore(self) -> RestoredData:
-        """With the settings as they are now."""
-        return await self.prepare(SnapshotSource(GIVEN_FILE), old_serves=True)
-
-    async def refused(self, pattern: str, **etcd: object) -> None:
-        """With these keys of ``etcd`` it fails in one line, and leaves nothing."""
-        before = self.settings["etcd"]
-        self.settings["etcd"] = before | etcd
-        with self.assertRaisesRegex(JobFailed, pattern) as caught:
-            await self.restore()
-        self.settings["etcd"] = before
-        self.assertNotIn("\n", str(caught.exception))
-        self.assertEqual((self.work.exists(), processes_in(self.work)), (False, []))
 
 
 @on_newest_line

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import os
+import signal
+
+from e2d.status.sentences import RESTART_CACHES
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each_line
 from tests.harness.etcd.tokens import assert_refused, log_in
 from tests.harness.nodes.cluster_node import Node
-from tests.harness.nodes.clusters import Cluster
+from tests.harness.nodes.clusters import FORMING, Cluster
 from tests.harness.nodes.releases import LAST, install
 from tests.harness.snapshots.restores import RestoreTestCase, command, lose, save
+from tests.harness.watching import until
 from tests.options import long
 
 LOGIN = {"auth": {"user": "root", "password": "secret"}}
@@ -31,7 +36,9 @@ class SetBackTests(RestoreTestCase):
         save(cluster, first)
         token = log_in(first.client)
         done = command(first, "snapshot", "restore", "--yes")
-        self.assertEqual(done.out, "restored as generation 2: etcd serves\n")
+        self.assertEqual(
+            done.out, f"restored as generation 2: etcd serves. {RESTART_CACHES}\n"
+        )
         self.assert_restored(cluster, *nodes)
         for each in nodes:
             assert_refused(each.client, token)
@@ -52,12 +59,42 @@ class SetBackTests(RestoreTestCase):
         pid = node.etcd_pid()
         save(cluster, node)
         refused = command(node, "snapshot", "restore", former, "--yes", code=1)
+        self.assertRegex(refused.err, "login to the restored data will fail")
         self.assertRegex(
             refused.err.splitlines()[-1],
             r"nothing was restored: .*authentication failed.*set etcd\.auth",
         )
         self.assertEqual(node.etcds(), [pid])
         node.ctl("put", "still", "served")
+
+    def test_all_lost_with_a_new_password(self, etcd: EtcdLine) -> None:
+        """``e2d recover`` predicts the failure, and its way out works."""
+        cluster, node = self.alone(line=etcd, etcd=LOGIN, recovery={"mode": "manual"})
+        node.ctl("user", "add", "root:secret")
+        node.ctl("auth", "enable")
+        node.options = ("--user=root:secret",)
+        save(cluster, node)
+        lose(node)
+        file = node.root / "root-password"
+        file.write_text("new\n")
+        auth = {"rootPasswordFile": str(file)}
+        node.configure(etcd={**node.keys["etcd"], "auth": auth})
+        node.start()
+        until(
+            "the preview warns", lambda: "will fail" in self.preview(node), FORMING, 1
+        )
+        node.configure(etcd={**node.keys["etcd"], "auth": {**auth, "enable": True}})
+        os.kill(node.process.pid, signal.SIGHUP)
+        until("it has reloaded", lambda: "in their files" in self.preview(node))
+        done = command(node, "recover", "--now", "--yes")
+        self.assertNotIn("WARNING", done.err)
+        node.options = ("--user=root:new",)
+        self.assert_restored(cluster, node)
+        self.assertIn(f"root now has the password from {file}", node.log())
+
+    def preview(self, node: Node) -> str:
+        """What ``e2d recover`` prints before it would ask."""
+        return node.e2d("recover", "--now", "--dry-run").out
 
     def test_three(self, etcd: EtcdLine) -> None:
         """So do the nodes that join, and the clients of other members."""

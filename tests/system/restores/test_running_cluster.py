@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from e2d.status.sentences import RESTART_CACHES
 from tests.harness.manual.advice import follow
 from tests.harness.ports import free_ports
 from tests.harness.snapshots.restores import (
@@ -34,7 +35,9 @@ class LivingTests(RestoreTestCase):
         self.assertIn("nothing to recover", refused.err)
         with one_cluster_at_a_time(*nodes) as writes:
             done = command(nodes[1], "snapshot", "restore", version, "--yes")
-            self.assertEqual(done.out, "restored as generation 2: etcd serves\n")
+            self.assertEqual(
+                done.out, f"restored as generation 2: etcd serves. {RESTART_CACHES}\n"
+            )
             self.assert_restored(cluster, *nodes)
         cluster.check_logs()
         self.assertEqual(len(writes), 2)

@@ -16,7 +16,7 @@ from tests.harness.machines.disks import mount_disk
 from tests.harness.nodes.agent_commands import CommandCase
 from tests.harness.nodes.agents import SECONDS, keys_of, swap_in, wipe
 from tests.harness.nodes.daemon import E2D
-from tests.harness.nodes.releases import RELEASE_1_2, RELEASE_1_3, install
+from tests.harness.nodes.releases import RELEASE_1_2, RELEASE_1_3, RELEASE_1_4, install
 from tests.harness.watching import until
 from tests.options import long
 
@@ -68,6 +68,20 @@ class Case(CommandCase):
             self.assertEqual(answer["Status"]["raftIndex"] > 10**15, raised)
         self.assertNotIn("alarms", self.ctl("alarm", "list"))
 
+    def start_sessions(self):
+        """Grant leases for a lock, for no key and for a registration; their IDs."""
+        names = ("holder", "idle", "registered")
+        leases = {name: self.ctl("lease", "grant", "3600")["ID"] for name in names}
+        holder, _, registered = (f"{lease:x}" for lease in leases.values())
+        self.ctl("put", f"lock/{holder}", "x", f"--lease={holder}")
+        self.ctl("put", "my service", "x", f"--lease={registered}")
+        return leases
+
+    def alive(self, leases):
+        """The names of those that etcd still has."""
+        found = {lease["id"] for lease in self.ctl("lease", "list")["leases"]}
+        return [name for name, lease in leases.items() if lease in found]
+
     def outgrow_quota(self, agent) -> None:
         """Write more history than the quota of the next start has room for."""
         for _ in range(10):
@@ -93,6 +107,7 @@ class FreshMachinesTests(Case):
         (agent,) = self.guarded(members[0])
         self.put("/own/namespaces/kube-system", "")
         self.put("note", "/leader")
+        leases = self.start_sessions()
         self.outgrow_quota(agent)
         agent.kill()
         self.assertGreater(self.fetch(agent).stat().st_size, QUOTA)
@@ -112,6 +127,9 @@ class FreshMachinesTests(Case):
             machine.variables = {"ETCD_DATA_DIR": str(member.directory / member.name)}
         self.swap(machines, outputs)
         self.assert_one_cluster(members)
+        self.assertEqual(self.alive(leases), ["registered"])
+        self.assertIn(f"lock/{leases['holder']:x}", keys_of(members[0]))
+        self.assertIn("Restart the clients", first.out)
 
 
 @long
@@ -208,12 +226,31 @@ class OtherTests(Case):
         agent.configure(etcd={"binary": str(path)})
 
     def test_by_hand(self) -> None:
-        """The steps by hand also end below the quota."""
+        """The steps by hand also end below the quota, and without sessions."""
         members = self.plain()
         (agent,) = self.guarded(*members)
+        leases = self.start_sessions()
         self.outgrow_quota(agent)
         self.restore_as_printed(agent, members, "snapshot", "restore")
         self.assert_one_cluster(members, raised=False)
+        self.assertEqual(self.alive(leases), ["registered"])
+
+    def test_beside_1_4(self) -> None:
+        """For that release's attempt all keep their leases, and commands end them."""
+        members = self.plain(size=2)
+        leases = self.start_sessions()
+        (agent,) = self.guarded(members[0])
+        old = self.agent(members[1])
+        install(old, RELEASE_1_4)
+        words = re.search("^  e2d (.*)", agent.command(*BUILD), re.MULTILINE)[1]
+        self.refused(old, "another state", *shlex.split(re.sub(r" -c \S+", "", words)))
+        shutil.rmtree(agent.root / "new dir")
+        outputs = self.build_others(old.command(*BUILD), [agent])
+        self.swap([old, agent], outputs)
+        self.assert_one_cluster(members)
+        self.assertEqual(self.alive(leases), [*leases])
+        self.revoke_as_printed(agent, members[0], outputs[1])
+        self.assertEqual(self.alive(leases), ["registered"])
 
     def test_beside_1_2(self) -> None:
         """That release refuses our attempt, and we build the same data for its own."""

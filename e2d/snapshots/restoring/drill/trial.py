@@ -389,7 +389,7 @@ class Drill:
             )
 
             report(JobProgress(f"verifying the keys of {backup.title}"))
-            async with steps.scratch_etcd() as client:
+            async with steps.scratch_etcd(old_passwords=True) as client:
                 await steps.disarm(client)
                 await outcome.note_original(client)
                 compare = compare or partial(compare_keys, manifest=backup.manifest)

@@ -92,9 +92,13 @@ class Tools:
         return Page(items=(), revision=self.revision, next_key=None, count=1)
 
     @asynccontextmanager
-    async def boot(self, _directory: str) -> AsyncIterator[Tools]:
+    async def boot(self, _directory: str, **_how: bool) -> AsyncIterator[Tools]:
         """This object is the client, too."""
         yield self
+
+    async def set_passwords(self, _directory: str) -> dict[str, str]:
+        """There are none."""
+        return {}
 
     async def try_out(self, _client: Tools) -> str | None:
         """As the test says."""

@@ -1,1 +1,0 @@
-"""Tests of `e2d.operations`."""
