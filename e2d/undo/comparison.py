@@ -15,6 +15,7 @@ from e2d.cluster.etcd_keys import (
     VOLATILE,
     fields_in,
 )
+from e2d.cluster.leases import is_lock_key
 from e2d.interfaces import KeyValue
 from e2d.model.changes import Change
 from e2d.undo.temporary_files import require_space, scratch_database
@@ -44,7 +45,7 @@ PastRow = tuple[bytes, int, int, bytes | None]
 
 _COLUMNS = (
     "SELECT key, past.value, past.lease, ifnull(written, 0), present.value,"
-    " ifnull(revision, 0), ifnull(past.lease IN gone, 0)"
+    " ifnull(revision, 0), ifnull(past.lease IN gone, 0), present.lease"
 )
 _DIFFERS = "past.lease != present.lease OR past.value != present.value"
 _ROWS = {
@@ -68,6 +69,7 @@ class Difference(NamedTuple):
     :param now: its present value; None if it does not exist.
     :param revision: the revision of its last change; 0 if it does not exist now.
     :param lease_gone: whether its past lease has ended.
+    :param present_lease: its present lease; 0 or None if it has none.
     """
 
     key: bytes
@@ -77,6 +79,7 @@ class Difference(NamedTuple):
     now: bytes | None
     revision: int
     lease_gone: bool
+    present_lease: int | None
 
     @property
     def kind(self) -> Kind:
@@ -91,11 +94,22 @@ class Difference(NamedTuple):
         return self.key.startswith((PREFIX, VOLATILE))
 
     @property
+    def is_lock(self) -> bool:
+        """
+        Whether the key was or is that of a lock or an election.
+
+        Put back, it would block others for as long as its lease is renewed. Deleted, it
+        would let a second client in.
+        """
+        key = self.key
+        return is_lock_key(key, self.lease) or is_lock_key(key, self.present_lease)
+
+    @property
     def named_leader(self) -> bool:
         """
         Whether its past value could make a second or a wrong leader.
 
-        See Note [Patroni's keys] in ``e2d/operations/patroni.py``.
+        See Note [Patroni's keys] in ``e2d/snapshots/restoring/patroni.py``.
         """
         if self.key.endswith(FAILOVER_SUFFIX):
             return _orders_failover(self.was)

@@ -139,6 +139,7 @@ class Fate(StrEnum):
     LEASE_GONE = "lease_gone"
     OWN = "own"
     LEADER = "leader"
+    LOCK = "lock"
     STALE_INDEX = "stale_index"
     RACED = "written_meanwhile"
     TOO_LARGE = "too_large"
@@ -268,9 +269,15 @@ class UndoPlan:
         is_left = self.undoes_marks and usual is Fate.CHANGED
         if is_left and was_marked_since(difference.was, difference.now):
             usual = Fate.OVERWRITTEN
-        if difference.named_leader and usual in _WRITTEN:
-            return Fate.LEADER
-        return Fate.LEASE_GONE if difference.lease_gone and usual in _WRITTEN else usual
+        return (_why_left_out(difference) if usual in _WRITTEN else None) or usual
+
+
+def _why_left_out(difference: Difference) -> Fate | None:
+    if difference.is_lock:
+        return Fate.LOCK
+    if difference.named_leader:
+        return Fate.LEADER
+    return Fate.LEASE_GONE if difference.lease_gone else None
 
 
 _WRITTEN = tuple(WRITES.values())

@@ -85,6 +85,20 @@ class PlanTests(SynchronousTestCase):
         self.assertCountEqual(tally.keys[Fate.LEADER], [b"a/leader", b"b/leader"])
         self.assertEqual(tally.keys[Fate.PUT_BACK], [b"team/leader"])
 
+    def test_released_lock(self) -> None:
+        """Its key is not put back, whether or not its lease has ended."""
+        past = {b"lock/5": (b"", 5), b"lock/6": (b"", 6), b"node6": (b"", 6)}
+        tally, _ = UndoPlan(compared(past, {}, gone=[5]), overwrite=False).preview()
+        self.assertEqual(tally.keys[Fate.LOCK], [b"lock/5", b"lock/6"])
+        self.assertEqual(tally.keys[Fate.PUT_BACK], [b"node6"])
+
+    def test_held_lock(self) -> None:
+        """Its key is neither deleted nor overwritten."""
+        present = {b"lock/5": (b"", 5), b"leader/6": (b"new", 6)}
+        comparison = compared({b"leader/6": (b"old", 6)}, present)
+        tally, _ = UndoPlan(comparison, overwrite=True).preview()
+        self.assertEqual((tally.counts[Fate.LOCK], tally.writes), (2, 0))
+
     def test_switchover(self) -> None:
         """Patroni gets no old order to switch over."""
         order = b'{"leader":"pg1","member":"pg2"}'
@@ -303,7 +317,8 @@ class SimulationTests(SynchronousTestCase):
                 self.fail(f"seed {seed}: {error}")
             fates += story.done.counts
             reruns += story.runs - 1
-        special = {Fate.OWN, Fate.LEADER, Fate.STALE_INDEX, Fate.RUNNING, Fate.LOST}
+        special = {Fate.OWN, Fate.LEADER, Fate.LOCK, Fate.STALE_INDEX}
+        special |= {Fate.RUNNING, Fate.LOST}
         self.assertEqual({*fates}, {*Fate} - special)
         self.assertGreater(reruns, len(SEEDS) // 10)
 

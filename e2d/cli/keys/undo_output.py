@@ -181,6 +181,7 @@ _PLANNED = {
     Fate.LEASE_GONE: "Leave out {keys} whose lease has ended",
     Fate.OWN: "Leave out {keys} of e2d's own",
     Fate.LEADER: "Leave out {keys} with an old leader or switchover, or two could lead",
+    Fate.LOCK: "Leave out {keys} of locks or elections, which only their clients write",
     Fate.STALE_INDEX: "Leave out {keys} of e2db indexes, for rows changed since",
 }
 _WRITTEN = {
@@ -191,10 +192,15 @@ _WRITTEN = {
 _NOT_WRITTEN = {
     Fate.RACED: "Left {keys} that somebody wrote after the preview",
     Fate.LEASE_GONE: _PLANNED[Fate.LEASE_GONE].replace("Leave", "Left"),
+    Fate.LOCK: "Left out {keys} of locks or elections",
     Fate.TOO_LARGE: "Could not write {keys}",
     Fate.RUNNING: "Pods have not stopped, so {keys} must wait",
     Fate.LOST: "Kubernetes has at once deleted, replaced or failed {keys}",
 }
+_RESTART = (
+    "Restart the clients that cache these keys without watching them, or that use them"
+    " as locks."
+)
 _UNFINISHED = {
     Fate.TOO_LARGE: "etcd has refused keys as too large: raise its max-request-bytes"
     " (in etcd.extraArgs, if e2d runs it), and run this again",
@@ -363,6 +369,7 @@ class RestoreOutput:
         outcome = "Not finished" if self._problem(done) else "Done"
         self._print(
             *notes,
+            *([_RESTART] if done.writes else []),
             *_groups(done, _NOT_WRITTEN, SHOWN),
             f"{outcome}: {', '.join(phrases) or 'no key was written'}.",
             *map(str, self.repairs),
