@@ -11,6 +11,7 @@ from functools import partial
 from attrs import define, field
 
 from e2d.e2db.errors import Unavailable, UsageError
+from e2d.e2db.kv.forks import prepare_for_forks
 from e2d.e2db.kv.members import Follower, Members
 from e2d.e2db.kv.restores import Restores
 from e2d.e2db.kv.runtime import Event
@@ -237,6 +238,7 @@ class Connection:
 def _open(settings: Settings, workers: Workers, endpoint: Endpoint) -> GrpcChannel:
     paths = (settings.cert_cert, settings.cert_key)
     cert, key = (None if path is None else os.fspath(path) for path in paths)
+    workers.run(prepare_for_forks)
     try:
         return open_channel(
             endpoint.host,
