@@ -36,6 +36,9 @@ _VERSION = b"\x20"
 _VALUE = b"\x2a"
 _LEASE = b"\x30"
 
+_MAX_VARINT_BYTES = 10
+_VARINT_GOES_ON = bytes(range(0x80, 0x100))
+
 _REVISION_BYTES = 8
 _TOMBSTONE_BYTES = 18
 _MAX_META_KEYS = 100
@@ -94,6 +97,12 @@ def split_row(row: bytes) -> tuple[bytes, bytes, int]:
     if at != len(row) or lease >> 64:
         raise BboltError("a row of the history is damaged")
     return key, value, lease - (1 << 64) if lease >> 63 else lease  # it is signed
+
+
+def lease_in(row: bytes) -> int:
+    """The lease of an encoded ``KeyValue``, or 0. Most rows need not be split."""
+    before_last_number = row[-_MAX_VARINT_BYTES - 1 : -1].rstrip(_VARINT_GOES_ON)
+    return split_row(row)[2] if before_last_number.endswith(_LEASE) else 0
 
 
 def next_row(
@@ -159,7 +168,7 @@ def encode_varint(number: int) -> bytes:
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
     """Decode the protobuf varint at an offset; return it and the offset after it."""
     number = shift = 0
-    for byte in data[at : at + 10]:
+    for byte in data[at : at + _MAX_VARINT_BYTES]:
         at += 1
         if byte < 0x80:  # noqa: PLR2004 - the last byte
             return number + (byte << shift), at

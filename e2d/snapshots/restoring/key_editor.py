@@ -20,6 +20,8 @@ from e2d.archive.bbolt.writer import BboltWriter, Tree
 from e2d.archive.rows import (
     REVISION_KEY,
     is_tombstone,
+    key_in,
+    lease_in,
     next_row,
     split_row,
     tombstone_row,
@@ -44,7 +46,8 @@ class KeySearch:
         """Take the next row of the bucket ``key``. Raises ``BboltError`` on damage."""
         if not row:  # `e2d.archive.bump` writes an empty row
             return
-        key, _value, lease = split_row(row)
+        key = key_in(row)
+        lease = lease_in(row)
         if lease or (key.endswith(self._endings) and not is_tombstone(revision)):
             self.found[key] = lease, revision
         else:
