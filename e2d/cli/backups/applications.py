@@ -71,10 +71,11 @@ once, with your etcdctl options in ETCDCTL_ variables. It frees the locks at onc
   (export NO_PROXY='*'; list=$(etcdctl lease list) || exit
     for id in $(echo "$list" | sed '1d; s/^0*//'); do
       keys=$(etcdctl lease timetolive --keys "$id") || exit
-      case "$keys" in *"TTL(MARKs)"*) ;; *"keys([])" | *"keys("*"$id"[]\ ]*)
+      [ ${#id} -ge 8 ] && end=$id || end=/$id
+      case "$keys" in *"TTL(MARKs)"*) ;; *"keys([])" | *"keys("*"$end"[]\ ]*)
         etcdctl lease revoke "$id" || exit ;; esac
     done)""".lstrip().replace("MARK", str(MARK_SECONDS))
-"""For data in which e2d could not end the sessions itself."""
+"""For data in which e2d could not end the sessions itself; see `is_lock_key`."""
 
 KUBERNETES = b"/" + MARKER
 PATRONI = INITIALIZE_SUFFIX

@@ -32,7 +32,7 @@ from e2d.snapshots.opening import make_store
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.support.deadlines import TimedOut, within
-from e2d.support.files import reader_of
+from e2d.support.files import database_in, reader_of
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.undo.temporary_files import UndoError, require_space, scratch_file
 
@@ -128,8 +128,8 @@ def _name_in_certificate(configuration: Configuration) -> str:
 
 def _unchecked(reason: object) -> str:
     return (
-        f"Cannot check that e2d can log in to the restored data: {reason}. If etcd has"
-        f" authentication on and the login fails, {WAY_INTO_RESTORED_DATA}."
+        "If the data has authentication on, e2d's login to it may fail. That was not"
+        f" checked: {reason}."
     )
 
 
@@ -146,24 +146,41 @@ def stale_files(configuration: Configuration, current: Users) -> Iterator[str]:
                 )
 
 
-async def check_newest_backup(config: str, pool: SnapshotThreads) -> list[str]:
+async def check_recovery(
+    config: str, pool: SnapshotThreads, *, from_backup: bool
+) -> list[str]:
     """
-    Run `check_login` on the newest backup, for a limited time.
+    The warnings about passwords before ``e2d recover``. It takes a limited time.
 
     :param config: the daemon's configuration file.
+    :param from_backup: whether the newest backup is restored, and no survivor's data.
     """
     if not config.startswith("/"):
-        return [_unchecked("the daemon has no configuration file")]
+        unknown = _unchecked("the daemon has no configuration file")
+        return [unknown] if from_backup else []
     try:
         configuration = load_quietly(config, needs.UNDO).configuration
-        if not needs_login_check(configuration, None):
+        if declared_logins(configuration):
+            check = pool.run(lambda: _stale_for_member(configuration))
+        elif from_backup:
+            check = Deferred.fromCoroutine(_check_newest(configuration, pool))
+        else:
             return []
-        check = Deferred.fromCoroutine(_check_newest(configuration, pool))
         return await within(pool.reactor, _CHECK_SECONDS, check)
     except TimedOut:
-        return [_unchecked(f"the backup was not read within {_CHECK_SECONDS:.0f} s")]
+        return [_unchecked(f"its users were not read within {_CHECK_SECONDS:.0f} s")]
     except (ConfigurationError, *READ_ERRORS) as error:
         return [_unchecked(error)]
+
+
+def _stale_for_member(configuration: Configuration) -> list[str]:
+    """Run `stale_files` on this node's data, if it has any. Blocks."""
+    with (
+        suppress(FileNotFoundError),
+        open(database_in(configuration.data_dir), "rb") as file,
+    ):
+        return list(stale_files(configuration, read_users(file)))
+    return []
 
 
 async def _check_newest(

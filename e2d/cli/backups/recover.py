@@ -184,11 +184,11 @@ def recover(
 
 async def _precautions(daemon: DaemonClient, preview: RecoveryAnswer) -> list[str]:
     """
-    Say what to stop first, for the applications that this node's data may have. Warn
-    if e2d could not log in to the backup.
+    Say what to stop first, for the applications that this node's data may have. Add
+    the warnings about passwords.
     """
     from e2d.cli.backups import applications
-    from e2d.cli.backups.logins import check_newest_backup
+    from e2d.cli.backups.logins import check_recovery
     from e2d.support.deadlines import TimedOut, within
     from e2d.support.machine.threads import SnapshotThreads
 
@@ -207,8 +207,8 @@ async def _precautions(daemon: DaemonClient, preview: RecoveryAnswer) -> list[st
         found = applications.Applications(
             await has(applications.KUBERNETES), await has(applications.PATRONI)
         )
-        is_backup = preview.action == "snapshot"
-        login = await check_newest_backup(node.config, pool) if is_backup else []
+        from_backup = preview.action == "snapshot"
+        login = await check_recovery(node.config, pool, from_backup=from_backup)
     finally:
         pool.stop()
     lines = [*applications.preview_lines(found), *login]

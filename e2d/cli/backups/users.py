@@ -90,7 +90,7 @@ async def describe_clients(
         lines.append(f"WARNING: cannot read the snapshot's users and roles: {error}")
     finally:
         await client.close()
-    lines = lines or ["Users and roles stay the same."]
+    lines = lines or [f"{'Other users' if own else 'Users'} and roles stay the same."]
     lines = [*preview_lines(Applications(kubernetes, patroni)), *lines]
     warnings += stale_files(configuration, current) if current else []
     return [*lines, _describe_auth(configuration, current, auth), *warnings]

@@ -355,6 +355,7 @@ class RestoreOutput:
             " the undo command of this one.",
             err=True,
         )
+        click.echo(_RESTART, err=True)
         self._print(*map(str, self.repairs), *filter(None, [self._more.last]))
 
     def done(self, done: Tally, *notes: str) -> None:

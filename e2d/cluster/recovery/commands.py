@@ -49,8 +49,9 @@ from e2d.model.store import SHARED_LOG
 from e2d.model.warning_codes import WarningCode
 
 _SETS_PASSWORDS = (
-    "Root and e2d's own etcd user get the passwords in their files, because"
-    " etcd.auth.enable is set. Other users keep those of the restored data."
+    "Because etcd.auth.enable is set, root and e2d's own etcd user get the passwords in"
+    " their files, and the role root. Other users keep the passwords of the restored"
+    " data."
 )
 
 

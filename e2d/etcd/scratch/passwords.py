@@ -20,11 +20,12 @@ from e2d.etcd.data.wal_commit import encode_fields
 from e2d.interfaces import EtcdError
 from e2d.support.editing import edit_database
 
-# The fields of ``User`` in etcd's ``api/authpb/auth.proto``. Without the field
-# ``options``, a user may log in with a password.
+# The fields of ``User`` in etcd's ``api/authpb/auth.proto``. Empty options allow a
+# password. Without the field, older releases panic when it is changed (etcd#15432).
 _NAME = 1
 _PASSWORD = 2
 _ROLES = 3
+_OPTIONS = 4
 
 _BCRYPT_COST = 10
 """etcd's default for ``--bcrypt-cost``."""
@@ -90,6 +91,10 @@ def _with_login(user: bytes, login: Login) -> bytes:
     if not password.strip():
         raise EtcdError(f"the first line of {login.source} is empty")
     hashed = bcrypt.hashpw(password, bcrypt.gensalt(_BCRYPT_COST, prefix=b"2a"))
-    entry = encode_fields({_NAME: login.user.encode(), _PASSWORD: hashed})
     ordered = sorted(roles | {ROOT.encode()})  # etcd searches them by bisection
-    return entry + b"".join(encode_fields({_ROLES: role}) for role in ordered)
+    fields = [
+        {_NAME: login.user.encode(), _PASSWORD: hashed},
+        *({_ROLES: role} for role in ordered),
+        {_OPTIONS: b""},
+    ]
+    return b"".join(map(encode_fields, fields))

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from e2d.cli.backups.logins import check_login, read_users, stale_files
-from e2d.etcd.data.wal import read_newest_head
+import json
+
+from e2d.cli.backups.logins import check_login, check_recovery, read_users
+from e2d.etcd.data.wal import protobuf_fields, read_newest_head
 from e2d.etcd.data.wal_tail import read_tail
 from e2d.interfaces import ORIGINAL, JobFailed
 from e2d.model import SurvivorSource
@@ -54,6 +56,9 @@ class PasswordTests(Case):
         await self.begin(etcd)
         self.give(OLD)
         await self.restore()
+        with (self.work / "member/snap/db").open("rb") as file:
+            root = dict(protobuf_fields(read_users(file).users[b"root"]))
+        self.assertEqual([*root], [1, 2, 3, 4])  # as etcd writes a user
         self.assertTrue(await self.logs_in("root", "new"))
         self.assertFalse(await self.logs_in("root", "secret"))
         self.assertTrue(await self.logs_in("app", "pw"))
@@ -123,8 +128,11 @@ class PreviewTests(Case):
         with self.give(OLD).open("rb") as file:
             users = read_users(file)
         self.assertEqual(check_login(self.configuration(), users), [])
-        (warning,) = stale_files(self.configuration(), users)
-        self.assertIn(str(self.file), warning)
+        self.settings["dataDir"] = str(self.root / self.etcds.nodes[0].name)
+        config = self.root / "e2d.yaml"
+        config.write_text(json.dumps(self.settings))
+        (warning,) = await check_recovery(str(config), self.pool, from_backup=False)
+        self.assertIn(f"{self.file} does not have today's password", warning)
         for auth, words in (
             (None, "etcd.auth is not set"),
             ({"user": "root", "password": "new"}, "password of 'root'"),
