@@ -87,6 +87,11 @@ class JobRunner:
         if run is not None and run.work is not None:
             run.work.cancel()
 
+    def forget_failure(self, kind: JobKind) -> None:
+        """Forget a job that has failed, so that it is retried without a delay."""
+        if kind in self._runs and self._runs[kind].job.problem is not None:
+            self.cancel(kind)
+
     async def stop(self) -> None:
         """Cancel all jobs, and wait some seconds at most until they have ended."""
         for kind in tuple(self._runs):

@@ -27,7 +27,8 @@ from e2d.etcd.defrag import Defragmenter
 from e2d.etcd.process.procfs import Processes
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import IGossipRing
-from e2d.model import Absent, HoldsMember, NodeName
+from e2d.model import Absent, HoldsMember, JobKind, NodeName
+from e2d.support.jobs import JobRunner
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.services import released
@@ -53,10 +54,12 @@ class Loop(Feature):
     restarts: RestartRunner
     defragmenter: Defragmenter
     _restorer: LazyRestorer
+    _jobs: JobRunner
 
     def reconfigure_etcd(self, configuration: Configuration) -> None:
-        """Use the new settings and login for later restores."""
+        """Use the new settings and login for later restores, and retry a failed one."""
         self._restorer.reconfigure(configuration)
+        self._jobs.forget_failure(JobKind.RESTORE)
 
 
 def make_loop(
@@ -135,6 +138,7 @@ def make_loop(
         restarts=restarts,
         defragmenter=defragmenter,
         restorer=restorer,
+        jobs=jobs,
     )
 
 

@@ -15,7 +15,7 @@ from e2d.cluster.etcd_keys import (
     VOLATILE,
     fields_in,
 )
-from e2d.cluster.leases import is_lock_key
+from e2d.cluster.leases import counterpart, is_lock_key
 from e2d.interfaces import KeyValue
 from e2d.model.changes import Change
 from e2d.undo.temporary_files import require_space, scratch_database
@@ -101,8 +101,10 @@ class Difference(NamedTuple):
         Put back, it would block others for as long as its lease is renewed. Deleted, it
         would let a second client in.
         """
-        key = self.key
-        return is_lock_key(key, self.lease) or is_lock_key(key, self.present_lease)
+        return any(
+            is_lock_key(self.key, lease) or is_lock_key(self.key, counterpart(lease))
+            for lease in filter(None, (self.lease, self.present_lease))
+        )
 
     @property
     def named_leader(self) -> bool:

@@ -56,6 +56,15 @@ class JobRunnerTests(SynchronousTestCase):
         self.start("b")
         self.assertEqual((self.job().problem, self.job().failures), (None, 0))
 
+    def test_forget_failure(self):
+        """A job that runs is left alone, and one that has failed is forgotten."""
+        outcome = self.start("a")
+        self.runner.forget_failure(JobKind.RESTORE)
+        self.assertTrue(self.job().running)
+        outcome.errback(JobFailed("no"))
+        self.runner.forget_failure(JobKind.RESTORE)
+        self.assertEqual(self.runner.jobs(), {})
+
     def test_defect(self):
         """A defect is logged, and counts as a failure."""
         self.start("a").errback(KeyError())

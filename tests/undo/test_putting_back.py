@@ -10,6 +10,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.cluster.leases import counterpart
 from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.undo import putting_back
 from e2d.undo.putting_back import MAX_NAMED_KEYS, RETRIES, Fate, Quota, UndoPlan, Writer
@@ -91,6 +92,12 @@ class PlanTests(SynchronousTestCase):
         tally, _ = UndoPlan(compared(past, {}, gone=[5]), overwrite=False).preview()
         self.assertEqual(tally.keys[Fate.LOCK], [b"lock/5", b"lock/6"])
         self.assertEqual(tally.keys[Fate.PUT_BACK], [b"node6"])
+
+    def test_moved_lock(self) -> None:
+        """It is still a lock after a restore has moved it to another lease."""
+        past = {b"lock/5": (b"", counterpart(5))}
+        tally, _ = UndoPlan(compared(past, {}), overwrite=False).preview()
+        self.assertEqual(tally.keys[Fate.LOCK], [b"lock/5"])
 
     def test_held_lock(self) -> None:
         """Its key is neither deleted nor overwritten."""

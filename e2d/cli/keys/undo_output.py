@@ -197,6 +197,10 @@ _NOT_WRITTEN = {
     Fate.RUNNING: "Pods have not stopped, so {keys} must wait",
     Fate.LOST: "Kubernetes has at once deleted, replaced or failed {keys}",
 }
+_DELETED_LOCK = (
+    "If a lock's key was deleted by mistake, its holder does not know that, and another"
+    " client may hold the lock too. Restart that holder."
+)
 _RESTART = (
     "Restart the clients that cache these keys without watching them, or that use them"
     " as locks."
@@ -275,6 +279,7 @@ class RestoreOutput:
                 f"The keys are written in transactions of up to {MAX_OPERATIONS}, not"
                 " all at once: clients may see a part of them."
             )
+        lines += [_DELETED_LOCK] if planned.counts[Fate.LOCK] else []
         if marked := planned.marked:
             self._more.fields["marked"] = list(map(as_base64, marked[:MAX_NAMED_KEYS]))
             lines.append(

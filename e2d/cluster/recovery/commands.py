@@ -48,6 +48,10 @@ from e2d.model import (
 from e2d.model.store import SHARED_LOG
 from e2d.model.warning_codes import WarningCode
 
+_ENDS_LOCKS = (
+    "Clients lose their locks. If a holder's work must never overlap with the next"
+    " holder's, stop that client first."
+)
 _SETS_PASSWORDS = (
     "Because etcd.auth.enable is set, root and e2d's own etcd user get the passwords in"
     " their files, and the role root. Other users keep the passwords of the restored"
@@ -491,6 +495,7 @@ def _preview_order(
         lines=(
             *_describe_losses(ordered, order),
             *_backup_warnings(ordered, command, order),
+            _ENDS_LOCKS,
             *([_SETS_PASSWORDS] if situation.observation.auth else []),
             *_last_failure(situation, order),
             *_unchecked_mounts(ordered),

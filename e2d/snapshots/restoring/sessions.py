@@ -6,7 +6,6 @@ See "No session outlasts a restore" in docs/internals/safety.rst.
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Mapping
 
 from attrs import field, frozen
@@ -17,7 +16,7 @@ from e2d.archive.bump import bump_revision
 from e2d.archive.errors import bad_snapshot
 from e2d.archive.rows import LEASE_ID, lease_row, ttl_in
 from e2d.cluster.etcd_keys import PREFIX, VOLATILE
-from e2d.cluster.leases import MARK_SECONDS, is_lock_key
+from e2d.cluster.leases import MARK_SECONDS, counterpart, is_lock_key
 from e2d.snapshots.restoring.key_editor import KeyEditor, KeySearch
 from e2d.support.editing import edit_database
 
@@ -85,18 +84,11 @@ def _revoke(file: BboltWriter, keys: KeyEditor) -> dict[int, int | None]:
     staying -= {lease for key, lease in foreign if is_lock_key(key, lease)}
     revoked: dict[int, int | None] = dict.fromkeys(ttls.keys() - staying)
     for key, lease in sorted(pair for pair in keys.leased() if pair[1] in revoked):
-        successor = revoked[lease] = _successor(lease, keys.revision)
-        keys.move(key, successor)
-    for lease, new_lease in revoked.items():
+        revoked[lease] = counterpart(lease)
+        keys.move(key, counterpart(lease))
+    for lease in revoked:
         del rows[LEASE_ID.pack(lease)]
-        if new_lease is not None:
-            rows.update([lease_row(new_lease, ttls[lease])])
+    rows.update(lease_row(new, ttls[old]) for old, new in revoked.items() if new)
     if revoked:
         file.replace(b"lease").add(sorted(rows.items()))
     return revoked
-
-
-def _successor(lease: int, revision: int) -> int:
-    """A positive ID that no client has, and that is the same for each member."""
-    digest = hashlib.sha256(b"%d %d" % (lease, revision)).digest()
-    return int.from_bytes(digest[:8], "big") >> 1 | 1

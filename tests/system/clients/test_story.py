@@ -49,6 +49,7 @@ class StoryTests(RestoreTestCase):
         for text in (done.out, node.e2d("status").out):
             self.assertRegex(text, "(?s)restore cancelled.*uses synchronous_mode")
             self.assertIn("Restart the clients", text)
+        self.assertIn("Clients lose their locks", done.err)
         self.assertIn("expired", node.ctl("lease", "timetolive", session))
         self.assertEqual([*node.all("/lock/")], [f"/lock/{session}"])
 
@@ -68,4 +69,5 @@ class StoryTests(RestoreTestCase):
         words = ("--prefix", "/app/", "--revision", str(answer["header"]["revision"]))
         done = command(node, "keys", "restore", *words, "--yes")
         self.assertEqual([*node.all("/app/")], ["/app/data"])
-        self.assertRegex(done.out, "(?s)Restart the clients.*Left out 1 key of locks")
+        self.assertRegex(done.out, "(?s)Restart that holder.*Restart the clients")
+        self.assertIn("Left out 1 key of locks", done.out)
