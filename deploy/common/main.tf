@@ -84,7 +84,7 @@ output "clients" {
   sensitive = true
   value = { for name, issued in tls_locally_signed_cert.client : name => {
     cert    = issued.cert_pem
-    key     = tls_private_key.client[name].private_key_pem
+    key     = tls_private_key.client[name].private_key_pem_pkcs8 # the form that Java reads
     expires = issued.validity_end_time
   } }
 }

@@ -52,13 +52,29 @@ def load_key(content: bytes) -> PrivateKey:
 
 def key_pem(key: PrivateKey) -> bytes:
     """
-    Encode a private key as PEM. RSA is in PKCS #1, the only form that Go e2d reads.
+    Encode a CA's private key, or an escrow key, as PEM.
+
+    RSA is in PKCS #1, the only form in which Go e2d reads a CA's key.
     """
     formats = serialization.PrivateFormat
     is_ed25519 = isinstance(key, ed25519.Ed25519PrivateKey)
     return key.private_bytes(
         serialization.Encoding.PEM,
         formats.PKCS8 if is_ed25519 else formats.TraditionalOpenSSL,
+        serialization.NoEncryption(),
+    )
+
+
+def leaf_key_pem(key: PrivateKey) -> bytes:
+    """
+    Encode the private key of a client, server or peer certificate as PEM.
+
+    It is in PKCS #8, the only form that Java's Netty reads without a further library.
+    Go and OpenSSL read every form.
+    """
+    return key.private_bytes(
+        serialization.Encoding.PEM,
+        serialization.PrivateFormat.PKCS8,
         serialization.NoEncryption(),
     )
 

@@ -107,6 +107,12 @@ class InitTests(SynchronousTestCase):
         for text in (said, (self.out / "keep/README").read_text()):
             self.assertRegex(text, f"{client.not_valid_after_utc:%F}.*\n.*not renew")
 
+    def test_client_key_for_java(self):
+        """The client's key is in PKCS #8, the only form that Netty reads."""
+        self.init()
+        key = (self.out / "keep/client/client.key").read_text()
+        self.assertIn("BEGIN PRIVATE KEY", key)
+
     def test_discovery_with_proxy(self):
         """The user learns that a cloud's API is not asked through it."""
         self.patch(os, "environ", {"https_proxy": "http://proxy.test"})

@@ -22,7 +22,7 @@ from e2d.pki.issuing import (
     issue,
     make_authority,
 )
-from e2d.pki.keys import DEFAULT_KEY_TYPE, KEY_TYPES, key_pem
+from e2d.pki.keys import DEFAULT_KEY_TYPE, KEY_TYPES, key_pem, leaf_key_pem
 from e2d.pki.renewal import LeafNeeds, request_for
 from e2d.support.files import sync_directory, write_file
 from e2d.support.temporary import temporary_directory
@@ -63,7 +63,7 @@ def cluster_secrets() -> dict[str, bytes]:
         "keep/escrow.key": key_pem(escrow),
         "keep/client/ca.crt": certificate_pem(authority.certificate),
         CLIENT_CERT: certificate_pem(client),
-        "keep/client/client.key": key_pem(client_key),
+        "keep/client/client.key": leaf_key_pem(client_key),
         "keep/README": instructions.cluster_readme(certificate_pem(client)).encode(),
     }
 

@@ -40,7 +40,13 @@ from e2d.pki.issuing import (
     is_own,
     issue,
 )
-from e2d.pki.keys import DEFAULT_KEY_TYPE, KEY_TYPES, PrivateKey, belongs_to, key_pem
+from e2d.pki.keys import (
+    DEFAULT_KEY_TYPE,
+    KEY_TYPES,
+    PrivateKey,
+    belongs_to,
+    leaf_key_pem,
+)
 from e2d.pki.renewal import LeafNeeds, Renewal, renewal_due, request_for
 
 _EVERYWHERE = {"0.0.0.0", "::"}  # noqa: S104 - compared, not bound
@@ -140,10 +146,10 @@ class Leaf:
             certificate_pem(cert) for cert in (certificate, *cas) if cert
         )
         if cert_path == key_path:
-            return {cert_path: content + key_pem(key)}
+            return {cert_path: content + leaf_key_pem(key)}
         if kept_key:
             return {cert_path: content}
-        return {cert_path: content, key_path: key_pem(key)}
+        return {cert_path: content, key_path: leaf_key_pem(key)}
 
     def issue(
         self, authority: Authority, now: datetime, new_key: PrivateKey | None = None

@@ -209,7 +209,7 @@ class ScratchServer:
         paths = {name: os.path.join(directory, name) for name in ("ca", "cert", "key")}
         write_file(paths["ca"], certificate_pem(ca.certificate))
         write_file(paths["cert"], certificate_pem(issuing.issue(leaf, key, ca, now)))
-        write_file(paths["key"], keys.key_pem(key))
+        write_file(paths["key"], keys.leaf_key_pem(key))
         tls = ClientTLS(ca=paths["ca"], cert=paths["cert"], key=paths["key"])
         connect = partial(self._connect, tls=tls, login=None)
         options = self._settings.options

@@ -13,6 +13,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from e2d.cli.program import program
 from e2d.pki.derived_keys import derive_original_key
+from e2d.pki.keys import key_pem, load_key
 from tests.options import slow
 from tests.packaging.tree import ROOT
 
@@ -133,6 +134,26 @@ class GenerateTests(CertsTestCase):
             (self.shown("usages"), self.shown("usages", theirs)), (usages, usages)
         )
         self.assertEqual(self.shown("subject")["client"], "CN=etcd-client")
+
+    def test_key_for_java(self) -> None:
+        """A client's key is in PKCS #8, the only form that Netty reads."""
+        self.certs("generate", "client")
+        self.assertIn("BEGIN PRIVATE KEY", (self.pki / "client.key").read_text())
+
+    @slow
+    def test_rsa_key_for_java(self) -> None:
+        """An RSA key for another host is in PKCS #8 too."""
+        shop = self.pki.parent / "shop"
+        self.certs("generate", "client", "--key-type=rsa2048", f"--out-dir={shop}")
+        self.assertIn("BEGIN PRIVATE KEY", (shop / "client.key").read_text())
+
+    def test_key_in_older_form(self) -> None:
+        """A client's key in SEC 1 is still read."""
+        self.certs("generate", "client")
+        key = self.pki / "client.key"
+        key.write_bytes(key_pem(load_key(key.read_bytes())))
+        self.assertIn("BEGIN EC PRIVATE KEY", key.read_text())
+        self.assertEqual(self.shown("key_type")["client"], "p256")
 
     def test_modes(self) -> None:
         """Keys are private whatever the umask, and nothing else is left."""

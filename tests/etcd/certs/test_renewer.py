@@ -17,7 +17,7 @@ from e2d.etcd.certs.renewer import CertificateRenewer
 from e2d.etcd.client.certificates import certificate_expiries, examine_certificates
 from e2d.pki.certificates import names_of
 from e2d.pki.issuing import certificate_pem, make_authority
-from e2d.pki.keys import KEY_TYPES, key_pem
+from e2d.pki.keys import KEY_TYPES, key_pem, load_key
 from e2d.pki.renewal import MAX_DETECTED, renews_at
 from e2d.support.config_directory import issues_into
 from tests.etcd.on_disk import at_once
@@ -86,6 +86,16 @@ class RenewerTests(SynchronousTestCase):
             for each in certificate_expiries(self.configuration)
         }
         self.assertEqual(days, {"ca": 1000, "server": 365, "peer": 365, "client": 365})
+
+    def test_key_form(self) -> None:
+        """New keys are in PKCS #8."""
+        self.assertIn("BEGIN PRIVATE KEY", (self.pki / "client.key").read_text())
+
+    def test_key_in_older_form(self) -> None:
+        """A renewal uses a key in SEC 1, and leaves its file alone."""
+        key = self.pki / "client.key"
+        key.write_bytes(key_pem(load_key(key.read_bytes())))
+        self.assertEqual(self.written(days=340), CERTIFICATES)
 
     def test_named_certificates(self) -> None:
         """A node that names its other two keeps the client's beside a read-only CA."""

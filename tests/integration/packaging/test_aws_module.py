@@ -178,6 +178,7 @@ class ModuleTests(ModuleCase):
         self.assertEqual(configuration["certs"]["altNames"], [balancer])
         ca = self.parameters()["ca.crt"]
         self.assert_issued(outputs["clients"]["client"]["cert"], ca)
+        self.assertIn("BEGIN PRIVATE KEY", outputs["clients"]["client"]["key"])
 
     def assert_rights(self, role):
         """A node cannot change its package, purge backups, or read the escrow key."""
