@@ -174,14 +174,15 @@ class Refusals:
     def _remedy(self, reason: str) -> str:
         if reason == _DISTRUST:
             return (
-                "give it this cluster's ca.crt, and check that server.crt has the name"
-                " that it connects to"
+                "give it this cluster's ca.crt and restart it, and check that"
+                " server.crt has the name that it connects to"
             )
         if reason == _TOO_EARLY:
             return "check the clocks of this node and of the machine that issued it"
         directory, name = os.path.split(os.path.abspath(self._ca_key or ""))
         return Advice(
-            "if that is a client of yours, issue a new one with ",
+            "if that is a client of yours, give it a new certificate and restart it,"
+            " because it may not read new files while it runs. Issue one with ",
             issue_for_client(directory if name == "ca.key" else None),
         )
 

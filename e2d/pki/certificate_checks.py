@@ -293,7 +293,8 @@ class _Checker:
 _NEW_CA = Advice(
     "renew the CA with ",
     Command("e2d certs init --renew", where=ELSEWHERE),
-    " where its key is, and copy the new file to all nodes and clients",
+    " where its key is, copy the new file to all nodes and clients, and restart the"
+    " clients",
 )
 
 

@@ -12,6 +12,8 @@ from e2d.etcd.process.log_lines import LogLevel, LogLine
 from e2d.etcd.refusals import MAX_CLIENTS, Refusals
 from tests.cluster.builders import NOON
 
+EXPIRED = "x509: certificate has expired: a stranger's words"
+
 
 class RefusalsTests(SynchronousTestCase):
     """Which refusals are news."""
@@ -25,14 +27,15 @@ class RefusalsTests(SynchronousTestCase):
             log=Logger(observer=self.events.append),
         )
 
-    def refuse(self, *pauses, hosts=("10.0.0.7",), port="client", why="") -> list[str]:
+    def refuse(
+        self, *pauses, hosts=("10.0.0.7",), port="client", error=EXPIRED
+    ) -> list[str]:
         """Refuse all hosts after each pause, and return the warnings."""
         message = f"rejected connection on {port} endpoint"
-        error = ("error", f"x509: certificate has expired: a stranger's words{why}")
         for number, pause in enumerate(pauses):
             self.clock.advance(pause)
             for host in hosts:
-                fields = (("remote-addr", f"{host}:{4000 + number}"), error)
+                fields = (("remote-addr", f"{host}:{4000 + number}"), ("error", error))
                 line = LogLine(level=LogLevel.WARN, message=message, fields=fields)
                 self.refusals.observe(line)
         return list(map(str, self.refusals.warnings()))
@@ -44,9 +47,19 @@ class RefusalsTests(SynchronousTestCase):
         self.assertNotIn("stranger", said)
         self.assertIn('--client-cn ""', said)
 
+    def test_restart(self) -> None:
+        """New files alone do not help a client that reads them only at its start."""
+        [said] = self.refuse(0, 15, 15)
+        self.assertRegex(said, "new certificate.*restart")
+
+    def test_distrust(self) -> None:
+        """A client that does not trust etcd needs the CA's file and a restart."""
+        [said] = self.refuse(0, 15, 15, error="remote error: tls: bad certificate")
+        self.assertRegex(said, "ca.crt.*restart")
+
     def test_not_valid_yet(self) -> None:
         """A new certificate would not help."""
-        [said] = self.refuse(0, 15, 15, why=" is before 2040")
+        [said] = self.refuse(0, 15, 15, error=f"{EXPIRED} is before 2040")
         self.assertRegex(said, "not valid yet.*clocks")
 
     def test_newest(self) -> None:

@@ -344,6 +344,7 @@ class CheckCertificatesTests(SynchronousTestCase):
         (found,) = check_certificates(self.ca, [wanted], NOW + 3 * DAY, DAY)
         self.assertEqual(found.path, "ca.crt")
         self.assertIn("expired on", found.problem)
+        self.assertRegex(found.remedy, "restart.*clients")
 
     def test_another_key(self) -> None:
         """A key that does not belong to the certificate is found."""

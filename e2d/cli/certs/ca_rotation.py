@@ -57,7 +57,8 @@ _PREVIEWS = {
     "drop": Advice(
         "Each node drops the CA {old}, and restarts its etcd in turn. Clients with its"
         " certificates are refused, and so are clients that have not loaded the CA"
-        " {new}. ",
+        " {new}. First restart each client that has got new files: it may still use the"
+        " old ones. ",
         Command("e2d certs rotate --abort"),
         " undoes this.",
     ),
@@ -65,7 +66,8 @@ _PREVIEWS = {
     " back to certificates of that CA. Client certificates of both CAs are accepted."
     " Clients that no longer trust {old} can no longer connect.",
     "old": "Each node goes back to the CA {old}, and restarts its etcd in turn."
-    " Clients with certificates of {new} are refused.",
+    " Clients with certificates of {new} are refused. First give them their old"
+    " certificates again, and restart them.",
 }
 
 _RESULTS = {
@@ -82,8 +84,9 @@ _RESULTS = {
         ". To stop trusting {new}, run --abort again.",
     ),
     "issue": Advice(
-        "The nodes use the CA {new}. Give all clients certificates signed by it; then:"
-        " ",
+        "The nodes use the CA {new}. Give all clients certificates signed by it, and"
+        " restart them, because many read their certificate only when they start;"
+        " then: ",
         Command("e2d certs rotate drop"),
     ),
     "drop": "The CA is {new}. Keep a copy of its key elsewhere. Keep the key of {old}"
@@ -113,8 +116,8 @@ def rotate(
 
     Put the new CA into next/ beside caCert on each node. Then, on any one node: trust
     both CAs, issue certificates of the new one, drop the old one. Clients need both CAs
-    before "issue", and new certificates before "drop". Some, such as kube-apiserver,
-    read their CA file only when they start: restart them before "issue".
+    before "issue", and new certificates before "drop". Many read these files only when
+    they start: restart the clients before "issue", and again before "drop".
 
     The nodes finish a step if the command is interrupted; run it again to follow them.
     Without a step it shows how far the rotation is.

@@ -61,6 +61,7 @@ init`` configures.
 """
 
 _NOT_RENEWED = Advice(
+    "If the client already runs, restart it once it has the new files.\n"
     "e2d will not renew a client's certificate: issue a new one before that day.\n"
     "A timer on the client can check it with ",
     Command("e2d certs show --cert-dir DIR --valid-for 30d", where=ELSEWHERE),
@@ -236,6 +237,7 @@ def _renew_ca(cert_path: str, key_path: str, lifetime: timedelta) -> None:
     _keep_copies([cert_path])
     replace_files({cert_path: b"".join(map(certificate_pem, [renewed, *others]))})
     _report(cert_path, renewed)
+    click.echo("Copy it to all nodes and clients, and restart the clients.")
 
 
 # -- generate ---------------------------------------------------------------------
@@ -290,7 +292,7 @@ def generate(
     The server and peer certificates name this host, all its addresses, loopback, and
     --alt-names. A certificate that is replaced keeps its names, its user and its key
     type; remove its file first to drop those. Copies of the old files are kept. A
-    running etcd uses the new files at once.
+    running etcd uses the new files at once, but many clients need a restart.
     """
     from e2d.discovery.host import available_addresses
 

@@ -78,7 +78,7 @@ def for_application(
         return finding
     _reissue, *alternative = finding.remedy.partition(". If ")
     remedy = Advice(
-        "restart or reload the client with a new one of the same common name; where"
+        "give the client a new one of the same common name, and restart it; where"
         " the CA's key is, run ",
         issue_for_client(),
         *alternative,

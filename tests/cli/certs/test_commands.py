@@ -67,6 +67,11 @@ class InitTests(CertsTestCase):
         days = {kind: round(left) for kind, left in self.shown("days_left").items()}
         self.assertEqual(days, {"ca": 3650, "peer": 100})
 
+    def test_renew_needs_restarts(self) -> None:
+        """Clients need a restart as well as the renewed file."""
+        self.certs("init")
+        self.assertRegex(self.certs("init", "--renew"), "restart.*clients")
+
     def test_renew_keeps_a_key_in_the_same_file(self) -> None:
         """That file is refused."""
         self.certs("init")
@@ -249,6 +254,12 @@ class ValidForTests(CertsTestCase):
         """Whoever issues it learns its last day, and how to check it."""
         day = self.shown("expires_at", self.shop)["client"][:10]
         self.assertRegex(self.said, f"(?s){day}.*not renew.*--valid-for")
+
+    def test_restart(self) -> None:
+        """Both commands say that a client needs a restart with a new certificate."""
+        said = self.certs("show", "--valid-for=21d", where=self.shop, code=1)
+        self.assertRegex(said, "client.*restart")
+        self.assertRegex(self.said, "client.*restart")
 
     def test_client(self) -> None:
         """The exit code says whether it lasts long enough."""
