@@ -170,7 +170,8 @@ class EtcdOptions:
         old=0.0,
         old_words="off",
         since=ALPHA,
-        about="How much history etcd keeps; 0 for all of it.",
+        about="How much history etcd keeps; 0 for all of it. More history takes more"
+        " disk and memory, and lets a watch resume after a longer quiet time.",
     )
     unsafe_no_fsync: bool = key(
         "unsafeNoFsync",
