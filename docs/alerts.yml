@@ -145,6 +145,14 @@ groups:
         annotations:
           summary: "A resource on {{ $labels.instance }} is near its limit."
           manual: runbook/E2D-W75
+      - alert: E2dSettingsDiffer
+        # e2d waits ten minutes for a rolling change before it warns.
+        expr: e2d_warning_code{code="E2D-W78"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} and another node differ in a setting: run e2d status."
+          manual: runbook/E2D-W78
       - alert: E2dDiskSlow
         expr: e2d_warning_code{code="E2D-W50"} > 0
         for: 5m

@@ -13,7 +13,9 @@ from e2d.cluster.diagnosis.quorum import (
     newest_voter_list,
     seconds_without_quorum,
 )
+from e2d.cluster.diagnosis.settings import has_minority_store
 from e2d.cluster.maintenance.defrag import own_report
+from e2d.cluster.membership.joining import admission_to_report
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import held_member, own_data
 from e2d.cluster.recovery.countdown import state_to_report
@@ -173,6 +175,7 @@ def own_state(
         member = before.member
     # Then another node writes the heartbeat: a cluster without one looks lost.
     hides_store = observation.store_fails and observation.quorum
+    hides_store |= has_minority_store(situation)  # older nodes then skip it, too
     return PeerState(
         data=data,
         member=member,
@@ -202,6 +205,9 @@ def own_state(
         summary=summary,
         ignores_new_clients=observation.ignores_new_clients,
         copies_database=observation.space.copies_database,
+        settings=observation.settings,
+        only_line=observation.only_line,
+        admission=admission_to_report(situation.membership),
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()

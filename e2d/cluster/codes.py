@@ -129,6 +129,9 @@ class Code(Enum):
     NO_ADDRESS = "E2D-W63"
     """The host does not have the node's address yet."""
 
+    NOT_ADDED = "E2D-W79"
+    """A node is not added, because of its quota or its version of etcd."""
+
     GAVE_UP = "E2D-H01"
     """etcd has failed so many times in a row that an operator should investigate."""
 

@@ -11,6 +11,7 @@ from attrs import frozen
 
 from e2d.cluster.steps import RemovalReason
 from e2d.model import Address, MemberID, NodeID
+from e2d.model.peer_state import Difference
 
 
 @frozen
@@ -19,6 +20,13 @@ class RemovalEvidence:
 
     reason: RemovalReason
     member_id: MemberID
+
+
+@frozen
+class SettingDiffers:
+    """The same nodes have the same different values of a setting."""
+
+    difference: Difference
 
 
 @frozen
@@ -201,6 +209,7 @@ class ReservationUnused:
 
 Condition = (
     RemovalEvidence
+    | SettingDiffers
     | CaughtUp
     | Behind
     | LearnerUnreached

@@ -43,8 +43,9 @@ from e2d.model import (
     StoreAnswer,
     VoterList,
 )
+from e2d.model.etcd import MinorVersion
 from e2d.model.maintenance import ReportedRestart, Space
-from e2d.model.peer_state import Confirmation
+from e2d.model.peer_state import Confirmation, Setting
 from e2d.model.trust import CAFile
 
 if TYPE_CHECKING:
@@ -103,6 +104,8 @@ class Observation:
     :param node_id: the id of this disk; None also if it cannot be read.
     :param max_learners: how many learners this node's etcd accepts in its cluster.
     :param quota_bytes: the quota of this node's etcd when it is open to clients.
+    :param settings: this node's values of the keys on which all nodes should agree.
+    :param only_line: the minor version of this node's etcd, as the node reports it.
     :param space: the room that the running etcd has.
     :param member_on_record: whether the running member is on record (`RecordMember`).
     :param pause: the pause on disk, expired or not.
@@ -194,6 +197,8 @@ class Observation:
     node_id: NodeID | None = None
     max_learners: int = 1
     quota_bytes: int = DEFAULT_QUOTA_BYTES
+    settings: tuple[Setting, ...] = ()
+    only_line: MinorVersion | None = None
     space: Space = Space(quota_bytes=DEFAULT_QUOTA_BYTES)
     member_on_record: bool = False
     pause: Pause | None = None

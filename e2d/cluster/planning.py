@@ -30,6 +30,7 @@ from e2d.cluster.diagnosis.cut_off import cut_off_conditions, explain_cut_off
 from e2d.cluster.diagnosis.leader import leader_conditions
 from e2d.cluster.diagnosis.lost_majority import explain_lost_majority
 from e2d.cluster.diagnosis.quorum import no_quorum, quorum_conditions
+from e2d.cluster.diagnosis.settings import has_minority_store, settings_conditions
 from e2d.cluster.diagnosis.tcp_gossip import tcp_gossip_conditions
 from e2d.cluster.diagnosis.tls import explain_by_tls
 from e2d.cluster.diagnosis.twins import explain_twin, twin_conditions
@@ -41,6 +42,7 @@ from e2d.cluster.maintenance.defrag import (
     defragment_spare,
 )
 from e2d.cluster.membership.addresses import moved_conditions
+from e2d.cluster.membership.admission import explain_not_added
 from e2d.cluster.membership.evidence import removal_conditions
 from e2d.cluster.membership.joining import joining_conditions
 from e2d.cluster.recovery.learners import restart_stalled_learner
@@ -173,7 +175,7 @@ def plan(situation: Situation) -> Plan:
     if isinstance(decided, Wait | Halt):
         decided = explain_no_password(decided, situation)
         decided = explain_cut_off(explain_lost_majority(decided, situation), situation)
-        decided = explain_twin(decided, situation)
+        decided = explain_not_added(explain_twin(decided, situation), situation)
     if not isinstance(decided, Plan):
         decided = plan_of(decided, look_again_after(decided, situation))
     explained = explain_by_tls(_allowed(decided, situation), situation)
@@ -210,5 +212,6 @@ def conditions(situation: Situation) -> Sequence[Condition]:
         *recovery_conditions(situation),
         *defrag_conditions(observation),
         *reservation_conditions(situation),
-        *backup_conditions(observation),
+        *(() if has_minority_store(situation) else backup_conditions(observation)),
+        *settings_conditions(situation),
     )

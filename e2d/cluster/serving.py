@@ -20,6 +20,7 @@ from e2d.cluster.diagnosis.quorum import (
     seconds_without_quorum,
 )
 from e2d.cluster.guards import forbidden, two_clusters
+from e2d.cluster.membership.admission import raise_lower_quota
 from e2d.cluster.membership.changes import (
     change_membership,
     needs_closer_look,
@@ -248,7 +249,8 @@ def alarm_raised(situation: Situation) -> Step | None:
             code=Code.NO_SPACE,
             reason="etcd refuses writes because its database has reached its quota"
             f" (alarm NOSPACE on member {full})",
-            remedy=Advice(
+            remedy=raise_lower_quota(situation)
+            or Advice(
                 "if your keys fill it (see ",
                 Command("e2d keys top"),
                 "), delete some, or raise etcd.quotaBackendBytes and run ",

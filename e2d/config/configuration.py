@@ -7,8 +7,6 @@ has the others.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from attrs import field, frozen
 
 from e2d.config.endpoints import (
@@ -21,7 +19,7 @@ from e2d.config.endpoints import (
     WrittenEndpoint,
 )
 from e2d.config.host_addresses import AddressDecision, Subnet
-from e2d.config.keys import ALPHA, Key, derived_key, key, keys_of, sections_of
+from e2d.config.keys import ALPHA, Applies, Key, Shared, derived_key, key, keys_below
 from e2d.config.kinds import PATH, Boolean, Integer, Level, ListOf, Text
 from e2d.config.network import NetworkKind
 from e2d.config.own_name import AdvertiseKind
@@ -134,6 +132,7 @@ class Configuration:
             what="codes",
         ),
         default=(),
+        applies=Applies.AT_ONCE,
         about="Warnings about settings that you have chosen to live with, such as "
         "`E2D-W53` for all with that code, or `E2D-W33 gossip is not encrypted` for "
         "those that contain these words. The status leaves them out, but never a "
@@ -156,6 +155,7 @@ class Configuration:
         default=1,
         zero_is_default=True,
         since=ALPHA,
+        shared=Shared.YES,
         about="How many voting members a new cluster starts with. A running cluster "
         "keeps its target size in etcd, and a change of this key only proposes a "
         "new one.",
@@ -211,6 +211,7 @@ class Configuration:
         zero_is_default=True,
         since=ALPHA,
         alias="healthCheckTimeout",
+        shared=Shared.YES,
         about="How long a member may be down before it is removed from etcd.",
     )
     health_check_interval: float = key(
@@ -248,6 +249,7 @@ class Configuration:
         "hooks",
         HOOKS,
         default=(),
+        applies=Applies.AT_ONCE,
         about="Commands and URLs that get e2d's events as JSON. Each hook has a"
         " `command` (a list of a program and its arguments), a `url`, or a `urlFile`"
         " whose first line is the URL. With `events`, a list of names, it gets only"
@@ -312,16 +314,10 @@ SECTIONS = {
 """The description of each section of a configuration file, by its dotted path."""
 
 
-def _keys_below(section: type) -> Iterator[Key[object]]:
-    yield from keys_of(section).values()
-    for below in sections_of(section).values():
-        yield from _keys_below(below)
-
-
 KEYS: dict[str, Key[object]] = {
     key.path: key
     for key in sorted(
-        _keys_below(Configuration), key=lambda key: [*SECTIONS].index(key.parent)
+        keys_below(Configuration), key=lambda key: [*SECTIONS].index(key.parent)
     )
 }
 """All configuration keys by their dotted paths, in the order of the sections."""

@@ -11,7 +11,9 @@ to `e2d.config.configuration.Configuration`::
         about="Never found an empty cluster. Advised after the first day.",
     )
 
-Reading, ``e2d config show``, the JSON Schema and the reference follow from it; write
+Say with ``applies`` whether a reload can change it, and with ``shared`` whether all
+nodes should agree on it. Reading, reloading, the comparison of nodes, ``e2d config
+show``, the JSON Schema and the reference follow from it; write
 ``docs/reference/configuration.rst`` anew with ``docs/tools/config_reference.py``. What
 must hold between several keys is in `e2d.config.checks`.
 
@@ -28,7 +30,7 @@ Note [Two sets of defaults]
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from enum import Enum
 from typing import Any, Generic, ParamSpec, TypeVar, get_args, get_type_hints
 
@@ -75,6 +77,25 @@ class Same(Enum):
     AS_BETA = "as in v1beta1"
 
 
+class Applies(Enum):
+    """When a reload brings a changed value into effect."""
+
+    AT_ONCE = "at once"
+    ETCD_START = "when etcd next starts"
+    E2D_START = "when e2d next starts"
+
+
+class Shared(Enum):
+    """Whether all nodes should agree on a key, and so tell each other its value."""
+
+    NO = "no"
+    YES = "yes"
+    SECRET = "secret"  # noqa: S105 - a name
+    """The value may hold a secret, so only a digest is told."""
+    RETENTION = "retention"
+    """A higher value keeps more backups, so a node with a lower one deletes none."""
+
+
 @frozen
 class Key(Generic[T_co]):
     """
@@ -93,6 +114,8 @@ class Key(Generic[T_co]):
     :param none_word: a word that means "not given".
     :param zero_is_default: 0 and "" count as "not given", as in the original, whose
         language can't tell them apart.
+    :param applies: when a change takes effect.
+    :param shared: whether one node with another value can harm the cluster.
     :param derived: whether the attribute differs from what the file says; set by
         `derived_key`.
     """
@@ -109,6 +132,8 @@ class Key(Generic[T_co]):
     alias: str = ""
     none_word: str = ""
     zero_is_default: bool = False
+    applies: Applies = Applies.E2D_START
+    shared: Shared = Shared.NO
     derived: bool = False
 
     def default_for(self, version: str) -> T_co:
@@ -197,6 +222,13 @@ def keys_of(section: type) -> dict[str, Key[object]]:
         for attribute in fields(section)
         if _METADATA in attribute.metadata
     }
+
+
+def keys_below(section: type) -> Iterator[Key[object]]:
+    """Yield the configuration keys of a section's class and of its subsections."""
+    yield from keys_of(section).values()
+    for below in sections_of(section).values():
+        yield from keys_below(below)
 
 
 def sections_of(section: type) -> dict[str, type]:

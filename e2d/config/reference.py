@@ -10,7 +10,17 @@ from collections.abc import Iterator
 
 from e2d.config.configuration import KEYS, SECTIONS
 from e2d.config.etcd_flags import OWNED_FLAGS
-from e2d.config.keys import AGENT_KEYS, AGENT_KIND, ALPHA, BETA, KIND, Key, agent_takes
+from e2d.config.keys import (
+    AGENT_KEYS,
+    AGENT_KIND,
+    ALPHA,
+    BETA,
+    KIND,
+    Applies,
+    Key,
+    Shared,
+    agent_takes,
+)
 from e2d.config.kinds import Written
 from e2d.config.quantities import Duration
 from e2d.config.secret import Secret
@@ -121,6 +131,10 @@ Commands fall back to ``/etc/e2d/e2d.yaml``, except for ``e2d run``, ``certs ini
 errors in keys that they do not use. An unknown key stops those that write certificates
 or change the store.
 
+A change takes effect when e2d next starts, unless the key's entry says that a reload is
+enough. Nodes compare the keys that are marked as shared, and ``e2d status``
+names :doc:`those that differ </runbook/E2D-W78>`.
+
 .. code-block:: yaml
 
    apiVersion: e2d.crit.sh/v1beta1
@@ -212,7 +226,15 @@ def _entry(key: Key[object]) -> Iterator[str]:
     old = _default_text(key, ALPHA)
     if old != _default_text(key, BETA):
         yield f"   :default in v1alpha1: {_rst(old)}"
-    if key.kind.unit and not is_duration:
+    if key.applies is not Applies.E2D_START:
+        yield f"   :after a reload: {key.applies.value}"
+    if key.shared is not Shared.NO:
+        yield "   :shared: yes"
+    yield from _rare_facts(key)
+
+
+def _rare_facts(key: Key[object]) -> Iterator[str]:
+    if key.kind.unit and not isinstance(key.kind, Duration):
         yield f"   :unit: {key.kind.unit}"
     if key.none_word:
         yield f"   :not given: ``{key.none_word}``"

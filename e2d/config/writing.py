@@ -3,16 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from hashlib import sha256
 
 import yaml
 from attrs import AttrsInstance, evolve, fields, has
 
 from e2d.config.configuration import KEYS, Configuration
 from e2d.config.document import PlainScalars
-from e2d.config.keys import AGENT_KIND, ALPHA, BETA, KIND, Key, agent_takes, keys_of
-from e2d.config.kinds import Written
+from e2d.config.keys import (
+    AGENT_KIND,
+    ALPHA,
+    BETA,
+    KIND,
+    Key,
+    Shared,
+    agent_takes,
+    keys_of,
+)
+from e2d.config.kinds import PATH, Written
 from e2d.config.secret import MASK, Secret
 from e2d.config.sections.snapshot import Copy
+from e2d.model.peer_state import MAX_SETTING_TEXT, NOT_SET, Setting
+
+_SECRET_DIGITS = 4
+"""Enough of a digest to notice another secret, and too little to confirm a guess."""
 
 
 def show(configuration: Configuration) -> str:
@@ -160,6 +174,49 @@ def _place(document: dict[str, Written], key: Key[object], value: Written) -> No
         assert isinstance(inner, dict)
         section = inner
     section[key.name] = value
+
+
+def shared_settings(configuration: Configuration) -> tuple[Setting, ...]:
+    """The values on which all nodes should agree, as the nodes tell each other."""
+    values = dict(_values_of(configuration))
+    return tuple(
+        _setting(key, values.get(path, key.default))
+        for path, key in KEYS.items()
+        if key.shared is not Shared.NO
+    )
+
+
+def _setting(key: Key[object], value: object) -> Setting:
+    keeps = value if key.shared is Shared.RETENTION else 0
+    assert isinstance(keeps, int | float)
+    return Setting(key.path, _shared_text(key, value), int(keeps))
+
+
+def _shared_text(key: Key[object], value: object) -> str:
+    if value is None or value == ():
+        return NOT_SET
+    if PATH in (key.kind, getattr(key.kind, "item", None)):  # the paths may differ
+        count = len(value) if isinstance(value, tuple) else 1
+        return "a file" if count == 1 else f"{count} files"
+    written = key.kind.write(value)
+    if isinstance(written, dict):
+        written = [f"{name}={text}" for name, text in written.items()]
+    if isinstance(written, list):
+        written = " ".join(sorted(map(str, written)))
+    text = written.reveal() if isinstance(written, Secret) else str(written)
+    digest = sha256(text.encode(errors="replace")).hexdigest()
+    if key.shared is Shared.SECRET:
+        return f"a secret ({digest[:_SECRET_DIGITS]})"
+    if len(text) > MAX_SETTING_TEXT or not (text.isascii() and text.isprintable()):
+        return f"a long value ({digest[:16]})"
+    return text.lower() if isinstance(written, bool) else text
+
+
+def declared_key(path: str) -> Key[object] | None:
+    """The key to which a path from `changed_keys` belongs, such as ``etcd.env.TZ``."""
+    while path and path not in KEYS:
+        path = path.rpartition(".")[0]
+    return KEYS.get(path)
 
 
 def changed_keys(before: Configuration, after: Configuration) -> tuple[str, ...]:

@@ -81,8 +81,9 @@ from e2d.model import (
     StoreAnswer,
     Unreadable,
 )
+from e2d.model.etcd import MinorVersion
 from e2d.model.maintenance import Space
-from e2d.model.peer_state import Confirmation
+from e2d.model.peer_state import Confirmation, Setting
 from e2d.model.trust import CAFile
 
 _PROPOSAL_ID_BYTES = 16
@@ -162,6 +163,8 @@ class Observer:
     _watch: Callable[[Collection[str]], None] = lambda _ids: None
     _space: Callable[[], Awaitable[Space]] | None = None
     _auth: Callable[[], Awaitable[DeclaredAuth | None]] | None = None
+    _settings: Callable[[], tuple[Setting, ...]] = tuple
+    _only_line: Callable[[], MinorVersion | None] = lambda: None
     reported: ReportedRecord = field(factory=ReportedRecord)
     confirmed: ConfirmedKeys = field(factory=ConfirmedKeys, init=False)
     _log: Logger = field(factory=Logger)
@@ -244,6 +247,8 @@ class Observer:
             node_id=await self._node_id(data) if in_place else None,
             max_learners=self._server.max_learners(),
             quota_bytes=self._server.quota_bytes(),
+            settings=self._settings(),
+            only_line=self._only_line(),
             space=await self._room(),
             member_on_record=_is_recorded(answers.status, recorded),
             pause=pause,

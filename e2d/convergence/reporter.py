@@ -9,10 +9,11 @@ from attrs import define, evolve, field, frozen
 from zope.interface import implementer
 
 from e2d.cluster.codes import Code
+from e2d.cluster.diagnosis.settings import differences, is_lasting
 from e2d.cluster.diagnosis.tls import certificate_warnings
 from e2d.cluster.diagnosis.unserved import stalled_warnings
 from e2d.cluster.membership.confirmed import unconfirmed_warnings
-from e2d.cluster.membership.joining import spares_warning
+from e2d.cluster.membership.joining import refusals, spares_warning
 from e2d.cluster.membership.size import size_warning
 from e2d.cluster.observation import Observation
 from e2d.cluster.restarts.reservation import reserved_by, reserved_by_other
@@ -30,9 +31,10 @@ from e2d.status.node_status import (
     describe_data,
 )
 from e2d.status.order_status import recovery_report, recovery_warnings, restart_report
-from e2d.status.report import ChildReport, Report
+from e2d.status.report import ChildReport, Report, SettingsReport
 from e2d.status.ring_report import RingReport
 from e2d.status.ring_status import ring_report, ring_warnings
+from e2d.status.settings_status import difference_warning
 from e2d.status.summary import SteadySummary, other_nodes
 from e2d.status.warnings import StatusWarning, choices, coded
 from e2d.support.reporting import BaseReporter
@@ -125,6 +127,7 @@ class Reporter(BaseReporter):
             reserved_by=None if holder is None else holder.member.name,
             recovery=recovery_report(situation, self._step_runner.restores),
             restart=restart_report(situation),
+            settings=SettingsReport(differences=tuple(differences(situation))),
             other_nodes=other_nodes(situation.peers, ring),
         )
 
@@ -142,6 +145,14 @@ class Reporter(BaseReporter):
                 sizes = size_warning(members), spares_warning(members)
                 ignored = unconfirmed_warnings(members)
                 yield from coded(WarningCode.SIZE, *ignored, *sizes)
+                yield from (
+                    StatusWarning(refusal.code, refusal.reason, remedy=refusal.remedy)
+                    for refusal in refusals(members)
+                    if refusal.reason != report.plan.reason
+                )
+            for difference in report.settings.differences:
+                if is_lasting(difference, situation):
+                    yield difference_warning(difference)
             findings = certificate_warnings(situation.observation, report.plan.code)
             yield from coded(WarningCode.CERTIFICATE, *findings)
             yield from recovery_warnings(situation, report.plan.code)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from enum import Enum
+from typing import NamedTuple
 
 from attrs import frozen
 
 from e2d.model.bootstrap import BootstrapRecord, Invitation
-from e2d.model.etcd import LogPosition
+from e2d.model.etcd import LogPosition, MinorVersion, line_text, parse_line
 from e2d.model.gossip import MemberRef
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 from e2d.model.maintenance import MaintenanceReport
@@ -58,6 +59,84 @@ def _confirmation(values: object) -> Confirmation | None:
         ):
             return Confirmation(serial, ClusterID(cluster), MemberID(member), value)
     return None
+
+
+LINE_PENDING = (0, 0)
+"""Stands for etcd's minor version in the moment until the program has told it."""
+
+NOT_SET = "not set"
+MAX_SETTING_TEXT = 200
+_MAX_SETTINGS = 200
+
+
+class Setting(NamedTuple):
+    """
+    A node's value of a configuration key on which all nodes should agree.
+
+    :param text: the value as a file has it, or a description with a digest.
+    :param keeps: of a key about retention, the value as a number; else 0.
+    """
+
+    key: str
+    text: str
+    keeps: int = 0
+
+
+@frozen
+class SettingValue:
+    """One value of a setting, and the nodes that have it."""
+
+    value: str
+    nodes: tuple[str, ...]
+
+
+@frozen
+class Difference:
+    """A configuration key in which nodes differ; the most common value comes first."""
+
+    key: str
+    values: tuple[SettingValue, ...]
+
+
+def read_settings(values: object) -> tuple[Setting, ...]:
+    """Decode a node's settings, without the invalid ones."""
+    entries = values[:_MAX_SETTINGS] if isinstance(values, list) else ()
+    return tuple(filter(None, map(_setting, entries)))
+
+
+def _setting(values: object) -> Setting | None:
+    match values:
+        case [str(key), str(text), int(keeps), *_] if (
+            max(len(key), len(text)) <= MAX_SETTING_TEXT and (key + text).isprintable()
+        ):
+            return Setting(key, text, keeps)
+    return None
+
+
+@frozen(kw_only=True)
+class Admission:
+    """
+    What a cluster demands of a new member.
+
+    :param quota_bytes: the least quota.
+    :param line: the oldest minor version of etcd among the members; None if not known.
+    """
+
+    quota_bytes: int
+    line: MinorVersion | None
+
+    def values(self) -> list[object]:
+        """Encode the demands as a list, for other nodes."""
+        return [self.quota_bytes, self.line and line_text(self.line)]
+
+    @classmethod
+    def from_values(cls, values: object) -> Admission | None:
+        """Decode another node's demands; None if they are invalid."""
+        match values:
+            case [int(quota), line, *_]:
+                return cls(quota_bytes=quota, line=parse_line(str(line)))
+            case _:
+                return None
 
 
 class DataKind(Enum):
@@ -213,6 +292,10 @@ class PeerState:
     :param confirmations: the confirmed values of e2d's keys; None from an older e2d.
     :param ignores_new_clients: whether its etcd answers only on old connections.
     :param copies_database: whether its etcd is receiving a snapshot or defragmenting.
+    :param settings: its values of the shared keys; none from e2d 1.4 or older.
+    :param only_line: the minor version of its etcd, or `LINE_PENDING`; None if it can
+        choose among several, or has none that works.
+    :param admission: sent by the coordinator while it refuses a node.
     """
 
     data: DataKind | None
@@ -240,6 +323,9 @@ class PeerState:
     confirmations: tuple[Confirmation, ...] | None = None
     ignores_new_clients: bool = False
     copies_database: bool = False
+    settings: tuple[Setting, ...] = ()
+    only_line: MinorVersion | None = None
+    admission: Admission | None = None
 
 
 @frozen(kw_only=True)

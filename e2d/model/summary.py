@@ -26,6 +26,11 @@ The maximum size in bytes of one text in a summary.
 With the other limits, a summary takes less than half of what a node's report may hold.
 """
 
+STORE_MAY_BE_MOVING = (
+    "this node promises nothing while most members have another snapshot.file"
+)
+"""A `LossCost.no_promise` that is no alarm, since a rolling change may be under way."""
+
 _LAST_SECOND = 253402300799
 """The Unix time of the end of the year 9999, the last that Python can represent."""
 

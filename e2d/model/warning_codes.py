@@ -45,6 +45,7 @@ class WarningCode(Enum):
     WIDE_ROLE = "E2D-W71"
     RUNNING_OUT = "E2D-W75"
     STALLED = "E2D-W72"
+    SETTINGS_DIFFER = "E2D-W78"
 
 
 STANDING = {
@@ -58,6 +59,7 @@ STANDING = {
     WarningCode.APPEND_ONLY.value,
     WarningCode.WIDE_ROLE.value,
     WarningCode.RUNNING_OUT.value,
+    WarningCode.SETTINGS_DIFFER.value,
 }
 """Warnings about settings, versions and capacity, which may stand for months."""
 

@@ -39,6 +39,7 @@ from e2d.status.report import (
     Report,
     RestartReport,
     RotationReport,
+    SettingsReport,
     SnapshotReport,
     SpaceReport,
 )
@@ -223,6 +224,7 @@ class Status:
     jobs: tuple[JobReport, ...] = ()
     other_nodes: tuple[OtherNode, ...] = ()
     agent: AgentReport | None = None
+    settings: SettingsReport = SettingsReport()
     warnings: tuple[str, ...]
     warning_details: tuple[NodeWarning, ...] = field(converter=for_display)
     sent: Document = field(factory=dict, eq=False, metadata={"json": False})
@@ -342,6 +344,7 @@ def status_of(report: Report) -> Status:
         jobs=report.jobs,
         other_nodes=report.other_nodes,
         agent=report.agent,
+        settings=report.settings,
         warnings=tuple(map(str, report.warnings)),
         warning_details=warnings,
     )

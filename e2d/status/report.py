@@ -21,6 +21,7 @@ from attrs import field, frozen
 from e2d.advice.target import Target
 from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID
 from e2d.model.limits import Usage
+from e2d.model.peer_state import Difference
 from e2d.model.summary import LossCost, NodeSummary
 from e2d.status.ring_report import RingReport
 from e2d.status.warnings import StatusWarning
@@ -499,6 +500,18 @@ class AgentReport:
 
 
 @frozen(kw_only=True)
+class SettingsReport:
+    """
+    The state of the configuration keys on which all nodes should agree.
+
+    :param changed: the keys that have changed on this node in the last day.
+    """
+
+    differences: tuple[Difference, ...] = ()
+    changed: tuple[str, ...] = ()
+
+
+@frozen(kw_only=True)
 class Report:
     """
     The daemon's whole status at one moment.
@@ -548,6 +561,7 @@ class Report:
     agent: AgentReport | None = None
     samples: tuple[Sample, ...] = ()
     limits: tuple[Usage, ...] = ()
+    settings: SettingsReport = SettingsReport()
 
     @property
     def ready(self) -> bool:

@@ -9,7 +9,6 @@ from e2d.advice import Advice, Command
 from e2d.cluster.maintenance import defrag
 from e2d.cluster.maintenance.growth import Growth
 from e2d.cluster.membership.members import MemberView
-from e2d.cluster.restarts.rules import restart_under_way
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import mebibytes
 from e2d.model import Alarm, EtcdRole, EtcdStatus, format_id
@@ -94,28 +93,14 @@ def _waits_for(situation: Situation, status: EtcdStatus) -> str | None:
 
 
 def room_warnings(situation: Situation) -> Iterator[StatusWarning]:
-    """Warn if this member's disk is nearly full, or its quota is below another's."""
+    """Warn if this member's disk is nearly full."""
     space = situation.observation.space
-    membership = situation.membership
     if (disk := space.fullest) and disk.free_bytes < LOW_DISK_BYTES:
         yield StatusWarning(
             WarningCode.NEARLY_FULL,
             f"the disk of {disk.directory} has only {mebibytes(disk.free_bytes)} free,"
             " and etcd exits when it is full",
             remedy="free some space or enlarge the disk",
-        )
-    if membership is None or restart_under_way(situation.observation):
-        return
-    quotas = (_member(view, membership).quota_bytes or 0 for view in membership.members)
-    if 0 < space.quota_bytes < max(quotas, default=0):
-        yield StatusWarning(
-            WarningCode.NEARLY_FULL,
-            f"this member's quota of {mebibytes(space.quota_bytes)} is lower than"
-            " another's, and the lowest one stops all writes",
-            remedy=Advice(
-                "set the same etcd.quotaBackendBytes everywhere, and run ",
-                Command("e2d restart --rolling"),
-            ),
         )
 
 

@@ -26,7 +26,12 @@ if TYPE_CHECKING:
 
 _log = Logger(namespace="e2d.status")
 
-_LOGGED = {WarningCode.STALLED, WarningCode.UDP_BLOCKED, WarningCode.RUNNING_OUT}
+_LOGGED = {
+    WarningCode.STALLED,
+    WarningCode.UDP_BLOCKED,
+    WarningCode.RUNNING_OUT,
+    WarningCode.SETTINGS_DIFFER,
+}
 """The warnings that are derived in a report, so that no service has logged them."""
 
 

@@ -5,20 +5,25 @@ Derives the planning policy from a configuration, and merges reloaded settings i
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from hashlib import sha256
+from typing import TypeVar
 
-from attrs import evolve
+from attrs import AttrsInstance, evolve
 
 from e2d.cluster.membership.ordinals import numbered_urls
 from e2d.cluster.policy import Policy
 from e2d.config.configuration import Configuration
 from e2d.config.host_addresses import ChosenAddress
+from e2d.config.keys import Applies, Key, keys_below, keys_of, sections_of
 from e2d.config.own_name import HOST
 from e2d.config.sections.gossip import parse_ring_key
 from e2d.config.sections.maintenance import OnNoSpace
 from e2d.config.sections.membership import Eviction
 from e2d.config.sections.recovery import RecoveryMode, ServeWhen
 from e2d.model import NodeKeys, NodeName, name_key
+
+_Section = TypeVar("_Section", bound=AttrsInstance)
 
 MAX_LABEL_LENGTH = 63
 """The length limit of a DNS label, since a member's name may be used as one."""
@@ -40,35 +45,46 @@ def name_from_host(host: str, digits: str) -> NodeName:
     return NodeName("-".join(filter(None, (label, digits))) or "e2d")
 
 
+def with_values_of(
+    running: _Section, fresh: _Section, takes: Callable[[Key[object]], bool]
+) -> _Section:
+    """A section of the running configuration, with the fresh values of some keys."""
+    keys = keys_of(type(running))
+    changes = {name: getattr(fresh, name) for name in keys if takes(keys[name])}
+    for name, section in sections_of(type(running)).items():
+        taken = [takes(key) for key in keys_below(section)]
+        if all(taken):  # it may be None on one side
+            changes[name] = getattr(fresh, name)
+        elif any(taken):
+            parts = getattr(running, name), getattr(fresh, name)
+            changes[name] = with_values_of(*parts, takes)
+    return evolve(running, **changes)  # type: ignore[misc]  # mypy needs one class
+
+
+def is_for_etcd(key: Key[object]) -> bool:
+    """Whether a key is one of etcd's settings for its next start, or of e2d's login."""
+    return key.applies is Applies.ETCD_START or key.parent == "etcd.auth"
+
+
 def with_reloadable_changes(
     running: Configuration, fresh: Configuration
 ) -> Configuration:
     """
     The running configuration, with the changes that a running daemon can apply.
 
-    These are etcd's settings for its next start, and e2d's login to etcd. Addresses
-    that e2d itself connects to are not among them.
-    """
-    return evolve(running, etcd=fresh.etcd, metrics=fresh.metrics)
-
-
-def with_seeds(running: Configuration, fresh: Configuration) -> Configuration:
-    """
-    The running configuration, with the gossip seed addresses of ``fresh``, the reloaded
-    one, if they need no restart.
-
-    Adding the first seed or removing the last needs a restart: it decides whether the
-    node gossips, and whether it listens for peers before it creates a cluster.
-
-    New seeds also wait for a restart if another changed setting needs one. With the new
+    New seeds wait for a restart if another changed setting needs one. With the new
     seeds, but without the new discovery provider or snapshot store, the node could miss
-    the existing cluster and create another.
+    the existing cluster and create another. So does adding the first seed or removing
+    the last: it decides whether the node gossips, and whether it listens for peers
+    before it creates a cluster.
     """
-    seeds = fresh.discovery.initial_peers
-    if not (seeds and running.discovery.initial_peers):
-        return running
-    changed = evolve(running, discovery=evolve(running.discovery, initial_peers=seeds))
-    return changed if with_reloadable_changes(changed, fresh) == fresh else running
+    changed = with_values_of(
+        running, fresh, lambda key: key.applies is not Applies.E2D_START
+    )
+    seeds = running.discovery.initial_peers
+    if changed == fresh and seeds and fresh.discovery.initial_peers:
+        return changed
+    return evolve(changed, discovery=evolve(changed.discovery, initial_peers=seeds))
 
 
 def with_ring_keys(

@@ -7,10 +7,11 @@ import socket
 from functools import partial
 from typing import TYPE_CHECKING
 
-from attrs import define
+from attrs import define, evolve
 
 from e2d.cluster.observation import Observation
 from e2d.config.configuration import Configuration
+from e2d.config.writing import shared_settings
 from e2d.convergence.act import StepRunner
 from e2d.convergence.defrag_job import DefragJob
 from e2d.convergence.etcd_queries import EtcdQueries
@@ -28,6 +29,7 @@ from e2d.etcd.process.procfs import Processes
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import IGossipRing
 from e2d.model import Absent, HoldsMember, JobKind, NodeName
+from e2d.model.peer_state import Setting
 from e2d.support.jobs import JobRunner
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import SnapshotThreads
@@ -217,7 +219,17 @@ def _make_observer(
         jobs=process.jobs.jobs,
         space=defragmenter.space,
         auth=_authentication(process, etcd).observe,
+        settings=partial(_settings_in_effect, process, etcd),
+        only_line=etcd.server.only_line,
     )
+
+
+def _settings_in_effect(process: Process, etcd: Etcd) -> tuple[Setting, ...]:
+    """The shared settings, with the quota that etcd has, even after a reload."""
+    configuration = process.settings.current()
+    quota = etcd.server.running_quota_bytes()
+    options = evolve(configuration.etcd, quota_backend_bytes=quota)
+    return shared_settings(evolve(configuration, etcd=options))
 
 
 def default_name(configuration: Configuration) -> NodeName:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from itertools import groupby
 
 from attrs import define, evolve, field
@@ -15,19 +16,26 @@ from twisted.logger import (
 )
 
 from e2d.advice import Advice, Command
+from e2d.config.configuration import Configuration
 from e2d.config.host_addresses import (
     MissingAddress,
 )
+from e2d.config.keys import Applies
 from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded
 from e2d.config.problems import ConfigurationError, Problem
-from e2d.config.writing import changed_keys
+from e2d.config.writing import changed_keys, declared_key
 from e2d.etcd.client.access import password_file_warnings
 from e2d.host import host_with, this_host
 from e2d.interfaces import (
     ConfigurationRefused,
 )
 from e2d.tap.address import POLL_SECONDS
-from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
+from e2d.tap.configuration import (
+    is_for_etcd,
+    with_reloadable_changes,
+    with_ring_keys,
+    with_values_of,
+)
 from e2d.tap.imports import can_import
 from e2d.tap.loading import (
     read_file,
@@ -113,7 +121,7 @@ class Reloader:
             try:
                 yield self._reload_or_refuse()
             except Exception:
-                kept = with_reloadable_changes(self._loaded.configuration, before)
+                kept = with_values_of(self._loaded.configuration, before, is_for_etcd)
                 if kept != self._loaded.configuration and self._is_running:
                     process = self._process()
                     process.settings.use(evolve(self._loaded, configuration=kept))
@@ -212,40 +220,19 @@ class Reloader:
         gossip = root.namedServices.get("gossip")
         ring_keys = None if gossip is None else gossip.keyring.node_keys
         with_keys = with_ring_keys(running, wanted, ring_keys)
-        with_peers = with_seeds(
-            evolve(with_keys, hooks=wanted.hooks, acknowledged=wanted.acknowledged),
-            wanted,
-        )
-        applied = with_reloadable_changes(with_peers, wanted)
-        in_force = changed_keys(running, with_keys)
-        at_once = changed_keys(with_keys, with_peers)
-        at_next_start = changed_keys(with_peers, applied)
+        applied = with_reloadable_changes(with_keys, wanted)
         after_restart = changed_keys(applied, wanted)
         if not self._is_running:
             return after_restart
         changed = evolve(fresh, configuration=applied)
         # Even without a change: its warnings are also about other files.
-        settings.use(changed if in_force or at_once or at_next_start else self._loaded)
+        settings.use(changed if applied != running else self._loaded)
         root.reload(applied)
-        if at_once:
-            _log.info("Reloaded {keys}: in effect now", keys=", ".join(at_once))
-        if in_force:
-            _log.info(
-                "Reloaded {keys}: these values are already in effect",
-                keys=", ".join(in_force),
-            )
-        if at_next_start:
+        if with_values_of(running, applied, is_for_etcd) != running:
             root.reconfigure_etcd(applied)
-            later = Advice("at the next start of etcd (", Command("e2d restart"), ")")
-            for is_now, keys in groupby(
-                at_next_start,
-                lambda key: applied.is_agent or key.startswith("etcd.auth."),
-            ):
-                _log.info(
-                    "Reloaded {keys}: in effect {when}",
-                    keys=", ".join(keys),
-                    when="now" if is_now else later,
-                )
+        paths = changed_keys(running, applied)
+        for when, keys in groupby(paths, partial(_when_in_effect, applied)):
+            _log.info("Reloaded {keys}: {when}", keys=", ".join(keys), when=when)
         settings.is_rejected = False
         settings.not_applied = after_restart
         if after_restart:
@@ -253,6 +240,16 @@ class Reloader:
                 "Cannot change {keys} while e2d is running. Restart e2d to apply",
                 keys=", ".join(after_restart),
             )
-        if not (in_force or at_once or at_next_start or after_restart):
+        if not (paths or after_restart):
             _log.info("Reloaded: nothing has changed")
         return after_restart
+
+
+def _when_in_effect(configuration: Configuration, path: str) -> str:
+    """Say when the change of a key that a reload has applied takes effect."""
+    key = declared_key(path)
+    if key is None or key.applies is Applies.E2D_START:  # see `with_ring_keys`
+        return "these values are already in effect"
+    if key.applies is Applies.AT_ONCE or configuration.is_agent:
+        return "in effect now"
+    return Advice("in effect at the next start of etcd (", Command("e2d restart"), ")")

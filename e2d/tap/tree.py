@@ -24,6 +24,7 @@ from e2d.interfaces import IGossipRing
 from e2d.support.services import released
 from e2d.support.tree import Children, Feature
 from e2d.tap.control import make_commands, make_view
+from e2d.tap.kept_copy import make_reminder
 from e2d.tap.loop import Loop, make_loop
 from e2d.tap.process import (
     CannotBuild,
@@ -74,7 +75,12 @@ def node_tree(process: Process) -> Children:
         "loop": loop,
         "snapshots": backups,
         "maintenance": Feature(
-            {"ca": rotation, "space": space, "diagnosis": diagnosis}
+            {
+                "ca": rotation,
+                "space": space,
+                "diagnosis": diagnosis,
+                "settings": make_reminder(process, etcd),
+            }
         ),
         "api": api_service(process, view, commands, refresh),
     }

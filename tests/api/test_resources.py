@@ -108,6 +108,7 @@ class ReadsTests(ReadsCase):
                 ],
                 "certificates": [],
                 "limits": [],
+                "settings": ["changed", "differences"],
                 "discovery": None,
                 "restart": None,
                 "reserved_by": None,

@@ -81,6 +81,7 @@ FOLLOWED = {
     ".test_a_node_at_another_address",
     "E2D-W31": "system.security.test_tls_migration.MigrationTests.test_under_load",
     "E2D-W73": "system.monitoring.test_unserved.FaultTests.test_leaked_connections",
+    "E2D-W79": "system.clusters.test_outdated_nodes.OutdatedTests.test_quota_and_store",
     "E2D-W49": "system.agent.test_one_member.LineTests.test_secure",
 }
 """The test that does what the page says, below ``tests``."""

@@ -5,17 +5,16 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.status.rendering import database_rows
-from e2d.cluster.maintenance.defrag import own_report
 from e2d.cluster.maintenance.growth import Growth, Sample
 from e2d.cluster.situation import Situation
-from e2d.model import DataKind, EtcdRole
+from e2d.model import EtcdRole
 from e2d.model.maintenance import DefragMode, DiskRoom, Space
 from e2d.status.document import Status
 from e2d.status.json_form import from_json
 from e2d.status.node_status import cluster_report
 from e2d.status.space_status import room_warnings, space_report, space_warning
 from simulation.fake_daemon import serving_report
-from tests.cluster.builders import THREE, holder, member_id, member_ref, says, with_node
+from tests.cluster.builders import THREE, member_id
 from tests.cluster.maintenance.filled import seen_by
 from tests.status.samples import sent
 
@@ -152,16 +151,6 @@ class WarningTests(SynchronousTestCase):
         tight = seen(space=evolve(SPACE, fullest=DiskRoom("/d/member/wal", 28 * MB)))
         [found] = room_warnings(Situation(tight, THREE))
         self.assertIn("/d/member/wal has only 27 MiB", found.text)
-
-    def test_lower_quota(self) -> None:
-        """The member that has it says so, and the others do not."""
-        report = own_report(Situation(seen(), THREE))
-        state = evolve(says(DataKind.HOLDS, member_ref(2)), maintenance=report)
-        same = with_node(seen(), holder(2), state)
-        for more, warnings in (-1, 1), (0, 0), (1, 0):
-            space = evolve(SPACE, quota_bytes=same.space.quota_bytes + more)
-            found = room_warnings(Situation(evolve(same, space=space), THREE))
-            self.assertEqual(len(list(found)), warnings)
 
     def test_soon(self) -> None:
         """Lasting growth is named before that."""

@@ -23,7 +23,6 @@ from e2d.tap.configuration import (
     policy_of,
     with_reloadable_changes,
     with_ring_keys,
-    with_seeds,
 )
 from e2d.tap.daemon import Daemon
 from simulation.network.reactor import MemoryDaemonReactor
@@ -177,9 +176,9 @@ class ReloadTests(SynchronousTestCase):
             configured(f"discovery: {{initialPeers: [{each}]}}")
             for each in ("", "10.0.0.1", "10.0.0.2, 10.0.0.3")
         )
-        self.assertEqual(with_seeds(old, new), new)
-        self.assertEqual(with_seeds(old, none), old)
-        self.assertEqual(with_seeds(none, new), none)
+        self.assertEqual(with_reloadable_changes(old, new), new)
+        self.assertEqual(with_reloadable_changes(old, none), old)
+        self.assertEqual(with_reloadable_changes(none, new), none)
 
     def test_seeds_beside_a_restart(self) -> None:
         """They wait for it: a provider or store may be meant to replace the old."""
@@ -188,9 +187,11 @@ class ReloadTests(SynchronousTestCase):
         provider = configured(f"{alone}, type: dns, name: etcd.test}}")
         store = configured(f"{alone}}}\nsnapshot: {{file: 'file:///backup/'}}")
         reloadable = configured(f"{alone}}}\ncompactionInterval: 7m")
-        self.assertEqual(with_seeds(old, provider), old)
-        self.assertEqual(with_seeds(old, store), old)
-        self.assertEqual(with_seeds(old, reloadable).discovery, reloadable.discovery)
+        self.assertEqual(with_reloadable_changes(old, provider), old)
+        self.assertEqual(with_reloadable_changes(old, store), old)
+        self.assertEqual(
+            with_reloadable_changes(old, reloadable).discovery, reloadable.discovery
+        )
 
     def test_keys_that_the_ring_has(self) -> None:
         """A key that was rotated in and then written down needs no restart."""

@@ -8,8 +8,6 @@ from typing import BinaryIO
 
 from attrs import evolve, frozen
 
-from twisted.internet.defer import Deferred
-
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError
@@ -163,7 +161,7 @@ async def check_recovery(
         if declared_logins(configuration):
             check = pool.run(lambda: _stale_for_member(configuration))
         elif from_backup:
-            check = Deferred.fromCoroutine(_check_newest(configuration, pool))
+            check = _check_newest(configuration, pool)
         else:
             return []
         return await within(pool.reactor, _CHECK_SECONDS, check)

@@ -38,6 +38,7 @@ from e2d.status.sentences import (
     restored_rows,
     space_outlook,
 )
+from e2d.status.settings_status import settings_rows
 from e2d.status.text import (
     format_count,
     format_days_left,
@@ -104,6 +105,7 @@ def _cluster(status: Status, *, verbose: bool) -> list[Line]:
             restart_rows(status.restart),
             Tone.CAUTION,
         ),
+        *section("settings", settings_rows(status.settings, status.warnings)),
         *section("jobs", map(job_row, status.jobs)),
         *section("stop", [_stop(status), *turn]),
         *section("gossip", [] if ring is None else ring_lines(ring)),

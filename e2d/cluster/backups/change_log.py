@@ -26,6 +26,12 @@ from e2d.cluster.backups.snapshots import (
 )
 from e2d.cluster.conditions import BackupInDoubt, Condition
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
+from e2d.cluster.diagnosis.settings import (
+    STORE_KEY,
+    differences,
+    has_minority_store,
+    is_lasting,
+)
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import is_quarantined
@@ -34,7 +40,7 @@ from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_generation
 from e2d.cluster.recovery.watching import WATCHED_INTERVALS, watched_interval
 from e2d.cluster.situation import Situation
 from e2d.model import ChangeLogState, GossipState, Serving, StoreAnswer, StoreState
-from e2d.model.summary import LossCost
+from e2d.model.summary import STORE_MAY_BE_MOVING, LossCost
 from e2d.model.warning_codes import WarningCode
 
 RARE_INTERVAL = 3600.0
@@ -211,6 +217,18 @@ def total_loss(
     )
 
 
+def _minority_store(situation: Situation) -> str:
+    if any(
+        difference.key == STORE_KEY and is_lasting(difference, situation)
+        for difference in differences(situation)
+    ):
+        return (
+            "the other members' snapshot.file gets the backups, so nodes with this"
+            " node's configuration could not restore them"
+        )
+    return STORE_MAY_BE_MOVING
+
+
 def _peer_cannot_remove(situation: Situation) -> bool:
     return any(
         peer.state.summary.has_warning(WarningCode.APPEND_ONLY.value)
@@ -270,7 +288,8 @@ def lost_backup(situation: Situation) -> str | None:
         return None
     has_lost = store.has_lost or store.state is StoreState.EMPTY
     # With two clusters the loss may be the other's, and they have their own warning.
-    if has_lost and other_generation(situation) is None:
+    is_other = other_generation(situation) is not None or has_minority_store(situation)
+    if has_lost and not is_other:
         return _not_restored(observation, _backup_doubt(observation))
     return None
 
@@ -333,6 +352,8 @@ def _heartbeat_is_stalled(observation: Observation, store: StoreAnswer) -> bool:
 
 
 def _no_promise(situation: Situation, unrestorable: str | None) -> str | None:
+    if has_minority_store(situation):
+        return _minority_store(situation)
     observation = situation.observation
     last = own_snapshot(observation)
     doubt = _backup_doubt(observation)

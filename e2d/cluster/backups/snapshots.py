@@ -14,6 +14,7 @@ snapshot when the newest is late, and the one after it when that is twice as lat
 
 from __future__ import annotations
 
+from e2d.cluster.diagnosis.settings import another_keeps_more, has_minority_store
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.guards import two_clusters
 from e2d.cluster.instances import InstanceView
@@ -63,7 +64,7 @@ def should_take_snapshots(situation: Situation, interval: float) -> bool:
     :param interval: seconds between two snapshots of a cluster that changes.
     """
     membership = situation.membership
-    if membership is None or is_quarantined(situation):
+    if membership is None or is_quarantined(situation) or has_minority_store(situation):
         return False
     able = [
         view
@@ -93,7 +94,8 @@ def should_take_snapshots(situation: Situation, interval: float) -> bool:
 def may_prune(situation: Situation) -> bool:
     """
     Whether old snapshots may be deleted: not during a pause or a recovery, while a
-    second cluster exists, or before the snapshot store has first been checked.
+    second cluster exists or another node keeps more, or before the snapshot store has
+    first been checked.
     """
     view = situation.recovery
     if situation.pause or view.has_work or two_clusters(situation):
@@ -101,7 +103,8 @@ def may_prune(situation: Situation) -> bool:
     unread = situation.policy.store and situation.observation.store is None
     if unread or other_generation(situation) or view.successor(view.local.holds):
         return False
-    return not any(peer.paused for peer in situation.peers)
+    is_paused = any(peer.paused for peer in situation.peers)
+    return not (is_paused or another_keeps_more(situation))
 
 
 def heartbeat_content(observation: Observation) -> object:

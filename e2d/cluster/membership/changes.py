@@ -29,6 +29,7 @@ from e2d.cluster.membership.joining import (
     candidates,
     how_to_add_nodes,
     pending_offer,
+    refusals,
     refused_candidate,
     spare_learners,
     untaken_seats,
@@ -311,6 +312,7 @@ def _addition(membership: Membership) -> Step | None:
     if not eligible:
         return (
             refused
+            or next(iter(refusals(membership)), None)
             or _wait_before_next_invitation(membership)
             or _no_candidate(membership)
         )

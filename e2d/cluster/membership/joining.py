@@ -38,11 +38,12 @@ from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import AwaitsNextSeat, Condition
 from e2d.cluster.guards import two_clusters
+from e2d.cluster.membership.admission import admission, why_not_added
 from e2d.cluster.membership.members import added_for, title
 from e2d.cluster.membership.ordinals import ordinal_of
 from e2d.cluster.peers import Peer, may_still_bootstrap, own_lineage
 from e2d.cluster.situation import Membership, Situation
-from e2d.cluster.steps import Halt
+from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import (
     BootstrapRecord,
@@ -54,6 +55,7 @@ from e2d.model import (
     NodeName,
     is_lineage,
 )
+from e2d.model.peer_state import LINE_PENDING, Admission
 
 WHY_NOT_INVITED = Advice(
     "if this lasts, run ",
@@ -145,7 +147,22 @@ def candidates(membership: Membership) -> tuple[Peer, ...]:
         if _wants_to_join(peer, membership)
         and peer.meta.peer_url not in taken
         and not _is_in_backoff(peer, membership)
+        and why_not_added(peer, membership) is None
+        and not (peer.state and peer.state.only_line == LINE_PENDING)
     )
+
+
+def refusals(membership: Membership) -> list[Wait]:
+    """Why each node that wants to join and is unfit for it is not added."""
+    waiting = (peer for peer in membership.peers if _wants_to_join(peer, membership))
+    return list(filter(None, (why_not_added(peer, membership) for peer in waiting)))
+
+
+def admission_to_report(membership: Membership | None) -> Admission | None:
+    """The demands that the coordinator gossips, while they keep a node out."""
+    if membership is None or not membership.is_coordinator or not refusals(membership):
+        return None
+    return admission(membership)
 
 
 def how_to_grow(size: int) -> str:

@@ -110,12 +110,19 @@ def agreed_size(membership: Membership, present: SizeInForce) -> SizeInForce | N
 
 
 def size_warning(membership: Membership) -> str | None:
-    """A warning that nodes are configured for different sizes; None if they agree."""
+    """
+    A warning that the configured size is not the target size; None if it is.
+
+    Nodes that differ have the warning about settings, unless an older one tells none.
+    """
     keys = membership.observation.keys
     if keys is None or keys.size is None:
         return None
     configured = _configured_sizes(membership)
     if set(configured.values()) <= {keys.size.size}:
+        return None
+    states = (peer.state for peer in membership.peers if peer.alive and peer.state)
+    if len(set(configured.values())) > 1 and all(state.settings for state in states):
         return None
     listed = ", ".join(f"{name} {size}" for name, size in sorted(configured.items()))
     return Advice(

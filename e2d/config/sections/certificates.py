@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 
 from attrs import evolve, frozen
 
-from e2d.config.keys import key
+from e2d.config.keys import Shared, key
 from e2d.config.kinds import PATH, Boolean, Choice, ListOf, Text
 from e2d.config.quantities import DAY, Duration
 
@@ -120,6 +120,7 @@ class Certificates:
         Text(words="the name of a user of etcd", pattern=r"[ -~]{1,64}"),
         default=None,
         default_words="that of the old certificate, else `etcd-client`",
+        shared=Shared.YES,
         about="The common name in client certificates that e2d issues: its user in"
         " etcd, where authentication is on.",
     )
@@ -127,6 +128,7 @@ class Certificates:
         "certs.jsonGateway",
         Boolean(),
         default=False,
+        shared=Shared.YES,
         about="Whether clients use etcd's JSON gateway, as Patroni does. With TLS it "
         "runs only if the server certificate is also valid as a client "
         "certificate. e2d issues one that is, or warns if it cannot.",
@@ -135,6 +137,7 @@ class Certificates:
         "certs.migration",
         Choice(choices=Migration),
         default=None,
+        shared=Shared.YES,
         about="Switches a running cluster to TLS: `accept` on all nodes, then `prefer`,"
         " then none. While it is set, clients are served without TLS too.",
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from e2d.config.endpoints import GOSSIP_PORT, PeerAddress
-from e2d.config.keys import ALPHA, key
+from e2d.config.keys import ALPHA, Applies, Shared, key
 from e2d.config.kinds import PATH, ListOf, StringMap, Text
 from e2d.config.quantities import Duration
 from e2d.model import Address
@@ -39,6 +39,7 @@ class Discovery:
         ListOf(item=PeerAddress(port=GOSSIP_PORT), what="addresses"),
         default=(),
         since=ALPHA,
+        applies=Applies.AT_ONCE,
         about=f"Gossip addresses of other nodes; without a port it is {GOSSIP_PORT}. A "
         "leading `http://` or `https://` is ignored.",
     )
@@ -57,6 +58,7 @@ class Discovery:
         default=None,
         zero_is_default=True,
         since=ALPHA,
+        shared=Shared.YES,
         about="The provider that knows the other nodes: "
         + ", ".join(f"`{name}`" for name in DISCOVERY_TYPES)
         + ", or what a plugin adds.",

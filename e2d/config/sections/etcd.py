@@ -8,7 +8,7 @@ from attrs import frozen
 
 from e2d.config.endpoints import ANY_HOST, Endpoint, EndpointKind
 from e2d.config.etcd_flags import FlagArguments, environment_refusal
-from e2d.config.keys import ALPHA, derived_key, key
+from e2d.config.keys import ALPHA, Applies, Shared, derived_key, key
 from e2d.config.kinds import (
     PATH,
     Boolean,
@@ -65,6 +65,8 @@ class EtcdAuth:
         "etcd.auth.enable",
         Boolean(),
         default=False,
+        applies=Applies.AT_ONCE,
+        shared=Shared.YES,
         about="If etcd's authentication is off, e2d creates `root` and "
         "`etcd.auth.user` and enables it, before it lets clients in. Users that exist "
         "keep their passwords, but a restore sets those of these two. `false` does not "
@@ -74,6 +76,7 @@ class EtcdAuth:
         "etcd.auth.rootPasswordFile",
         PATH,
         default=None,
+        applies=Applies.AT_ONCE,
         about="A file whose first line is the password with which `etcd.auth.enable` "
         "creates `root`. e2d also logs in with it, unless it has another password.",
     )
@@ -82,6 +85,7 @@ class EtcdAuth:
         Text(words="a user's name"),
         default=None,
         default_words="`root` with `etcd.auth.rootPasswordFile`, or else none",
+        applies=Applies.AT_ONCE,
         about="The user, with role root, that e2d logs in as if etcd's auth is on. A "
         "client certificate with such a name works, too.",
     )
@@ -89,12 +93,14 @@ class EtcdAuth:
         "etcd.auth.password",
         SecretText(words="a password"),
         default=None,
+        applies=Applies.AT_ONCE,
         about="The user's password.",
     )
     password_file: str | None = key(
         "etcd.auth.passwordFile",
         PATH,
         default=None,
+        applies=Applies.AT_ONCE,
         about="A file whose first line is the password, instead of "
         "`etcd.auth.password`.",
     )
@@ -110,6 +116,7 @@ class EtcdOptions:
         PATH,
         default=None,
         default_words="a bundled etcd, or else `etcd` on PATH",
+        applies=Applies.ETCD_START,
         about="The etcd program: a path, or a name on PATH.",
     )
     version: EtcdLine | None = key(
@@ -117,6 +124,8 @@ class EtcdOptions:
         _LineChoice(choices=EtcdLine),
         default=None,
         default_words="the cluster's; the newest for a new cluster",
+        applies=Applies.ETCD_START,
+        shared=Shared.YES,
         about="The minor version of the bundled etcd. An existing cluster moves one "
         "minor version towards it at each `e2d restart --rolling`. "
         "`etcd.binary` takes precedence.",
@@ -125,6 +134,8 @@ class EtcdOptions:
         "etcd.extraArgs",
         FlagArguments(),
         default=(),
+        applies=Applies.ETCD_START,
+        shared=Shared.YES,
         about="Further flags of etcd, and its feature gates, by the name that they "
         "have in any version: e2d translates them for the etcd that runs. Flags "
         "that e2d manages are refused. A flag without a value is left out, unless it "
@@ -134,6 +145,8 @@ class EtcdOptions:
         "etcd.env",
         StringMap(what="variables to values", check=environment_refusal),
         default=(),
+        applies=Applies.ETCD_START,
+        shared=Shared.SECRET,
         about="Variables in etcd's environment. `ETCD_...` is refused: such a variable "
         "would set a flag.",
     )
@@ -142,6 +155,8 @@ class EtcdOptions:
         Size(minimum=64 * 1024),  # an empty database is half as large
         default=None,
         default_words="etcd's own, 2 GiB",
+        applies=Applies.ETCD_START,
+        shared=Shared.YES,
         about="How large the database may grow before writes stop.",
     )
     allow_version: tuple[str, ...] = key(
@@ -152,6 +167,7 @@ class EtcdOptions:
             single=True,
         ),
         default=(),
+        applies=Applies.ETCD_START,
         about="Versions of etcd that may run although e2d refuses them for clusters.",
     )
     log_level: str = key(
@@ -160,6 +176,7 @@ class EtcdOptions:
         default="error",
         zero_is_default=True,
         since=ALPHA,
+        applies=Applies.ETCD_START,
         about="etcd's log level. With TLS, `etcd.log` always includes warnings, which "
         "tell e2d of refused clients.",
     )
@@ -170,6 +187,8 @@ class EtcdOptions:
         old=0.0,
         old_words="off",
         since=ALPHA,
+        applies=Applies.ETCD_START,
+        shared=Shared.YES,
         about="How much history etcd keeps; 0 for all of it. More history takes more"
         " disk and memory, and lets a watch resume after a longer quiet time.",
     )
@@ -178,6 +197,8 @@ class EtcdOptions:
         Boolean(),
         default=False,
         since=ALPHA,
+        applies=Applies.ETCD_START,
+        shared=Shared.YES,
         about="For tests only: etcd does not wait for the disk, and loses data in a "
         "power cut.",
     )
@@ -186,6 +207,8 @@ class EtcdOptions:
         Boolean(),
         default=False,
         since=ALPHA,
+        applies=Applies.ETCD_START,
+        shared=Shared.YES,
         about="Switch off etcd's pre-vote: a member that returns may then disturb the "
         "leader.",
     )
@@ -195,6 +218,7 @@ class EtcdOptions:
         default=MetricsDetail.BASIC,
         zero_is_default=True,
         since=ALPHA,
+        applies=Applies.ETCD_START,
         about="How detailed etcd's metrics are. Go e2d ignored this key.",
     )
 
@@ -220,6 +244,7 @@ class Metrics:
         default_words="no listener",
         zero_is_default=True,
         since=ALPHA,
+        applies=Applies.ETCD_START,
         about="Where etcd serves its own metrics.",
     )
     disable_auth: bool = key(
@@ -227,5 +252,6 @@ class Metrics:
         Boolean(),
         default=False,
         since=ALPHA,
+        applies=Applies.ETCD_START,
         about="Plain HTTP for `metrics.addr` even with TLS.",
     )

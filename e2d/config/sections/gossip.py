@@ -9,7 +9,7 @@ from enum import Enum
 
 from attrs import frozen
 
-from e2d.config.keys import key
+from e2d.config.keys import Shared, key
 from e2d.config.kinds import PATH, Boolean, Choice, ListOf, SecretText, Text
 from e2d.config.quantities import DAY, Duration
 from e2d.config.secret import Secret
@@ -105,6 +105,7 @@ class Gossip:
         "gossip.profile",
         Choice(choices=GossipProfile),
         default=GossipProfile.LAN,
+        shared=Shared.YES,
         about="Which of memberlist's sets of timings is used.",
     )
     keys: tuple[Secret, ...] = key(
@@ -139,6 +140,7 @@ class Gossip:
         "gossip.keyGrace",
         Duration(),
         default=7 * DAY,
+        shared=Shared.YES,
         about="How long a replaced key is still accepted; 0 after a compromise.",
     )
     insecure: bool = key(

@@ -9,7 +9,7 @@ from enum import Enum
 from attrs import frozen
 
 from e2d.config.document import Node, Scalar
-from e2d.config.keys import key
+from e2d.config.keys import Shared, key
 from e2d.config.kinds import Choice, Kind
 from e2d.config.problems import Findings, Refusal
 from e2d.model.maintenance import DefragMode, Window
@@ -62,6 +62,7 @@ class Maintenance:
         _DefragKind(choices=DefragMode, booleans={False: DefragMode.OFF}),
         default=DefragMode.AUTO,
         old=DefragMode.OFF,
+        shared=Shared.YES,
         about="How e2d defragments this member when much of it is unused. `auto` stops "
         "etcd for it if the cluster has three or more voters. `online` never stops "
         "a voter: use it if clients know only one member.",
@@ -80,6 +81,7 @@ class Maintenance:
         Choice(choices=OnNoSpace),
         default=OnNoSpace.REPAIR,
         old=OnNoSpace.REPORT,
+        shared=Shared.YES,
         about="What e2d does when etcd's database fills up. `repair` compacts old "
         "history early, from 70 % of the quota on. If the database is full all the "
         "same, it compacts as far as needed, defragments each member, and disarms the "

@@ -6,7 +6,7 @@ from enum import Enum
 
 from attrs import frozen
 
-from e2d.config.keys import key
+from e2d.config.keys import Shared, key
 from e2d.config.kinds import Boolean, Choice
 from e2d.config.quantities import Duration
 
@@ -34,6 +34,7 @@ class Recovery:
         "recovery.mode",
         Choice(choices=RecoveryMode),
         default=RecoveryMode.SNAPSHOT,
+        shared=Shared.YES,
         about="`manual` never restores by itself; `snapshot` does when every node is"
         " empty, a snapshot exists and the old cluster can't come back; `survivor`"
         " also restores from the remaining members if a majority is gone.",
@@ -43,12 +44,14 @@ class Recovery:
         Duration(),
         default=None,
         none_word="never",
+        shared=Shared.YES,
         about="How long the old cluster must be unreachable before it counts as lost.",
     )
     require_snapshot: bool = key(
         "recovery.requireSnapshot",
         Boolean(),
         default=False,
+        shared=Shared.YES,
         about="Never create an empty cluster. Recommended once the cluster has its "
         "first backup.",
     )
@@ -57,12 +60,14 @@ class Recovery:
         Duration(minimum=1.0),
         default=None,
         none_word="none",
+        shared=Shared.YES,
         about="Older snapshots are restored only if an operator says so.",
     )
     serve: ServeWhen = key(
         "recovery.serve",
         Choice(choices=ServeWhen),
         default=ServeWhen.REDUNDANT,
+        shared=Shared.YES,
         about="When a restored cluster lets clients in: once two members hold the "
         "data, or at once.",
     )
@@ -70,5 +75,6 @@ class Recovery:
         "recovery.observe",
         Boolean(),
         default=False,
+        shared=Shared.YES,
         about="Start paused: e2d shows what it would do, but does nothing.",
     )

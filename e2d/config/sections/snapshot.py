@@ -8,7 +8,7 @@ from enum import Enum
 from attrs import frozen
 
 from e2d.config.document import Node, Scalar
-from e2d.config.keys import ALPHA, key, moved_to
+from e2d.config.keys import ALPHA, Shared, key, moved_to
 from e2d.config.kinds import (
     PATH,
     Boolean,
@@ -161,6 +161,7 @@ class Retention:
         _count("snapshots"),
         default=10,
         old=1,
+        shared=Shared.RETENTION,
         about="How many of the newest snapshots are kept.",
     )
     hourly: int = key(
@@ -168,6 +169,7 @@ class Retention:
         _count("hours"),
         default=24,
         old=0,
+        shared=Shared.RETENTION,
         about="For how many hours the newest snapshot of each is kept.",
     )
     daily: int = key(
@@ -175,12 +177,14 @@ class Retention:
         _count("days"),
         default=7,
         old=0,
+        shared=Shared.RETENTION,
         about="For how many days the newest snapshot of each is kept.",
     )
     weekly: int = key(
         "snapshot.retention.weekly",
         _count("weeks"),
         default=0,
+        shared=Shared.RETENTION,
         about="For how many weeks the newest snapshot of each is kept.",
     )
 
@@ -194,6 +198,7 @@ class Drills:
         Boolean(),
         default=True,
         old=False,
+        shared=Shared.YES,
         about="A follower tests backups by restoring them into a scratch directory.",
     )
     interval: float = key(
@@ -232,18 +237,21 @@ class Continuous:
         Boolean(),
         default=True,
         old=False,
+        shared=Shared.RETENTION,
         about="Whether the changes between snapshots are stored too.",
     )
     interval: float = key(
         "snapshot.continuous.interval",
         Duration(minimum=0.2, maximum=60.0),
         default=1.0,
+        shared=Shared.YES,
         about="How often they are stored, if there are any.",
     )
     keep: float = key(
         "snapshot.continuous.keep",
         Duration(minimum=60.0),
         default=86400.0,
+        shared=Shared.RETENTION,
         about="For how long each revision can be restored.",
     )
 
@@ -260,6 +268,7 @@ class S3Options:
         ),
         default=None,
         default_words="Amazon's, or what `AWS_ENDPOINT_URL_S3` says",
+        shared=Shared.YES,
         about="The URL of an S3-compatible store.",
     )
     region: str | None = key(
@@ -295,6 +304,7 @@ class S3Options:
         Choice(choices=ServerEncryption),
         default=None,
         default_words="the bucket's default",
+        shared=Shared.YES,
         about="How the store is asked to encrypt each object, for buckets whose policy "
         "demands that.",
     )
@@ -303,6 +313,7 @@ class S3Options:
         Text(words="a KMS key's ARN, ID or alias", pattern=r"[!-~]{1,2048}"),
         default=None,
         default_words="the store's own key",
+        shared=Shared.YES,
         about="The key for `snapshot.s3.sse: aws:kms`.",
     )
 
@@ -328,6 +339,7 @@ class Copy:
         StoreUrl(),
         default=None,
         default_words="no copy",
+        shared=Shared.YES,
         about="Where the copy is kept: a URL as for `snapshot.file`.",
     )
     interval: float = key(
@@ -351,6 +363,7 @@ class Snapshots:
         default_words="no snapshots",
         zero_is_default=True,
         since=ALPHA,
+        shared=Shared.YES,
         about="Where snapshots are kept: `file://<path>`, `s3://<bucket>[/path]`, "
         "`az://<account>.blob.core.windows.net/<container>[/path]` or "
         "`https://<region>.digitaloceanspaces.com/<bucket>[/path]`.",
@@ -363,6 +376,7 @@ class Snapshots:
         default_words="`1h` while the change log works on all nodes, else `1m`",
         zero_is_default=True,
         since=ALPHA,
+        shared=Shared.YES,
         about="How often a snapshot is taken if anything changed.",
     )
     compression: Compression = key(
@@ -385,6 +399,7 @@ class Snapshots:
         Boolean(),
         default=False,
         since=ALPHA,
+        shared=Shared.YES,
         about="Snapshots are encrypted for the CA's key, and for the keys in "
         "`snapshot.keyFiles` and `snapshot.passphraseFile`. At least one of them "
         "is needed.",
@@ -398,6 +413,7 @@ class Snapshots:
         "snapshot.keyFiles",
         ListOf(item=PATH, what="paths", single=True),
         default=(),
+        shared=Shared.YES,
         about="Files of further keys that decrypt snapshots: a public key or "
         "certificate (PEM), whose private key is kept elsewhere; a private key; "
         "or a secret of 32 bytes in hexadecimal or base64.",
@@ -406,6 +422,7 @@ class Snapshots:
         "snapshot.passphraseFile",
         PATH,
         default=None,
+        shared=Shared.YES,
         about="A file whose first line is a passphrase that decrypts and signs "
         "snapshots.",
     )
@@ -429,6 +446,7 @@ class Snapshots:
         SecretText(words="a secret"),
         default=None,
         default_words="derived from the CA's key",
+        shared=Shared.SECRET,
         about="A secret with which backups are signed, so that e2d notices if they are"
         " edited.",
     )
@@ -436,6 +454,7 @@ class Snapshots:
         "snapshot.signingKeyFile",
         PATH,
         default=None,
+        shared=Shared.YES,
         about="A file whose first line is that key, instead of `snapshot.signingKey`.",
     )
 

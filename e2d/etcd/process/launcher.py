@@ -73,6 +73,7 @@ from e2d.model import (
     ProblemKind,
 )
 from e2d.model.etcd import MinorVersion
+from e2d.model.peer_state import LINE_PENDING
 from e2d.model.trust import TrustedCAs
 from e2d.support.files import RunInPool
 
@@ -186,6 +187,15 @@ class Launcher:
     def wanted_line(self) -> MinorVersion | None:
         """The minor version in ``etcd.version``; None if unset or without effect."""
         return self.settings.options.line if self._chooser.chooses else None
+
+    @property
+    def only_line(self) -> MinorVersion | None:
+        """The minor version of etcd; see `e2d.model.peer_state.PeerState`."""
+        if self._chooser.chooses:
+            return None
+        if self.version is None:
+            return None if self._version_request.called else LINE_PENDING
+        return self.version.line
 
     def allow_upgrade(self) -> None:
         """Let etcd's next start, and no later one, move towards ``etcd.version``."""

@@ -250,6 +250,10 @@ class EtcdSupervisor:
         """The minor version in ``etcd.version``; None if unset or without effect."""
         return self._launcher.wanted_line
 
+    def only_line(self) -> MinorVersion | None:
+        """The minor version of etcd; see `e2d.model.peer_state.PeerState`."""
+        return self._launcher.only_line
+
     def binary(self) -> str:
         """The path of this node's etcd, or a name that is searched on PATH."""
         return self._launcher.binary

@@ -52,9 +52,10 @@ from e2d.model import (
     VoterList,
     proposal_problem,
 )
+from e2d.model.etcd import line_text, parse_line
 from e2d.model.instances import read_instance_id
 from e2d.model.maintenance import MaintenanceReport
-from e2d.model.peer_state import read_confirmations
+from e2d.model.peer_state import Admission, read_confirmations, read_settings
 from e2d.model.summary import NodeSummary
 from e2d.model.trust import TrustReport
 
@@ -168,6 +169,9 @@ def _optional_values(state: PeerState) -> Sequence[object]:
         None if confirmed is None else [one.values() for one in confirmed],
         state.ignores_new_clients,
         state.copies_database,
+        [list(setting) for setting in state.settings] or None,
+        state.only_line and line_text(state.only_line),
+        state.admission and state.admission.values(),
     ]
     while values and (values[-1] is None or values[-1] is False):
         values.pop()
@@ -211,6 +215,9 @@ def read_peer_state(value: object) -> PeerState:
         confirmations=read_confirmations(fields.pull()),
         ignores_new_clients=fields.pull() is True,
         copies_database=fields.pull() is True,
+        settings=read_settings(fields.pull()),
+        only_line=parse_line(str(fields.pull())),
+        admission=Admission.from_values(fields.pull()),
     )
 
 

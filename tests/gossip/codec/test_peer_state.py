@@ -23,7 +23,7 @@ from e2d.model import (
     PeerState,
 )
 from e2d.model.maintenance import MaintenanceReport, ReportedRestart
-from e2d.model.peer_state import Confirmation
+from e2d.model.peer_state import Admission, Confirmation, Setting
 from e2d.model.summary import NodeSummary
 from tests.gossip.samples import INVITATION, PEER_STATE, PROPOSAL, peer_states
 from tests.options import examples, slow
@@ -181,6 +181,19 @@ class ReadingTests(SynchronousTestCase):
         sent = [*peer_state_values(evolve(PEER_STATE, ignores_new_clients=True))]
         self.assertTrue(read_peer_state(sent).ignores_new_clients)
         self.assertEqual(read_peer_state(sent[:-1]), PEER_STATE)
+
+    def test_settings(self) -> None:
+        """They arrive with what the admission needs; invalid ones are left out."""
+        state = evolve(
+            PEER_STATE,
+            settings=(Setting("snapshot.retention.last", "10", 10),),
+            only_line=(3, 5),
+            admission=Admission(quota_bytes=7, line=(3, 6)),
+        )
+        sent = [*peer_state_values(state)]
+        self.assertEqual(read_peer_state(sent), state)
+        sent[-3:] = [[5, ["a"], ["a", "\x1b", 0], ["a", "x" * 999, 0]], b"", {}]
+        self.assertEqual(read_peer_state(sent), PEER_STATE)
 
     def test_copies_database(self) -> None:
         """It is false from a node that does not send it."""

@@ -1,0 +1,62 @@
+"""Describes the settings in which nodes differ, and those that have just changed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from e2d.cluster.wording import list_names
+from e2d.model.peer_state import Difference
+from e2d.model.warning_codes import WarningCode
+from e2d.status.report import SettingsReport
+from e2d.status.warnings import StatusWarning
+
+_MEANWHILE = {
+    "snapshot.file": "only the store of most voters gets the backups",
+    "snapshot.retention.": "a node that keeps fewer backups deletes none",
+    "snapshot.copy.retention.": "a node that keeps fewer backups deletes none",
+    "snapshot.continuous.keep": "a node that keeps fewer backups deletes none",
+    "etcd.quotaBackendBytes": "the lowest quota can stop all writes",
+    "compactionInterval": "the leader's value applies",
+}
+"""What a difference in the keys with such a beginning means."""
+
+
+def describe_difference(difference: Difference) -> str:
+    """Name the key, its values, and the nodes that have each."""
+    values = "; ".join(
+        f"{value.value} on {list_names(value.nodes)}" for value in difference.values
+    )
+    effects = (
+        f", so {effect}"
+        for start, effect in _MEANWHILE.items()
+        if difference.key.startswith(start)
+    )
+    return f"nodes differ in {difference.key} ({values}){''.join(effects)}"
+
+
+def difference_warning(difference: Difference) -> StatusWarning:
+    """The warning about a difference that no change is about to end."""
+    return StatusWarning(
+        WarningCode.SETTINGS_DIFFER,
+        describe_difference(difference),
+        remedy="give all nodes the same value, and restart e2d on those that you"
+        " change, one at a time",
+        is_choice=True,
+    )
+
+
+def reminder(keys: tuple[str, ...]) -> str:
+    """The reminder after a change of these keys."""
+    return (
+        f"{list_names(keys)} changed on this node: also update the copy of the"
+        " configuration from which new nodes are made, such as keep/node"
+    )
+
+
+def settings_rows(settings: SettingsReport, warnings: tuple[str, ...]) -> Iterator[str]:
+    """The status lines on settings, without those that the warnings have already."""
+    for text in map(describe_difference, settings.differences):
+        if not any(text in warning for warning in warnings):
+            yield text
+    if settings.changed:
+        yield reminder(settings.changed)

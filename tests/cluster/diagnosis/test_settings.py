@@ -1,0 +1,186 @@
+"""Tests of `e2d.cluster.diagnosis.settings`, and of the choices that follow from it."""
+
+from itertools import product
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.announcement import own_state
+from e2d.cluster.backups.change_log import total_loss
+from e2d.cluster.backups.snapshots import may_prune, should_take_snapshots
+from e2d.cluster.diagnosis import settings
+from e2d.cluster.diagnosis.settings import differences, is_lasting
+from e2d.cluster.membership.size import size_warning
+from e2d.cluster.restarts.steps import RestartReason
+from e2d.cluster.situation import Situation
+from e2d.model import ChangeLogState, DataKind
+from e2d.model.peer_state import NOT_SET, Setting
+from e2d.model.summary import STORE_MAY_BE_MOVING, LossCost
+from e2d.status.settings_status import describe_difference
+from tests.cluster.builders import (
+    NOON,
+    NOW,
+    THREE,
+    cluster,
+    dead,
+    holder,
+    lasting,
+    member_ref,
+    membership,
+    says,
+    with_node,
+)
+from tests.options import thorough
+from tests.simulation.changed import load_changed
+
+STORED = evolve(THREE, store="5d1f0a7b")
+
+
+def having(key: str, *values, leader: int = 1, writer: int = 0):
+    """Node 1's view of three nodes with these values. None is an older e2d."""
+    own, *others = (
+        () if value is None else (Setting(key, str(value), keeps(value)),)
+        for value in values
+    )
+    seen = evolve(cluster(leader=leader), settings=own)
+    for number, told in enumerate(others, 2):
+        state = says(DataKind.HOLDS, member_ref(number), store=STORED.store)
+        log = ChangeLogState(1 if number == writer else None)
+        state = evolve(state, settings=told, change_log=log)
+        seen = with_node(seen, holder(number), state)
+    return seen
+
+
+def keeps(value) -> int:
+    """A number stands for a retention."""
+    return value if isinstance(value, int) else 0
+
+
+class DifferenceTests(SynchronousTestCase):
+    """`differences` and `is_lasting`."""
+
+    def setUp(self) -> None:
+        """Node 3 has another mode."""
+        self.seen = having("recovery.mode", "snapshot", "snapshot", "manual")
+
+    def warns(self, observation) -> bool:
+        """Whether the difference is a warning."""
+        situation = Situation(observation, THREE)
+        (difference,) = differences(situation)
+        return is_lasting(difference, situation)
+
+    def test_named(self) -> None:
+        """The key, the values and the nodes are named."""
+        (difference,) = differences(Situation(self.seen, THREE))
+        self.assertEqual(
+            describe_difference(difference),
+            "nodes differ in recovery.mode (snapshot on n1, n2; manual on n3)",
+        )
+
+    def test_no_difference(self) -> None:
+        """An older node tells nothing, and a dead one may come back with any value."""
+        older = having("recovery.mode", "manual", "manual", None)
+        for seen in (older, dead(self.seen, 3)):
+            self.assertEqual(differences(Situation(seen, THREE)), [])
+
+    def test_lasting(self) -> None:
+        """It is a warning after ten minutes."""
+        warned = [self.warns(lasting(self.seen, seconds)) for seconds in (599, 600)]
+        self.assertEqual(warned, [False, True])
+
+    def test_rolling_change(self) -> None:
+        """Each node that the change reaches starts that time again."""
+        further = having("recovery.mode", "snapshot", "manual", "manual")
+        self.assertFalse(
+            self.warns(evolve(further, since=lasting(self.seen, 9e9).since))
+        )
+
+    def test_rolling_restart(self) -> None:
+        """It may take any time."""
+        restarting = evolve(self.seen, restart_reasons=(next(iter(RestartReason)),))
+        self.assertFalse(self.warns(lasting(restarting, 9e9)))
+
+    def test_size(self) -> None:
+        """Nodes that differ in it get no second warning, unless one is older."""
+        five = evolve(THREE, required_size=5)
+        warnings = [
+            size_warning(
+                membership(having("requiredClusterSize", "5", "3", last), five)
+            )
+            for last in ("3", None)
+        ]
+        self.assertEqual([warning is None for warning in warnings], [True, False])
+
+
+class StoreTests(SynchronousTestCase):
+    """Nodes differ in ``snapshot.file``."""
+
+    def situation(self, *stores, **roles) -> Situation:
+        """Node 1's view."""
+        return Situation(having("snapshot.file", *stores, **roles), STORED)
+
+    def test_minority_does_not_write(self) -> None:
+        """It would be its turn, and it tells the others to take it."""
+        situation = self.situation("old", "new", "new", leader=3)
+        self.assertFalse(should_take_snapshots(situation, 60.0))
+        self.assertIsNone(own_state(situation, before=None, invitation=None).store)
+
+    def test_minority_promises_nothing(self) -> None:
+        """That is no alarm at first."""
+        seen = having("snapshot.file", "old", "new", "new")
+        early, late = (
+            total_loss(
+                Situation(lasting(seen, seconds, STORED), STORED),
+                LossCost(loss_seconds=1.0),
+                now_at=NOON,
+                tick=1.0,
+            )
+            for seconds in (0, 600)
+        )
+        self.assertEqual(early, LossCost(no_promise=STORE_MAY_BE_MOVING))
+        self.assertIn("could not restore", late.no_promise)
+
+    def test_all_combinations(self) -> None:
+        """A store is in the minority only if another has more voters, or the log."""
+        stores = ("a", "b", "c", NOT_SET, None)
+        for others, writer in product(product(stores, repeat=2), (0, 2, 3)):
+            rivals = [store for store in others if store in ("b", "c")]
+            has_log = writer and others[writer - 2] in rivals
+            outvoted = len(rivals) == 2 and rivals[0] == rivals[1]
+            expected = outvoted or bool(has_log and "a" not in others)
+            situation = self.situation("a", *others, writer=writer)
+            found = settings.has_minority_store(situation)
+            self.assertEqual(found, expected, (others, writer))
+
+    @thorough
+    def test_mutant_without_a_tie_break(self) -> None:
+        """A mistyped store would get the backups while another voter reboots."""
+        name = "cluster.diagnosis.settings"
+        edit = name, "any(map(_writes_log, others))", "False"
+        mutant = load_changed(self.id(), [name], [edit], [name])[name]
+        self.patch(settings, "has_minority_store", mutant.has_minority_store)
+        self.assertRaises(self.failureException, self.test_all_combinations)
+
+
+class RetentionTests(SynchronousTestCase):
+    """Nothing is deleted that another node would keep."""
+
+    def prunes(self, *days, listened: float = 60.0) -> bool:
+        """Whether node 1 may."""
+        seen = having("snapshot.retention.daily", *days)
+        return may_prune(Situation(evolve(seen, listening_since=NOW - listened), THREE))
+
+    def test_longest(self) -> None:
+        """Only a node with the longest retention deletes."""
+        found = [self.prunes(7, 7, days) for days in (1, 7, None, 30)]
+        self.assertEqual(found, [True, True, True, False])
+
+    def test_just_started(self) -> None:
+        """A node first waits for the members' reports."""
+        seen = evolve(having("snapshot.retention.daily", 1, 7, 7), reports=())
+        situations = (
+            Situation(evolve(seen, listening_since=NOW - seconds), THREE)
+            for seconds in (1.0, 60.0)
+        )
+        self.assertEqual(list(map(may_prune, situations)), [False, True])

@@ -1,0 +1,105 @@
+"""A node is made from an outdated configuration or image."""
+
+from __future__ import annotations
+
+from tests.harness.etcd.lines import line_at_hand
+from tests.harness.nodes.cluster_node import Node
+from tests.harness.nodes.clusters import FORMING, POLL
+from tests.harness.snapshots.restores import RestoreTestCase, await_code, command
+from tests.harness.stories import step
+from tests.harness.watching import until
+from tests.options import long
+
+MIB = 1024 * 1024
+
+
+class OutdatedTests(RestoreTestCase):
+    """Three nodes with 5 MB of keys lose one."""
+
+    def lose_one(self, line=None) -> None:
+        """Form the cluster, fill it, and let the third member be removed."""
+        self.old_store = self.directory()
+        self.old_directory = self.store
+        self.nodes = self.cluster(line, snapshot=self.directory())
+        *self.members, lost = self.nodes.found()
+        for number in range(50):
+            self.members[0].ctl("put", f"large-{number}", "x" * 100_000)
+        lost.crash()
+        self.nodes.await_removal(lost.name)
+
+    def assert_refused(self, node: Node, words: str) -> None:
+        """It and both members say why, and the cluster takes writes."""
+        await_code(node, "E2D-W79", words)
+        for member in self.members:
+            until(
+                "it says why", lambda m=member: words in self.status(m), FORMING, POLL
+            )
+        self.assertEqual(len(self.members[0].listed()), 2)
+        self.nodes.write(self.members[0])
+
+    def status(self, node: Node) -> str:
+        """What ``e2d status`` prints, in one line."""
+        return " ".join(node.e2d("status").out.split())
+
+    def test_quota_and_store(self) -> None:
+        """Its file harms only the node itself."""
+        self.lose_one()
+        node = self.small_quota_is_refused()
+        self.advice_lets_it_join(node)
+        self.majority_keeps_its_store(node)
+
+    @step
+    def small_quota_is_refused(self) -> Node:
+        """The replacement has the quota and the store of long ago."""
+        node = self.nodes.add("n4", snapshot=self.old_store)
+        node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": 4 * MIB})
+        node.start()
+        self.assert_refused(node, "n4 is not added, because its etcd.quotaBackendBytes")
+        return node
+
+    @step
+    def advice_lets_it_join(self, node: Node) -> None:
+        """It gets the members' quota, and ``e2d restart``."""
+        node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": 2048 * MIB})
+        node.e2d("restart", "--yes")
+        self.nodes.await_voters("n1", "n2", "n4")
+
+    @step
+    def majority_keeps_its_store(self, node: Node) -> None:
+        """All name the difference, and its end is followed by the reminder."""
+        for each in (*self.members, node):
+            until(
+                "it names the difference",
+                lambda n=each: "differ in snapshot.file" in self.status(n),
+            )
+        (difference,) = node.status()["settings"]["differences"]
+        self.assertEqual(difference["values"][1]["nodes"], ["n4"])
+        until("it promises nothing", lambda: "promises nothing" in self.status(node))
+        self.assertNotIn("would cost", self.status(node))
+        first, second = (one for one in self.nodes.leader_first() if one is not node)
+        second.stop()  # the leader and n4 remain, and a follower would write
+        self.nodes.write(first)
+        command(first, "wait", "--for", "backed-up")
+        self.assertEqual([*self.old_directory.iterdir()], [])
+        second.start()
+        self.nodes.await_voters("n1", "n2", "n4")
+        node.stop()
+        node.configure(snapshot=first.keys["snapshot"])
+        node.start()
+        until("it reminds", lambda: "keep/node" in self.status(node), FORMING, POLL)
+        self.assertEqual(node.status()["settings"]["changed"], ["snapshot.file"])
+        self.assertEqual(node.status()["settings"]["differences"], [])
+
+    @long
+    def test_old_etcd(self) -> None:
+        """It is not added before it has the cluster's minor version."""
+        self.lose_one(line_at_hand("3.7"))
+        node = self.nodes.add("n4")
+        current = node.keys["etcd"]
+        node.configure(etcd={**current, "binary": line_at_hand("3.5").binary("etcd")})
+        node.start()
+        self.assert_refused(node, "it has etcd 3.5, and the cluster runs 3.7")
+        node.stop()
+        node.configure(etcd=current)
+        node.start()
+        self.nodes.await_voters("n1", "n2", "n4")
