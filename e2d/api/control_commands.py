@@ -44,7 +44,7 @@ from e2d.interfaces import (
     KeyChangeRefused,
 )
 from e2d.model import KeySurvey, NodeKeys, format_id
-from e2d.model.summary import Paused
+from e2d.model.summary import STORE_MAY_BE_MOVING, Paused
 from e2d.status.document import BackupGoal, Snapshot, WaitAnswer
 from e2d.status.json_form import Document, to_json
 
@@ -201,17 +201,24 @@ def member_commands(cluster: IClusterControl) -> dict[str, Command]:
     }
 
 
-def snapshot_commands(snapshots: ISnapshotControl | None) -> dict[str, Command]:
+def snapshot_commands(
+    snapshots: ISnapshotControl | None, is_outvoted: Callable[[], bool] = lambda: False
+) -> dict[str, Command]:
     """
     The control command that takes a snapshot.
 
     :param snapshots: None if no store is configured.
+    :param is_outvoted: whether most members have another store.
     """
 
     async def save(body: bytes, _by: str) -> Document:
         parse_empty(body)
         if snapshots is None:
             return {"taken": False, "newest": None}
+        if is_outvoted():
+            raise ClusterChangeRefused(
+                f"{STORE_MAY_BE_MOVING}: run the command on one of them"
+            )
         newest, taken = await snapshots.save_changes()
         return {"taken": taken, "newest": to_json(Snapshot.of(newest))}
 

@@ -206,6 +206,7 @@ def own_state(
         ignores_new_clients=observation.ignores_new_clients,
         copies_database=observation.space.copies_database,
         settings=observation.settings,
+        store_id=situation.policy.store_id,
         only_line=observation.only_line,
         admission=admission_to_report(situation.membership),
         cannot_act=observation.cannot_act,

@@ -30,6 +30,13 @@ class SettingDiffers:
 
 
 @frozen
+class SettingsUnknown:
+    """A member's node is away, or has not yet told its settings."""
+
+    member_id: MemberID
+
+
+@frozen
 class CaughtUp:
     """A learner has caught up with the leader."""
 
@@ -210,6 +217,7 @@ class ReservationUnused:
 Condition = (
     RemovalEvidence
     | SettingDiffers
+    | SettingsUnknown
     | CaughtUp
     | Behind
     | LearnerUnreached

@@ -64,6 +64,8 @@ class Policy:
         of joins takes one or two, and lost ones are repeated after five.
     :param store: a mark of the snapshot store's URL, None if there is none. What it
         holds decides whether a cluster may be new.
+    :param store_id: identifies that store by its URL and its endpoint, as the inventory
+        of backups does.
     :param require_snapshot: ``recovery.requireSnapshot``: create no empty cluster.
     :param snapshot_interval: ``snapshot.interval``, in seconds.
     :param rare_snapshots: whether that is not set, so the change log may lengthen it.
@@ -113,6 +115,7 @@ class Policy:
     quorum_patience: float = 600.0
     listen_patience: float = 15.0
     store: str | None = None
+    store_id: str | None = None
     require_snapshot: bool = False
     snapshot_interval: float = 60.0
     rare_snapshots: bool = False

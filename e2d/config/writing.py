@@ -179,10 +179,12 @@ def _place(document: dict[str, Written], key: Key[object], value: Written) -> No
 def shared_settings(configuration: Configuration) -> tuple[Setting, ...]:
     """The values on which all nodes should agree, as the nodes tell each other."""
     values = dict(_values_of(configuration))
+    has_copy = configuration.snapshot.copy.file is not None
     return tuple(
         _setting(key, values.get(path, key.default))
         for path, key in KEYS.items()
         if key.shared is not Shared.NO
+        and (has_copy or not path.startswith("snapshot.copy.retention."))
     )
 
 

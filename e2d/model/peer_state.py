@@ -296,6 +296,7 @@ class PeerState:
     :param only_line: the minor version of its etcd, or `LINE_PENDING`; None if it can
         choose among several, or has none that works.
     :param admission: sent by the coordinator while it refuses a node.
+    :param store_id: as in `e2d.cluster.policy.Policy`; None from e2d 1.4 or older.
     """
 
     data: DataKind | None
@@ -326,6 +327,7 @@ class PeerState:
     settings: tuple[Setting, ...] = ()
     only_line: MinorVersion | None = None
     admission: Admission | None = None
+    store_id: str | None = None
 
 
 @frozen(kw_only=True)

@@ -27,7 +27,7 @@ With the other limits, a summary takes less than half of what a node's report ma
 """
 
 STORE_MAY_BE_MOVING = (
-    "this node promises nothing while most members have another snapshot.file"
+    "this node's store gets no backups, because most members have another one"
 )
 """A `LossCost.no_promise` that is no alarm, since a rolling change may be under way."""
 

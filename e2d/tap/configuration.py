@@ -21,6 +21,7 @@ from e2d.config.sections.gossip import parse_ring_key
 from e2d.config.sections.maintenance import OnNoSpace
 from e2d.config.sections.membership import Eviction
 from e2d.config.sections.recovery import RecoveryMode, ServeWhen
+from e2d.config.sections.snapshot import store_id
 from e2d.model import NodeKeys, NodeName, name_key
 
 _Section = TypeVar("_Section", bound=AttrsInstance)
@@ -118,7 +119,7 @@ def policy_of(configuration: Configuration) -> Policy:
         listens_for.append("discovery.initialPeers")
     if discovery.is_asked:
         listens_for.append("discovery.type")
-    own = configuration.address
+    own, snapshot = configuration.address, configuration.snapshot
     peer_url = configuration.etcd_url(configuration.peer.advertise)
     is_named_by_host = (configuration.advertise or "").startswith(HOST)
     return Policy(
@@ -141,10 +142,11 @@ def policy_of(configuration: Configuration) -> Policy:
         if discovery.type is None or discovery.is_asked
         else (f"discovery.type {discovery.type}",),
         allows_originals=configuration.gossip_ring.compat is not None,
-        store=_store_fingerprint(configuration.snapshot.file),
+        store=_store_fingerprint(snapshot.file),
+        store_id=snapshot.file and store_id(snapshot.file, snapshot.s3),
         require_snapshot=recovery.require_snapshot,
-        snapshot_interval=configuration.snapshot.shortest_interval,
-        rare_snapshots=configuration.snapshot.interval is None,
+        snapshot_interval=snapshot.shortest_interval,
+        rare_snapshots=snapshot.interval is None,
         restores_snapshots=recovery.mode is not RecoveryMode.MANUAL,
         restores_from_survivors=recovery.mode is RecoveryMode.SURVIVOR,
         recovery_after=recovery.after,

@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from e2d.api import control_commands
+from e2d.cluster.diagnosis.settings import has_minority_store
 from e2d.cluster.restarts.record import Task
 from e2d.convergence.etcd_queries import EtcdQueries
 from e2d.convergence.node_control import NodeControl
@@ -105,6 +106,11 @@ def make_commands(
         store_problem=backups.checks.store_problem if backups else None,
     )
     stops = Reservations(loop=state, checks=checks, runner=loop.restarts)
+
+    def is_outvoted() -> bool:
+        last = state.last_situation()
+        return last is not None and has_minority_store(last)
+
     return {
         **process.commands(),
         **control_commands.node_commands(node, wall_clock),
@@ -118,7 +124,9 @@ def make_commands(
         ),
         **control_commands.key_commands(gossip.keys if gossip else None),
         **control_commands.rotation_commands(rotation.rotator if rotation else None),
-        **control_commands.snapshot_commands(backups.snapshots if backups else None),
+        **control_commands.snapshot_commands(
+            backups.snapshots if backups else None, is_outvoted
+        ),
         **control_commands.backup_wait_commands(
             backups.checks.backed_up if backups else None
         ),

@@ -58,6 +58,10 @@ class SharedSettingsTests(SynchronousTestCase):
         differing = {key for key in one if one[key] != other[key]}
         self.assertEqual(differing, {"etcd.env", "snapshot.signingKey"})
 
+    def test_copy_retention(self) -> None:
+        """A node without a copy holds up no other node's deletions."""
+        self.assertNotIn("copy.retention", str(told("")))
+
     def test_long_value(self) -> None:
         """A digest stands for it."""
         values = told(f"snapshot: {{file: 's3://b/{'p' * 300}/'}}")

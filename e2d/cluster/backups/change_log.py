@@ -27,7 +27,7 @@ from e2d.cluster.backups.snapshots import (
 from e2d.cluster.conditions import BackupInDoubt, Condition
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.diagnosis.settings import (
-    STORE_KEY,
+    STORE_KEYS,
     differences,
     has_minority_store,
     is_lasting,
@@ -219,11 +219,11 @@ def total_loss(
 
 def _minority_store(situation: Situation) -> str:
     if any(
-        difference.key == STORE_KEY and is_lasting(difference, situation)
+        difference.key in STORE_KEYS and is_lasting(difference, situation)
         for difference in differences(situation)
     ):
         return (
-            "the other members' snapshot.file gets the backups, so nodes with this"
+            "the other members' store gets the backups, so nodes with this"
             " node's configuration could not restore them"
         )
     return STORE_MAY_BE_MOVING

@@ -14,7 +14,11 @@ snapshot when the newest is late, and the one after it when that is twice as lat
 
 from __future__ import annotations
 
-from e2d.cluster.diagnosis.settings import another_keeps_more, has_minority_store
+from e2d.cluster.diagnosis.settings import (
+    NO_STORE_MARKS,
+    another_keeps_more,
+    has_minority_store,
+)
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.guards import two_clusters
 from e2d.cluster.instances import InstanceView
@@ -43,12 +47,6 @@ The next snapshot starts after a rest as long as the last one took, and takes as
 again.
 """
 
-_NO_STORE_MARKS = {None, "snapshot.file"}
-"""
-The gossiped store identifiers which mean that a node takes no snapshots.
-
-An older e2d sent ``snapshot.file`` for any store.
-"""
 
 _CHECK_LOG_ADVICE = "check the log of the node that takes the snapshots"
 
@@ -143,7 +141,7 @@ def _has_store(view: MemberView) -> bool:
     Whether a member's node has a snapshot store. This node, and a node that has not
     reported, are assumed to have one.
     """
-    return view.local or view.state is None or view.state.store not in _NO_STORE_MARKS
+    return view.local or view.state is None or view.state.store not in NO_STORE_MARKS
 
 
 def _keeps_up(view: MemberView, membership: Membership) -> bool:

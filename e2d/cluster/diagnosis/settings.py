@@ -9,13 +9,22 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from e2d.cluster.conditions import Condition, SettingDiffers
+from e2d.cluster.conditions import Condition, SettingDiffers, SettingsUnknown
+from e2d.cluster.etcd_keys import ClusterKeys, fields_in
 from e2d.cluster.membership.members import MemberView
+from e2d.cluster.policy import Policy
 from e2d.cluster.restarts.rules import restart_under_way
 from e2d.cluster.situation import Situation
-from e2d.model.peer_state import NOT_SET, Difference, Setting, SettingValue
+from e2d.model.peer_state import Difference, Setting, SettingValue
 
-STORE_KEY = "snapshot.file"
+STORE_KEYS = ("snapshot.file", "snapshot.s3.endpoint")
+
+NO_STORE_MARKS = {None, "snapshot.file"}
+"""
+The gossiped store identifiers which mean that a node takes no snapshots.
+
+An older e2d sent ``snapshot.file`` for any store.
+"""
 
 ROLLOUT_SECONDS = 600.0
 """
@@ -53,10 +62,9 @@ def _difference(key: str, nodes_by_text: Mapping[str, list[str]]) -> Difference:
 
 
 def settings_conditions(situation: Situation) -> Sequence[Condition]:
-    """Return a `SettingDiffers` for each difference, except in a rolling restart."""
-    if restart_under_way(situation.observation):
-        return ()
-    return [SettingDiffers(difference) for difference in differences(situation)]
+    """The conditions to time. A difference counts only outside a rolling restart."""
+    found = () if restart_under_way(situation.observation) else differences(situation)
+    return [*map(SettingDiffers, found), *_unknown_settings(situation)]
 
 
 def is_lasting(difference: Difference, situation: Situation) -> bool:
@@ -69,12 +77,14 @@ def another_keeps_more(situation: Situation) -> bool:
     """
     Whether another node may keep backups that this node would delete.
 
-    That is not known while a node that has just started lacks a member's report.
+    That is not known of a member's node that is away. It is awaited for ``keepSeat``.
     """
-    membership = situation.membership
-    own = {setting.key: setting.keeps for setting in situation.observation.settings}
-    members = () if membership is None or situation.has_listened else membership.members
-    if own and any(not view.local and view.state is None for view in members):
+    observation = situation.observation
+    own = {setting.key: setting.keeps for setting in observation.settings}
+    if any(
+        (observation.lasted(unknown) or 0.0) < situation.policy.keep_seat
+        for unknown in _unknown_settings(situation)
+    ):
         return True
     return any(
         setting.keeps > own.get(setting.key, setting.keeps)
@@ -83,34 +93,47 @@ def another_keeps_more(situation: Situation) -> bool:
     )
 
 
+def _unknown_settings(situation: Situation) -> list[SettingsUnknown]:
+    membership = situation.membership
+    if membership is None or not situation.observation.settings:
+        return []
+    return [
+        SettingsUnknown(view.member_id)
+        for view in membership.members
+        if not view.local and view.state is None
+    ]
+
+
 def has_minority_store(situation: Situation) -> bool:
     """
     Whether more voters have another snapshot store than have this node's.
 
-    In a tie, as while a voter restarts, the backups stay in the store that gets them.
+    In a tie, as while a voter restarts, the backups stay in the store that etcd's
+    inventory names.
     """
-    membership = situation.membership
-    own = _store_in(situation.observation.settings)
+    membership, own = situation.membership, situation.policy.store_id
     if membership is None or own is None:
         return False
-    others = [view for view in membership.voters if _store_of(view) not in (None, own)]
-    votes = Counter(_store_of(view) for view in others)
-    with_own = sum(view.local or _store_of(view) == own for view in membership.voters)
+    stores = (_store_of(view, situation.policy) for view in membership.voters)
+    votes = Counter(store for store in stores if store not in NO_STORE_MARKS)
     most = max(votes.values(), default=0)
-    if most != with_own:
-        return most > with_own
-    return any(map(_writes_log, others))
+    if votes[own] < most:
+        return True
+    tied = {store for store, count in votes.items() if count == most} - {own}
+    return bool(tied) and _recorded_store(situation.observation.keys) in tied
 
 
-def _store_in(settings: Sequence[Setting]) -> str | None:
-    texts = (setting.text for setting in settings if setting.key == STORE_KEY)
-    return next((text for text in texts if text != NOT_SET), None)
+def _store_of(view: MemberView, policy: Policy) -> str | None:
+    """A voter's store. e2d 1.4 and older tell only a mark of its URL."""
+    state = view.state
+    if view.local:
+        return policy.store_id
+    if state is None:
+        return None
+    return state.store_id or (
+        policy.store_id if state.store == policy.store else state.store
+    )
 
 
-def _store_of(view: MemberView) -> str | None:
-    return None if view.state is None else _store_in(view.state.settings)
-
-
-def _writes_log(view: MemberView) -> bool:
-    log = None if view.state is None else view.state.change_log
-    return log is not None and log.lag_seconds is not None
+def _recorded_store(keys: ClusterKeys | None) -> str:
+    return str(fields_in(keys and keys.inventory).document.get("store"))

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import re
 from enum import Enum
+from hashlib import sha256
 
 from attrs import frozen
 
@@ -328,6 +330,11 @@ class CopyRetention(Retention):
 @frozen(kw_only=True, field_transformer=moved_to("snapshot.copy.s3"))
 class CopyS3Options(S3Options):
     """The S3 settings of the second store, which backups are copied to."""
+
+
+def store_id(url: str | None, s3: S3Options) -> str:
+    """A digest of a store's address, as the inventory of backups has it."""
+    return sha256(json.dumps((url, s3.endpoint)).encode()).hexdigest()[:16]
 
 
 @frozen(kw_only=True)

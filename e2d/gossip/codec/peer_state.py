@@ -172,6 +172,7 @@ def _optional_values(state: PeerState) -> Sequence[object]:
         [list(setting) for setting in state.settings] or None,
         state.only_line and line_text(state.only_line),
         state.admission and state.admission.values(),
+        state.store_id,
     ]
     while values and (values[-1] is None or values[-1] is False):
         values.pop()
@@ -218,6 +219,7 @@ def read_peer_state(value: object) -> PeerState:
         settings=read_settings(fields.pull()),
         only_line=parse_line(str(fields.pull())),
         admission=Admission.from_values(fields.pull()),
+        store_id=fields.pull_optional(read_text, "the store", MAX_STORE_BYTES),
     )
 
 

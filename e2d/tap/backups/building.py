@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import os
 import secrets
 from collections.abc import Callable
 from functools import partial
-from hashlib import sha256
 from typing import TYPE_CHECKING
 
 from attrs import evolve
@@ -16,6 +14,7 @@ from e2d import __version__
 from e2d.archive.retention import kept_hours
 from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.config.configuration import Configuration
+from e2d.config.sections.snapshot import store_id
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.line import cluster_line
 from e2d.etcd.data.records import is_own_folder, read_identity
@@ -114,13 +113,12 @@ def make_taker(
     )
     continuous = configuration.snapshot.continuous
     # Not resolved: a link that now leads elsewhere is a loss, and not a new store.
-    place = (configuration.snapshot.file, configuration.snapshot.s3.endpoint)
     inventory = InventoryCheck(
         clock=pool.reactor,
         client=client,
         store=store,
         pruner=make_pruner(configuration, store),
-        store_id=sha256(json.dumps(place).encode()).hexdigest()[:16],
+        store_id=store_id(configuration.snapshot.file, configuration.snapshot.s3),
         log_hours=kept_hours(continuous.keep) if continuous.enabled else 0,
         is_command=is_command,
     )

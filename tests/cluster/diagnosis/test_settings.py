@@ -1,5 +1,6 @@
 """Tests of `e2d.cluster.diagnosis.settings`, and of the choices that follow from it."""
 
+import json
 from itertools import product
 
 from attrs import evolve
@@ -14,13 +15,12 @@ from e2d.cluster.diagnosis.settings import differences, is_lasting
 from e2d.cluster.membership.size import size_warning
 from e2d.cluster.restarts.steps import RestartReason
 from e2d.cluster.situation import Situation
-from e2d.model import ChangeLogState, DataKind
-from e2d.model.peer_state import NOT_SET, Setting
+from e2d.model import DataKind
+from e2d.model.peer_state import Setting
 from e2d.model.summary import STORE_MAY_BE_MOVING, LossCost
 from e2d.status.settings_status import describe_difference
 from tests.cluster.builders import (
     NOON,
-    NOW,
     THREE,
     cluster,
     dead,
@@ -34,10 +34,10 @@ from tests.cluster.builders import (
 from tests.options import thorough
 from tests.simulation.changed import load_changed
 
-STORED = evolve(THREE, store="5d1f0a7b")
+STORED = evolve(THREE, store="mark of a", store_id="a")
 
 
-def having(key: str, *values, leader: int = 1, writer: int = 0):
+def having(key: str, *values, leader: int = 1):
     """Node 1's view of three nodes with these values. None is an older e2d."""
     own, *others = (
         () if value is None else (Setting(key, str(value), keeps(value)),)
@@ -46,10 +46,23 @@ def having(key: str, *values, leader: int = 1, writer: int = 0):
     seen = evolve(cluster(leader=leader), settings=own)
     for number, told in enumerate(others, 2):
         state = says(DataKind.HOLDS, member_ref(number), store=STORED.store)
-        log = ChangeLogState(1 if number == writer else None)
-        state = evolve(state, settings=told, change_log=log)
-        seen = with_node(seen, holder(number), state)
+        seen = with_node(seen, holder(number), evolve(state, settings=told))
     return seen
+
+
+def with_stores(*others, recorded: str | None = None, leader: int = 1):
+    """Node 1 has store "a". A capital letter is the store of an older e2d."""
+    seen = having("snapshot.file", "a", *others, leader=leader)
+    for number, store in enumerate(others, 2):
+        is_new = store is not None and store.islower()
+        mark = store and f"mark of {store.lower()}"
+        state = says(DataKind.HOLDS, member_ref(number), store=mark)
+        if is_new:
+            told = (Setting("snapshot.file", store),)
+            state = evolve(state, settings=told, store_id=store)
+        seen = with_node(seen, holder(number), state)
+    inventory = recorded and json.dumps({"store": recorded}).encode()
+    return evolve(seen, keys=evolve(seen.keys, inventory=inventory))
 
 
 def keeps(value) -> int:
@@ -116,19 +129,15 @@ class DifferenceTests(SynchronousTestCase):
 class StoreTests(SynchronousTestCase):
     """Nodes differ in ``snapshot.file``."""
 
-    def situation(self, *stores, **roles) -> Situation:
-        """Node 1's view."""
-        return Situation(having("snapshot.file", *stores, **roles), STORED)
-
     def test_minority_does_not_write(self) -> None:
         """It would be its turn, and it tells the others to take it."""
-        situation = self.situation("old", "new", "new", leader=3)
+        situation = Situation(with_stores("b", "b", leader=3), STORED)
         self.assertFalse(should_take_snapshots(situation, 60.0))
         self.assertIsNone(own_state(situation, before=None, invitation=None).store)
 
     def test_minority_promises_nothing(self) -> None:
         """That is no alarm at first."""
-        seen = having("snapshot.file", "old", "new", "new")
+        seen = with_stores("b", "b")
         early, late = (
             total_loss(
                 Situation(lasting(seen, seconds, STORED), STORED),
@@ -142,22 +151,31 @@ class StoreTests(SynchronousTestCase):
         self.assertIn("could not restore", late.no_promise)
 
     def test_all_combinations(self) -> None:
-        """A store is in the minority only if another has more voters, or the log."""
-        stores = ("a", "b", "c", NOT_SET, None)
-        for others, writer in product(product(stores, repeat=2), (0, 2, 3)):
+        """A store gives way to one with more voters, and in a tie to the one in use."""
+        stores = ("a", "b", "c", None)
+        for others, recorded in product(product(stores, repeat=2), stores):
             rivals = [store for store in others if store in ("b", "c")]
-            has_log = writer and others[writer - 2] in rivals
             outvoted = len(rivals) == 2 and rivals[0] == rivals[1]
-            expected = outvoted or bool(has_log and "a" not in others)
-            situation = self.situation("a", *others, writer=writer)
+            expected = outvoted or (recorded in rivals and "a" not in others)
+            situation = Situation(with_stores(*others, recorded=recorded), STORED)
             found = settings.has_minority_store(situation)
-            self.assertEqual(found, expected, (others, writer))
+            self.assertEqual(found, expected, (others, recorded))
+
+    def test_older_nodes_vote(self) -> None:
+        """They tell only a mark of their store."""
+        found = [
+            settings.has_minority_store(
+                Situation(with_stores(*others, recorded="b"), STORED)
+            )
+            for others in ("BB", "Ab")
+        ]
+        self.assertEqual(found, [True, False])
 
     @thorough
     def test_mutant_without_a_tie_break(self) -> None:
         """A mistyped store would get the backups while another voter reboots."""
         name = "cluster.diagnosis.settings"
-        edit = name, "any(map(_writes_log, others))", "False"
+        edit = name, "return bool(tied) and", "return False and"
         mutant = load_changed(self.id(), [name], [edit], [name])[name]
         self.patch(settings, "has_minority_store", mutant.has_minority_store)
         self.assertRaises(self.failureException, self.test_all_combinations)
@@ -166,21 +184,22 @@ class StoreTests(SynchronousTestCase):
 class RetentionTests(SynchronousTestCase):
     """Nothing is deleted that another node would keep."""
 
-    def prunes(self, *days, listened: float = 60.0) -> bool:
+    def prunes(self, *days) -> bool:
         """Whether node 1 may."""
         seen = having("snapshot.retention.daily", *days)
-        return may_prune(Situation(evolve(seen, listening_since=NOW - listened), THREE))
+        return may_prune(Situation(seen, THREE))
 
     def test_longest(self) -> None:
         """Only a node with the longest retention deletes."""
         found = [self.prunes(7, 7, days) for days in (1, 7, None, 30)]
         self.assertEqual(found, [True, True, True, False])
 
-    def test_just_started(self) -> None:
-        """A node first waits for the members' reports."""
-        seen = evolve(having("snapshot.retention.daily", 1, 7, 7), reports=())
-        situations = (
-            Situation(evolve(seen, listening_since=NOW - seconds), THREE)
-            for seconds in (1.0, 60.0)
-        )
-        self.assertEqual(list(map(may_prune, situations)), [False, True])
+    def test_member_away(self) -> None:
+        """Its retention is not known, whether it is down or has not yet reported."""
+        seen = having("snapshot.retention.daily", 1, 1, 7)
+        for unknown in (evolve(seen, reports=()), dead(seen, 3)):
+            found = [
+                may_prune(Situation(lasting(unknown, seconds), THREE))
+                for seconds in (1799, 1800)
+            ]
+            self.assertEqual(found, [False, True])

@@ -189,10 +189,11 @@ class ReadingTests(SynchronousTestCase):
             settings=(Setting("snapshot.retention.last", "10", 10),),
             only_line=(3, 5),
             admission=Admission(quota_bytes=7, line=(3, 6)),
+            store_id="5d1f0a7b",
         )
         sent = [*peer_state_values(state)]
         self.assertEqual(read_peer_state(sent), state)
-        sent[-3:] = [[5, ["a"], ["a", "\x1b", 0], ["a", "x" * 999, 0]], b"", {}]
+        sent[-4:] = [[5, ["a"], ["a", "\x1b", 0], ["a", "x" * 999, 0]], b"", {}]
         self.assertEqual(read_peer_state(sent), PEER_STATE)
 
     def test_copies_database(self) -> None:

@@ -74,8 +74,10 @@ class OutdatedTests(RestoreTestCase):
             )
         (difference,) = node.status()["settings"]["differences"]
         self.assertEqual(difference["values"][1]["nodes"], ["n4"])
-        until("it promises nothing", lambda: "promises nothing" in self.status(node))
+        until("it promises nothing", lambda: "gets no backups" in self.status(node))
         self.assertNotIn("would cost", self.status(node))
+        refusal = node.e2d("snapshot", "save")
+        self.assertIn("run the command on one of them", refusal.err)
         first, second = (one for one in self.nodes.leader_first() if one is not node)
         second.stop()  # the leader and n4 remain, and a follower would write
         self.nodes.write(first)
