@@ -339,6 +339,19 @@ class RestorePhase(Enum):
 
 
 @frozen(kw_only=True)
+class TwinSighting:
+    """
+    When a cluster with these nodes' addresses or disks was seen alive elsewhere.
+
+    Both times come from that cluster's heartbeats, and not from this machine's clock.
+    """
+
+    cluster_id: ClusterID
+    first_at: datetime
+    last_at: datetime
+
+
+@frozen(kw_only=True)
 class RecoveryRecord:
     """
     A node's record of the restores that it has agreed to. The record is written to disk
@@ -354,6 +367,8 @@ class RecoveryRecord:
     :param phase: the progress of that restore; None unless this node is the restorer,
         and has work left.
     :param order: the order that this node has accepted, if any.
+    :param twin: None unless this node has halted as a twin, and has not reached a
+        quorum since.
     """
 
     promises: tuple[RestoreProposal, ...] = ()
@@ -361,6 +376,7 @@ class RecoveryRecord:
     committed: RestoreProposal | None = None
     phase: RestorePhase | None = None
     order: RecoveryOrder | None = None
+    twin: TwinSighting | None = None
 
 
 @frozen(kw_only=True)

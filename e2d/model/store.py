@@ -90,6 +90,8 @@ class StoredCluster:
         None if it is not known. It comes from that cluster's clock, so it is never used
         to permit an action.
     :param write_seen_at: when this node's checks first showed ``last_write_at``.
+    :param heartbeat_at: the time in its heartbeat; None if it has none. This is also
+        from that cluster's clock.
     """
 
     lineage: str
@@ -115,6 +117,7 @@ class StoredCluster:
     alive_after: float | None = field(default=None, eq=False)
     last_write_at: datetime | None = field(default=None, eq=False)
     write_seen_at: float | None = field(default=None, eq=False)
+    heartbeat_at: datetime | None = field(default=None, eq=False)
 
 
 @frozen(kw_only=True)

@@ -26,6 +26,8 @@ OUTAGE = 45.0
 LONGEST_WATCH = 70.0
 """Seconds in which the longest watch ends, with the scenarios' short interval."""
 
+DAY = 86400.0
+
 
 def _store(run: RecoveryRun) -> SimulatedStore:
     assert run.store is not None
@@ -67,6 +69,19 @@ def _pause(run: RecoveryRun, old: Sequence[Host], seconds: float) -> None:
         run.simulation.resume(host)
 
 
+def _reboot(run: RecoveryRun, hosts: Sequence[Host], clock_step: float) -> None:
+    run.switch_off(hosts)
+    for host in hosts:
+        host.wall += clock_step
+    run.switch_on(hosts)
+
+
+def _lose_store(run: RecoveryRun, hosts: Sequence[Host], seconds: float) -> None:
+    _store(run).cut_off.update(host.name for host in hosts)
+    run.expect_no_restore(seconds)
+    _store(run).cut_off.clear()
+
+
 def beside_a_pause(run: RecoveryRun) -> None:
     """The cluster's e2d is held for 15 seconds as the twin starts."""
     old = run.form()
@@ -85,6 +100,42 @@ def lies_in_wait(run: RecoveryRun) -> None:
     run.switch_on(twin)
     run.expect_no_restore(LONGEST_WATCH)
     _store(run).cut_off.clear()
+    _end(run, twin)
+
+
+def restarts_early(run: RecoveryRun) -> None:
+    """The twin reboots just after its halt, and still waits for three minutes."""
+    old = run.form()
+    twin = _start_twin(run, old)
+    run.expect_no_restore(NOTICED)
+    _expect_code(run, twin, Code.TWIN)
+    _reboot(run, twin, DAY)
+    _lose_store(run, old, 160.0)
+    _end(run, twin)
+
+
+def is_interrupted(run: RecoveryRun) -> None:
+    """Reboots and errors of the store never let the twin watch for long."""
+    old = run.form()
+    twin = _start_twin(run, old)
+    for _ in range(2):
+        run.expect_no_restore(NOTICED)
+        _reboot(run, twin, -DAY)
+        run.expect_no_restore(NOTICED)
+        _lose_store(run, twin, 5.0)
+    _lose_store(run, old, LONGEST_WATCH)
+    _end(run, twin)
+
+
+def sleeps(run: RecoveryRun) -> None:
+    """The twin is switched off early, and returns when the cluster has no store."""
+    old = run.form()
+    twin = _start_twin(run, old)
+    run.expect_no_restore(NOTICED)
+    run.switch_off(twin)
+    run.simulation.run(RECORDED)
+    run.switch_on(twin)
+    _lose_store(run, old, LONGEST_WATCH)
     _end(run, twin)
 
 
@@ -111,6 +162,19 @@ def replaces(run: RecoveryRun) -> None:
     _expect_code(run, new, Code.TWIN)
     run.switch_off(old)
     run.until(lambda: run.checks.committed)
+
+
+def replaces_after_reboot(run: RecoveryRun) -> None:
+    """The new machines of a deployment reboot, and their clocks jump ahead."""
+    old = run.form()
+    new = _start_twin(run, old)
+    run.expect_no_restore(NOTICED)
+    _reboot(run, new, DAY)
+    run.expect_no_restore(NOTICED)
+    _expect_code(run, new, Code.TWIN)
+    run.switch_off(old)
+    run.until(run.is_whole)
+    run.until(lambda: not any(each.machine.mount.disk.recovery.twin for each in new))
 
 
 def joins_later(run: RecoveryRun) -> None:

@@ -25,6 +25,7 @@ _ORDERS = "cluster.recovery.orders"
 _PROMISES = "cluster.recovery.promises"
 _QUARANTINE = "cluster.recovery.quarantine"
 _RESTORING = "cluster.recovery.restoring"
+_TWINS = "cluster.diagnosis.twins"
 _VIEW = "cluster.recovery.view"
 _WATCHING = "cluster.recovery.watching"
 _WITHDRAWING = "cluster.recovery.withdrawing"
@@ -398,8 +399,24 @@ MUTANTS = (
         _never(_ORDERS, "has_lasting_twin(situation)"),
     ),
     _mutant(
+        "a restart ends a twin's watch of three minutes",
+        ("twin_restarts", 0, "unwanted"),
+        (_WATCHING, "if view.sighting(stored.cluster_id):", "if False:"),
+        (_WATCHING, "if view.sighting(old.cluster_id)", "if False"),
+    ),
+    _mutant(
+        "a twin's ten minutes begin again after each interruption",
+        ("twin_interrupted", 0, "unwanted"),
+        (_TWINS, "if seen := current_sighting(situation):", "if seen := None:"),
+    ),
+    _mutant(
+        "a twin measures the ten minutes by its own time of day",
+        ("twin_replaces_rebooted", 0, "comeback"),
+        (_TWINS, "view.stored[-1].heartbeat_at", "situation.observation.now_at"),
+    ),
+    _mutant(
         "a replacement that starts early halts for good",
         ("twin_replaces", 0, "comeback"),
-        ("cluster.diagnosis.twins", "return _OVERLAP_INTERVALS *", "return 0.0 *"),
+        (_TWINS, "return _OVERLAP_INTERVALS *", "return 0.0 *"),
     ),
 )

@@ -40,6 +40,8 @@ SHORT = (
     "twin",
     "twin_after_outage",
     "twin_replaces",
+    "twin_restarts",
+    "twin_interrupted",
     "minority_replaced",
     "back_during_order",
     "majority_back",

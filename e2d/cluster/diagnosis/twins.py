@@ -13,11 +13,18 @@ once they have ended. So at first the nodes halt only while the heartbeat goes o
 ten minutes they are taken for a copy, to which silence proves nothing: the other
 cluster may be in maintenance. They record an order to stop, which outlasts e2d, and
 only an operator restores.
+
+From its first halt, a node has on record when it first and last saw that cluster. The
+times are those in the heartbeats. So they need no clock of this machine, which a new
+machine often sets after its boot, and they cover the time in which the node was off or
+could not read the store. A wrong time there can cause a halt, but never a restore.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+
+from attrs import evolve
 
 from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
@@ -29,6 +36,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import duration_text
 from e2d.model import OrderKind
+from e2d.model.recovery import TwinSighting
 
 TWIN_SEEN = "a cluster with these nodes' addresses or disks was alive elsewhere"
 """The reason in a twin's order to stop. It identifies stored orders: never reword."""
@@ -74,10 +82,29 @@ def has_twin(situation: Situation) -> bool:
 
 def has_lasting_twin(situation: Situation) -> bool:
     """Whether that cluster has run for too long to be one that these nodes replace."""
-    if not has_twin(situation):
-        return False
-    lasted = situation.observation.lasted(TwinSuspected()) or 0.0
+    order = situation.recovery.order
+    lasted = 0.0
+    if has_twin(situation):
+        lasted = situation.observation.lasted(TwinSuspected()) or 0.0
+    elif not _lacks_quorum(situation) or (order and order.by is not None):
+        return False  # an operator may restore once that cluster is silent
+    if seen := current_sighting(situation):
+        lasted = max(lasted, (seen.last_at - seen.first_at).total_seconds())
     return lasted >= _overlap_seconds(situation)
+
+
+def current_sighting(situation: Situation) -> TwinSighting | None:
+    """When that cluster was first and last seen, including its newest heartbeat."""
+    view = situation.recovery
+    if not _lacks_quorum(situation) or not (seen_at := view.stored[-1].heartbeat_at):
+        return None
+    cluster_id = view.stored[-1].cluster_id
+    if known := view.sighting(cluster_id):
+        # If that cluster's clock was set back, the time so far still counts.
+        first_at = min(known.first_at, seen_at - (known.last_at - known.first_at))
+        return evolve(known, first_at=first_at, last_at=seen_at)
+    first = TwinSighting(cluster_id=cluster_id, first_at=seen_at, last_at=seen_at)
+    return first if has_twin(situation) else None
 
 
 def _overlap_seconds(situation: Situation) -> float:

@@ -33,7 +33,7 @@ from e2d.model import (
     format_id,
 )
 from e2d.model.instances import instance_fields, read_instance_id, read_scopes
-from e2d.model.recovery import FailureCause
+from e2d.model.recovery import FailureCause, TwinSighting
 
 MAX_ITEMS = 32
 """The length limit of a list in a recovery document: more than a cluster has nodes."""
@@ -138,6 +138,7 @@ def record_to_json(record: RecoveryRecord) -> _Document:
         "committed": _optional(record.committed, proposal_to_json),
         "phase": None if record.phase is None else record.phase.value,
         "order": _optional(record.order, _order_to_json),
+        **({} if record.twin is None else {"twin": _twin_to_json(record.twin)}),
     }
 
 
@@ -156,6 +157,7 @@ def record_from_json(value: object) -> RecoveryRecord:
         committed=fields.optional("committed", proposal_from_json),
         phase=fields.optional("phase", _phase),
         order=fields.optional("order", _order),
+        twin=fields.optional("twin", _twin),
     )
     if record.phase is not None and record.committed is None:
         raise InvalidDocument("'phase' is set, but no restore is committed")
@@ -244,6 +246,23 @@ def _order(value: object) -> RecoveryOrder:
     if subject is None and order.kind is not OrderKind.STOP:
         raise InvalidDocument("an order names neither a snapshot nor a cluster")
     return order
+
+
+def _twin_to_json(twin: TwinSighting) -> _Document:
+    return {
+        "cluster": format_id(twin.cluster_id),
+        "first": twin.first_at.isoformat(),
+        "last": twin.last_at.isoformat(),
+    }
+
+
+def _twin(value: object) -> TwinSighting:
+    fields = Fields(value)
+    return TwinSighting(
+        cluster_id=fields.required("cluster", _cluster_id),
+        first_at=fields.required("first", _time),
+        last_at=fields.required("last", _time),
+    )
 
 
 def _problem_to_json(problem: str | None, cause: FailureCause) -> _Document:

@@ -21,7 +21,12 @@ from e2d.advice.recovery import gone_option, restore_command
 from e2d.cluster.conditions import SeemsLost
 from e2d.cluster.diagnosis.cut_off import serves_elsewhere
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
-from e2d.cluster.diagnosis.twins import TWIN_SEEN, has_lasting_twin, is_stopped_for_twin
+from e2d.cluster.diagnosis.twins import (
+    TWIN_SEEN,
+    current_sighting,
+    has_lasting_twin,
+    is_stopped_for_twin,
+)
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.peers import UNCLEAR
 from e2d.cluster.recovery.documents import MAX_TEXT, as_text
@@ -34,6 +39,7 @@ from e2d.cluster.recovery.fencing import (
 )
 from e2d.cluster.recovery.steps import RecordRecovery
 from e2d.cluster.recovery.view import RecoveryView
+from e2d.cluster.recovery.watching import long_interval
 from e2d.cluster.situation import Situation
 from e2d.model import (
     ChildFailed,
@@ -115,6 +121,26 @@ def stop_twin(situation: Situation) -> RecordRecovery | None:
         return None
     stop = evolve(new_order(situation, OrderKind.STOP, None), problem=TWIN_SEEN)
     return _record(situation, stop, f"stopping all restores: {TWIN_SEEN}")
+
+
+def record_twin(situation: Situation) -> RecordRecovery | None:
+    """Record when a twin saw its original, about once a minute, or clear that."""
+    record = situation.recovery.record
+    known = record.twin
+    if known and _has_quorum(situation):
+        what = "forgetting the cluster that was alive in another network"
+        return RecordRecovery(
+            record=evolve(record, twin=None), before=record, what=what
+        )
+    seen = current_sighting(situation)
+    if seen is None:
+        return None
+    if known and known.cluster_id == seen.cluster_id:
+        passed = abs(seen.last_at - known.last_at).total_seconds()
+        if passed < long_interval(situation.policy) or is_stopped_for_twin(situation):
+            return None
+    what = f"recording that {TWIN_SEEN}"
+    return RecordRecovery(record=evolve(record, twin=seen), before=record, what=what)
 
 
 def update_order(situation: Situation) -> RecordRecovery | None:

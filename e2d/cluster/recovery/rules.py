@@ -19,7 +19,7 @@ from e2d.cluster.recovery.old_members import (
     stop_etcd,
     why_stopped,
 )
-from e2d.cluster.recovery.orders import stop_twin, update_order
+from e2d.cluster.recovery.orders import record_twin, stop_twin, update_order
 from e2d.cluster.recovery.promises import CAN_PROMISE, learn_outcome, promise
 from e2d.cluster.recovery.quarantine import install
 from e2d.cluster.recovery.restoring import claim_late, restore
@@ -32,6 +32,7 @@ from e2d.model import Absent, ChildFailed, DataKind, JobKind, OrderKind, Serving
 _ACTIONS = (
     learn_outcome,
     stop_twin,
+    record_twin,
     update_order,
     set_aside_replaced,
     promise,

@@ -35,7 +35,7 @@ from e2d.model import (
     StoreState,
     VoterList,
 )
-from e2d.model.recovery import FailureCause
+from e2d.model.recovery import FailureCause, TwinSighting
 
 _EMPTY_STATE = RecoveryState()
 _NO_ANSWER = StoreAnswer(StoreState.UNCLEAR, "the store has not answered yet")
@@ -324,6 +324,14 @@ class RecoveryView:
                 if proposal and cluster_id in proposal.replaces
             ),
             None,
+        )
+
+    def sighting(self, cluster_id: ClusterID) -> TwinSighting | None:
+        """When this node saw a cluster alive elsewhere; None once that is replaced."""
+        twin = self.record.twin
+        is_replaced = self.committed and cluster_id in self.committed.replaces
+        return (
+            twin if twin and twin.cluster_id == cluster_id and not is_replaced else None
         )
 
     def promise_against(self, cluster_id: ClusterID | None) -> RestoreProposal | None:

@@ -10,7 +10,8 @@ Three heartbeats of ten seconds leave a living cluster time to change its writer
 watch takes three minutes instead in two cases. If the change log was off or behind, a
 data volume that attaches late has more than a second of writes that the store lacks.
 And a cluster that was seen to write after it seemed lost is probably only cut off: the
-new nodes may watch it for days, and a short outage must not replace it.
+new nodes may watch it for days, and a short outage must not replace it. A twin
+has that on record, and watches for the whole three minutes again after a restart.
 
 Note [When the watch begins]
 
@@ -209,6 +210,7 @@ def _watches(
     doubted = {
         fence.cluster_id for fence in all_fences if _is_in_doubt(situation, fence)
     }
+    doubted |= {old.cluster_id for old in view.stored if view.sighting(old.cluster_id)}
     keys = observation.keys
     # Only a cluster that still serves can tell its own heartbeat from a clone's.
     own = (view.local.holds, keys.generation) if keys and view.far_rivals else None
@@ -289,6 +291,8 @@ def _outlives_quorum(situation: Situation, stored: StoredCluster) -> bool:
     copy. Then any observed write counts, whenever it was made.
     """
     view = situation.recovery
+    if view.sighting(stored.cluster_id):
+        return True
     since = situation.observation.since.get(QuorumUnheard())
     if since is None or (view.held and not view.holders(stored.cluster_id)):
         return stored.moved

@@ -339,6 +339,7 @@ def _cluster(history: History) -> StoredCluster:
         has_snapshot=newest is not None,
         is_logged=_is_logged(history, backup_at),
         last_write_at=max(filter(None, times), default=None),
+        heartbeat_at=None if heartbeat is None else heartbeat.written_at,
     )
 
 

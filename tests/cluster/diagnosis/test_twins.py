@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -10,12 +12,14 @@ from e2d.cluster.codes import Code
 from e2d.cluster.conditions import TwinSuspected
 from e2d.cluster.diagnosis.twins import has_twin, twin_conditions
 from e2d.cluster.recovery.fencing import fences
-from e2d.cluster.recovery.orders import new_order
+from e2d.cluster.recovery.orders import new_order, record_twin, stop_twin
 from e2d.cluster.recovery.watching import seconds_to_watch
 from e2d.cluster.situation import Situation
 from e2d.model import DataKind, NodeID, OrderKind, RecoveryRecord, RestoreClaim
+from e2d.model.recovery import TwinSighting
 from tests.cluster.builders import (
     CLUSTER_ID,
+    NOON,
     NOW,
     code,
     holder,
@@ -217,3 +221,76 @@ class HaltTests(SynchronousTestCase):
         self.assertEqual(halt.code, Code.TWIN)
         self.assertIn("was alive", halt.reason)
         self.assertRegex(" ".join(typed(seen).lines), "WARNING.*was alive")
+
+
+def at(seconds):
+    """A time by the other cluster's clock."""
+    return NOON + timedelta(days=3, seconds=seconds)
+
+
+def sighting(first, last):
+    """The record of a node that saw heartbeats of these times."""
+    return TwinSighting(cluster_id=CLUSTER_ID, first_at=at(first), last_at=at(last))
+
+
+def restarted(heartbeat, twin, nodes=lost):
+    """A new e2d has this on record, and finds an old heartbeat of a logged cluster."""
+    seen = nodes(aged(40.0, is_logged=True, heartbeat_at=at(heartbeat)))
+    return evolve(seen, recovery_record=RecoveryRecord(twin=twin))
+
+
+class RecordTests(SynchronousTestCase):
+    """A twin has on its disk when it first and last saw the other cluster."""
+
+    def test_first(self):
+        """The node writes the record before it halts."""
+        (old,) = BEATING.clusters
+        answer = evolve(BEATING, clusters=(evolve(old, heartbeat_at=at(0)),))
+        seen = lasting(lost(answer), 10.0, POLICY)
+        record = step(seen, POLICY).record
+        self.assertEqual(record, RecoveryRecord(twin=sighting(0, 0)))
+        self.assertEqual(code(evolve(seen, recovery_record=record), POLICY), Code.TWIN)
+
+    def test_last(self):
+        """The record is written once a minute, and not for each heartbeat."""
+        seen = restarted(59, sighting(0, 0))
+        self.assertIsNone(record_twin(Situation(seen, POLICY)))
+        seen = restarted(60, sighting(0, 0))
+        self.assertEqual(step(seen, POLICY).record.twin, sighting(0, 60))
+
+    def test_three_minutes(self):
+        """After a restart, no age shortens the watch, with or without cloned disks."""
+        self.assertEqual(seconds(restarted(0, None)), 3.0)
+        self.assertEqual(seconds(restarted(0, sighting(0, 0))), 180.0)
+        cloned = automatic(restarted(0, None, clones))
+        record = evolve(cloned.recovery_record, twin=sighting(0, 0))
+        self.assertEqual(seconds(evolve(cloned, recovery_record=record)), 180.0)
+
+    def test_ten_minutes(self):
+        """A heartbeat from ten minutes after the first stops all restores."""
+        self.assertIsNone(step(restarted(599, sighting(0, 0)), POLICY).record.order)
+        order = step(restarted(600, sighting(0, 0)), POLICY).record.order
+        self.assertEqual(order.kind, OrderKind.STOP)
+
+    def test_clock_set_back(self):
+        """The minutes so far still count if the other cluster's clock is set back."""
+        seen = restarted(-3600, sighting(0, 300))
+        self.assertEqual(step(seen, POLICY).record.twin, sighting(-3900, -3600))
+
+    def test_operator(self):
+        """The record does not stop an operator's restore of a silent cluster."""
+        seen = ordered(restarted(600, None))
+        record = evolve(seen.recovery_record, twin=sighting(0, 600))
+        situation = Situation(evolve(seen, recovery_record=record), POLICY)
+        self.assertIsNone(stop_twin(situation))
+
+    def test_other_cluster(self):
+        """The record delays no restore of another cluster."""
+        seen = restarted(600, evolve(sighting(0, 0), cluster_id=CLUSTER_ID + 1))
+        self.assertEqual(seconds(seen), 3.0)
+        self.assertIsNone(stop_twin(Situation(seen, POLICY)))
+
+    def test_quorum(self):
+        """A node that reaches a quorum is no twin any more."""
+        seen = evolve(HEALTHY, recovery_record=RecoveryRecord(twin=sighting(0, 0)))
+        self.assertEqual(step(seen, POLICY).record, RecoveryRecord())

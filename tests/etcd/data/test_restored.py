@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import shutil
+from datetime import timedelta
 from pathlib import Path
 
 from attrs import evolve
@@ -28,6 +30,7 @@ from e2d.model import (
     RestorePhase,
     SurvivorSource,
 )
+from e2d.model.recovery import TwinSighting
 from simulation.contracts.restored_data import PROPOSAL, RESTORED
 from tests.etcd import original
 from tests.etcd.on_disk import NOW_AT, OnDisk
@@ -70,6 +73,21 @@ class RecordTests(OnDisk):
         """The first form of the record stays readable."""
         shutil.copy(FIXTURE, self.path / "recovery.json")
         self.assertEqual(read_recovery_record(str(self.path)), RECORD)
+
+    def test_released_with_twin(self) -> None:
+        """The record of a twin stays readable, and is written in the same form."""
+        fixture = FIXTURE.with_name("recovery-with-twin-1.json")
+        shutil.copy(fixture, self.path / "recovery.json")
+        twin = TwinSighting(
+            cluster_id=ClusterID(0xC1),
+            first_at=NOW_AT,
+            last_at=NOW_AT + timedelta(minutes=2),
+        )
+        record = RecoveryRecord(twin=twin)
+        self.assertEqual(read_recovery_record(str(self.path)), record)
+        write_recovery_record(str(self.path), record)
+        written = json.loads((self.path / "recovery.json").read_text())
+        self.assertEqual(written, json.loads(fixture.read_text()))
 
     def test_damaged(self) -> None:
         """A record that lacks something is an error that names the file."""

@@ -13,6 +13,7 @@ from tests.harness.nodes.cluster_node import Node, Places
 from tests.harness.nodes.clusters import FORMING, POLL, Cluster
 from tests.harness.snapshots.restores import (
     RestoreTestCase,
+    age_heartbeats,
     await_code,
     command,
     record_of,
@@ -47,6 +48,15 @@ class TwinCase(RestoreTestCase):
         production.found_at(*places)
         return production, twin
 
+    def await_backup(self) -> None:
+        """Wait until production's heartbeat names a snapshot."""
+
+        def has_backup() -> bool:
+            paths = self.store.glob("*/*/head.json")
+            return any(json.loads(each.read_text()).get("snapshot") for each in paths)
+
+        until("the heartbeat names a snapshot", has_backup, FORMING)
+
     def assert_halted(self, nodes: list[Node]) -> None:
         """All say that the cluster is alive, and the store has no other generation."""
         for each in nodes:
@@ -62,12 +72,7 @@ class PauseTests(TwinCase):
         """Production's e2d is held for 15 s as the twin starts, which then halts."""
         production, twin = self.both("1h")
         old, new = production.running(), list(twin.nodes.values())
-
-        def has_backup() -> bool:
-            paths = self.store.glob("*/*/head.json")
-            return any(json.loads(each.read_text()).get("snapshot") for each in paths)
-
-        until("the heartbeat names a snapshot", has_backup, FORMING)
+        self.await_backup()
         for each in old:
             freeze(each.running.pid)
         start(*new)
@@ -78,6 +83,32 @@ class PauseTests(TwinCase):
         self.assert_halted(new)
         refused = command(new[0], "recover", "--now", "--yes", code=1)
         self.assertIn("is alive", refused.err)
+        production.write(old[0])
+
+
+@long
+class RestartTests(TwinCase):
+    """With the default interval of the heartbeat."""
+
+    def test_restarted(self) -> None:
+        """A twin that halted, and was killed, does not restore an old heartbeat."""
+        production, twin = self.both("1h")
+        old, new = production.running(), list(twin.nodes.values())
+        self.await_backup()
+        start(*new)
+        self.assert_halted(new)
+        for each in new:
+            each.crash()
+        for each in old:
+            freeze(each.running.pid)
+        age_heartbeats(self.store)
+        start(*new)
+        for each in new:
+            await_code(each, "E2D-W23", "wrote after it seemed lost")
+        old[0].run("sleep", str(HELD_SECONDS), seconds=FORMING)
+        for each in old:
+            thaw(each.running.pid)
+        self.assert_halted(new)
         production.write(old[0])
 
 
