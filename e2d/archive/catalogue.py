@@ -10,6 +10,7 @@ from attrs import frozen
 from e2d.archive.change_log import LogName, LogObject
 from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import (
+    CLOCK_NAME,
     FOUNDING_CLAIM,
     MANIFEST_SUFFIX,
     RESTORE_CLAIM,
@@ -183,13 +184,14 @@ def _is_metadata(text: str, sizes: Mapping[str, int]) -> bool:
     """
     Whether the object named ``text`` is only bookkeeping, which the catalogue omits.
 
-    That is a claim, a note of prunes or drills, or the manifest of a listed snapshot.
+    That is a claim, a note of prunes or drills, a reading of the store's clock, or the
+    manifest of a listed snapshot.
 
     :param sizes: the sizes of the store's objects, by name.
     """
     if FOUNDING_CLAIM.fullmatch(text) or RESTORE_CLAIM.fullmatch(text):
         return True
-    if text.endswith(("/pruned.json", "/verified.json")):
+    if text.endswith(("/pruned.json", "/verified.json", f"/{CLOCK_NAME}")):
         return True
     data = text.removesuffix(MANIFEST_SUFFIX) + SNAPSHOT_SUFFIX
     return text.endswith(MANIFEST_SUFFIX) and data in sizes

@@ -40,6 +40,9 @@ __all__ = [
     "skippable_prefix",
 ]
 
+CLOCK_NAME = "clock"
+"""The name of an object that is written beside a heartbeat to read the store's time."""
+
 FOUNDING_CLAIM = re.compile(r"founding-(?P<number>[0-9]{6})\.json")
 RESTORE_CLAIM = re.compile(r"(?P<lineage>[0-9a-f]{16})/(?P<generation>[0-9]{6})\.json")
 """Matches the name of a restore's claim. See `e2d.snapshots.reading.claims`."""

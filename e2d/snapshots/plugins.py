@@ -14,8 +14,9 @@ missing. It may also leave out ``objects_after``. e2d then calls ``objects`` in 
 place, which gets slow in a store that never removes anything.
 
 It may add ``async def age(name)``, which returns at most the seconds since an object
-was written, by the store's own clock, or else None. Without it, a restore at the old
-addresses first watches the old cluster's heartbeat for 30 seconds.
+was written, or else None. It must compare only times that the store gave to objects: a
+response's ``Date`` may be a proxy's. Without it, a restore at the old addresses first
+watches the old cluster's heartbeat for 30 seconds.
 
 e2d has its own factory for ``az``. Another package's factory takes precedence.
 """

@@ -56,6 +56,9 @@ A server whose listing of old versions is broken must not prevent every restore.
 _STALLED_SECONDS = 5.0
 """The maximum seconds that one slow check of the store adds to a heartbeat's age."""
 
+_FRESH_SECONDS = 2.0
+"""The age is not asked of a heartbeat that arrived between two checks this close."""
+
 _MAX_AGE_SECONDS = 365 * 24 * 3600.0
 """The greatest age of a heartbeat to believe: a store without times may give 1970."""
 
@@ -390,13 +393,16 @@ class StoreCheck:
         """
         Ask the store once for the age of each heartbeat that may have stopped.
 
-        If a heartbeat was replaced since it was read, the age is only too low.
+        If a heartbeat was replaced since it was read, the age is only too low. Asking
+        may write to the store, so a node that sees each heartbeat arrive does not ask.
         """
         watch = self._watch
         for folder in folders:
             seen_at = watch.changed_at[folder]
             has_just_moved = folder in watch.moved and seen_at == read_at
-            if folder not in watch.ages and not has_just_moved:
+            after = watch.written_after.get(folder)
+            is_fresh = after is not None and seen_at - after < _FRESH_SECONDS
+            if folder not in watch.ages and not has_just_moved and not is_fresh:
                 watch.ages[folder] = 0.0
                 with suppress(StoreError):  # the heartbeat is watched instead
                     age = await AdaptedStore(self._store).age(heartbeat_path(folder))

@@ -59,7 +59,10 @@ class AdaptedStore:
         """
         A lower bound on the seconds since an object was written, by the store's clock.
 
-        :return: None if the store gives no time. This machine's clock must not be used.
+        Only times that the store gave to objects may be compared: neither this
+        machine's clock nor a response's ``Date`` will do.
+
+        :return: None if the store gives no time.
         :raises StoreError: the store failed, or has no such object.
         """
         return None

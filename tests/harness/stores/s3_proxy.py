@@ -8,6 +8,8 @@ import http.client
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from datetime import timedelta
+from email.utils import format_datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Event, Thread
 from typing import TypeAlias
@@ -18,6 +20,8 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
+from e2d.support.machine.clock import wall_clock
+from tests.harness.machines.network import HERE, Machine
 from tests.harness.stores.s3_server import CREDENTIALS, REGION
 from tests.options import scaled
 
@@ -25,6 +29,7 @@ __all__ = [
     "FaultyProxy",
     "answer",
     "cut",
+    "date_ahead",
     "demand_encryption",
     "forward",
     "hang",
@@ -228,6 +233,12 @@ def with_header(name: str, value: str) -> Fault:
     return fault
 
 
+def date_ahead(asked: _Handler) -> None:
+    """The proxy sets ``Date``, as nginx does, and its clock is a minute ahead."""
+    ahead = wall_clock() + timedelta(minutes=1)
+    with_header("Date", format_datetime(ahead, usegmt=True))(asked)
+
+
 def ignore_condition(asked: _Handler) -> None:
     """A conditional write replaces the object."""
     asked.sign_without("if-none-match")
@@ -288,12 +299,16 @@ class FaultyProxy:
     It runs until `stop`.
 
     :param behind: the store's host and port.
+    :param machine: on whose loopback it listens.
+    :param port: 0 for any free one.
     :ivar faults: what becomes of the next requests of each kind.
     :ivar otherwise: what becomes of the others.
     :ivar seen: the kinds of all requests.
     """
 
     behind: str
+    _machine: Machine = HERE
+    _port: int = 0
     faults: dict[str, Iterator[Fault]] = field(factory=dict, init=False)
     otherwise: Fault = field(default=forward, init=False)
     seen: list[str] = field(factory=list, init=False)
@@ -301,7 +316,8 @@ class FaultyProxy:
     _server: _Server = field(init=False)
 
     def __attrs_post_init__(self) -> None:
-        self._server = _Server(("127.0.0.1", 0), _Handler)
+        with self._machine.entered():
+            self._server = _Server(("127.0.0.1", self._port), _Handler)
         self._server.proxy = self
         Thread(target=self._server.serve_forever, args=(0.05,), daemon=True).start()
 

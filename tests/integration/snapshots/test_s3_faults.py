@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from datetime import UTC, datetime
 from itertools import repeat
 from typing import Any
@@ -9,14 +10,17 @@ from typing import Any
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.interfaces import ISnapshotStore, StoreError
+from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.snapshots.stores.objects import completing
 from e2d.snapshots.stores.s3.client import S3Timeouts
 from simulation.contracts.driving import driven
-from tests.harness.stores.s3_cases import S3TestCase
+from tests.harness.stores.s3_cases import ProxiedTestCase, S3TestCase, refusal
 from tests.harness.stores.s3_proxy import (
     FaultyProxy,
     answer,
     cut,
+    date_ahead,
+    forward,
     hang,
     lose_answer,
     redirect,
@@ -26,6 +30,7 @@ from tests.harness.stores.s3_proxy import (
 from tests.snapshots.stores.contract import whole
 
 FOLDER = ClusterFolder(lineage="11ea9e0000000000", generation=1, cluster_id=1)
+HEARTBEAT = f"{FOLDER}/head.json"
 PARTS = [b"x" * 6_000_000, b"y" * 6_000_000]
 SAVED = b"".join(PARTS)
 
@@ -228,3 +233,53 @@ class FaultTests(S3TestCase):
                 self.proxy.faults = {"read": repeat(fault)}
                 reading = self.faulty.read(snapshot, whole)
                 self.assertIn(words, await self.refused(reading))
+
+
+class AgeTests(ProxiedTestCase):
+    """An object's age is measured against a new object beside it."""
+
+    async def age(self) -> float | None:
+        """The age of the heartbeat."""
+        return await AdaptedStore(self.store).age(HEARTBEAT)
+
+    async def names(self) -> list[str]:
+        """All that the store lists."""
+        return [each.name for each in await self.store.objects()]
+
+    @driven
+    async def test_date_ahead(self) -> None:
+        """A proxy's clock does not make an object older, and no object is left."""
+        self.proxy.otherwise = date_ahead
+        began = time.perf_counter()
+        await self.store.write(HEARTBEAT, b"{}")
+        self.assertLessEqual(await self.age(), time.perf_counter() - began)
+        self.assertEqual(await self.names(), [HEARTBEAT])
+
+    @driven
+    async def test_empty(self) -> None:
+        """Nothing is written to a store that lacks the object."""
+        await refusal(self.age())
+        self.assertNotIn("write", self.proxy.seen)
+
+    @driven
+    async def test_read_only(self) -> None:
+        """A store that refuses writes gives no age."""
+        await self.store.write(HEARTBEAT, b"{}")
+        self.proxy.faults["write"] = repeat(DENIED)
+        self.assertIn("AccessDenied", await refusal(self.age()))
+
+    @driven
+    async def test_append_only(self) -> None:
+        """A store that refuses removals keeps one object, which is known as e2d's."""
+        await self.store.write(HEARTBEAT, b"{}")
+        self.proxy.faults["remove"] = repeat(DENIED)
+        self.assertNotIn(None, [await self.age(), await self.age()])
+        self.assertEqual(names := await self.names(), [f"{FOLDER}/clock", HEARTBEAT])
+        self.assertEqual(catalogue_of((name, 0) for name in names).unknown, ())
+
+    @driven
+    async def test_removed_by_other(self) -> None:
+        """The new object is written again if another node has just removed it."""
+        await self.store.write(HEARTBEAT, b"{}")
+        self.proxy.faults["size"] = iter([forward, refuse(404, "NoSuchKey")])
+        self.assertIsNotNone(await self.age())

@@ -230,6 +230,16 @@ class SurveyTests(SynchronousTestCase):
         self.assertEqual(self.look(INTERVAL).clusters[0].age_when_seen, 0.0)
         self.assertEqual(self.age_after(lambda: 7.0), 2.0)
 
+    def test_age_of_watched_heartbeat(self):
+        """A heartbeat that was seen to arrive is not asked about, which may write."""
+        self.look()
+        asked = []
+        self.saving.store.age = lambda name: succeed(asked.append(name))
+        for _ in range(2 * int(INTERVAL)):
+            answer = self.look(1)
+        self.assertTrue(answer.clusters[0].moved)
+        self.assertEqual(asked, [])
+
     def test_written_after(self):
         """A new heartbeat is younger than the last look, unless the store fails."""
         first = self.look()

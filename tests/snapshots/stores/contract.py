@@ -137,6 +137,7 @@ class StoreContract(DrivenTests):
             pass  # it has only whole seconds
         assert age is not None
         assert age <= time.perf_counter() - began, age
+        self.assertEqual(await self.store.objects(), (StoredObject("a/b/c", 1),))
 
     @driven
     async def test_reader_that_fails(self) -> None:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+from typing import Any
+from urllib.parse import urlsplit
 
 from attrs import evolve
 
@@ -20,6 +22,8 @@ from tests.harness.snapshots.restores import (
     save,
     start,
 )
+from tests.harness.stores.s3_proxy import FaultyProxy, date_ahead
+from tests.harness.stores.s3_server import CREDENTIALS
 from tests.harness.watching import until
 from tests.options import long
 
@@ -36,17 +40,21 @@ class TwinCase(RestoreTestCase):
         here, there = Network(), Network()
         self.addCleanup(here.close)
         self.addCleanup(there.close)
-        snapshot = {**self.directory(), "interval": interval}
-        production, twin = (self.backed_up(snapshot=snapshot) for _ in range(2))
         places = [Places(machine=here.machine(number)) for number in (1, 2, 3)]
-        twin.prepare_at(
-            *(
-                evolve(each, machine=there.machine(number))
-                for number, each in enumerate(places, start=1)
-            )
-        )
+        copies = [
+            evolve(each, machine=there.machine(number))
+            for number, each in enumerate(places, start=1)
+        ]
+        snapshot = {**self.store_for(*places, *copies), "interval": interval}
+        production, twin = (self.backed_up(snapshot=snapshot) for _ in range(2))
+        production.variables = twin.variables = CREDENTIALS
+        twin.prepare_at(*copies)
         production.found_at(*places)
         return production, twin
+
+    def store_for(self, *_places: Places) -> dict[str, Any]:
+        """The section ``snapshot`` for a store that nodes at these places reach."""
+        return self.directory()
 
     def await_backup(self) -> None:
         """Wait until production's heartbeat names a snapshot."""
@@ -109,6 +117,38 @@ class RestartTests(TwinCase):
         for each in old:
             thaw(each.running.pid)
         self.assert_halted(new)
+        production.write(old[0])
+
+
+@long
+class ProxyTests(TwinCase):
+    """Each node reaches a bucket through a proxy whose clock is a minute ahead."""
+
+    def store_for(self, *places: Places) -> dict[str, Any]:
+        """Start a proxy on the loopback of each machine."""
+        snapshot = self.bucket()
+        behind = urlsplit(snapshot["s3"]["endpoint"]).netloc
+        for each in places:
+            proxy = FaultyProxy(behind, each.machine, 9000)
+            self.addCleanup(proxy.stop)
+            proxy.otherwise = date_ahead
+        snapshot["s3"]["endpoint"] = proxy.endpoint
+        return snapshot
+
+    def test_date_ahead(self) -> None:
+        """A heartbeat that is only 15 s late does not look old to the twin."""
+        production, twin = self.both("1h")
+        old, new = production.running(), list(twin.nodes.values())
+        command(old[0], "snapshot", "save")
+        for each in old:
+            freeze(each.running.pid)
+        start(*new)
+        old[0].run("sleep", str(HELD_SECONDS), seconds=FORMING)
+        for each in old:
+            thaw(each.running.pid)
+        self.assertFalse(any(record_of(each).committed for each in new))
+        for each in new:
+            await_code(each, "E2D-H30", "addresses is alive")
         production.write(old[0])
 
 

@@ -34,6 +34,7 @@ from e2d.interfaces.snapshot_store import (
     StoredObject,
     StoreError,
 )
+from e2d.snapshots.stores.ages import measure_age
 from e2d.snapshots.stores.azure.settings import URL, settings_for
 from e2d.snapshots.stores.listing import all_objects
 from e2d.snapshots.stores.objects import PieceReader, read_in_pool
@@ -215,18 +216,12 @@ class AzureStore:
             await self._ask(_REMOVE, lambda client: client.delete(name))
 
     async def age(self, name: str) -> float | None:
-        """
-        Compare a blob's ``Last-Modified`` with Azure's time; None if that is not known.
+        """Measure a blob's age in seconds; see `e2d.snapshots.stores.ages`."""
+        return await measure_age(self, name, self._modified_at)
 
-        The former is in whole seconds, so one second is subtracted.
-        """
-
-        def compare(client: Client) -> float | None:
-            if (now_at := _server_time(client, f"{name}.missing")) is None:
-                return None
-            return (now_at - client.head(name)["last_modified"]).total_seconds() - 1
-
-        return await self._ask(f"read {name}", compare)
+    async def _modified_at(self, name: str) -> datetime:
+        blob = await self._ask(f"read {name}", lambda client: client.head(name))
+        return blob["last_modified"]
 
     async def versions(self) -> NoReturn:
         """Raise `NoOldVersions`, since obstore cannot list old versions of blobs."""
@@ -285,20 +280,6 @@ class AzureStore:
             },
             retry_config={"max_retries": 2, "retry_timeout": _MAX_DOWNLOAD},
         )
-
-
-def _server_time(client: Client, missing: str) -> datetime | None:
-    """
-    Read Azure's clock from the error for a missing blob, since obstore hides ``Date``.
-
-    https://learn.microsoft.com/rest/api/storageservices/status-and-error-codes2
-    """
-    try:
-        client.get(missing)
-    except (BaseError, OSError) as error:
-        if found := re.search(r"Time:(\d{4}-[-\d]{5}T[:.\d]{8,20}Z)", str(error)):
-            return datetime.fromisoformat(found[1])
-    return None
 
 
 def _try_block(name: str, client: Client) -> None:

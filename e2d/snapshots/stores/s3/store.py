@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from email.utils import parsedate_to_datetime
+from datetime import datetime
 from enum import Enum, auto
 from functools import partial
 from http import HTTPStatus
@@ -49,6 +49,7 @@ from e2d.interfaces import (
     StoredObject,
     StoreError,
 )
+from e2d.snapshots.stores.ages import measure_age
 from e2d.snapshots.stores.listing import all_objects
 from e2d.snapshots.stores.objects import PieceReader, read_in_pool
 from e2d.snapshots.stores.s3.batches import delete_batches
@@ -294,20 +295,15 @@ class S3Store:
         return StoredObject(ORIGINAL, answer["ContentLength"])
 
     async def age(self, name: str) -> float | None:
-        """
-        Compare an object's ``Last-Modified`` with the ``Date`` of the same response.
+        """Measure an object's age in seconds; see `e2d.snapshots.stores.ages`."""
+        return await measure_age(self, name, self._modified_at)
 
-        Both are in whole seconds (RFC 9110, 5.6.7), so one second is subtracted.
-        """
+    async def _modified_at(self, name: str) -> datetime | None:
         answer = await self.ask(
             f"read {name}", lambda client: client.head_object(**self._request_key(name))
         )
-        try:
-            headers = answer["ResponseMetadata"]["HTTPHeaders"]
-            age = parsedate_to_datetime(headers["date"]) - answer["LastModified"]
-        except (KeyError, TypeError, ValueError):
-            return None
-        return float(age.total_seconds() - 1)
+        modified_at: datetime | None = answer.get("LastModified")
+        return modified_at
 
     def without_ranges(self) -> S3Store:
         """Turn off parallel range downloads to save memory, and return this store."""
