@@ -28,6 +28,7 @@ from e2d.model.store import (
 
 __all__ = [
     "FOUNDING_CLAIM",
+    "LEFT_MARK",
     "MANIFEST_SUFFIX",
     "RESTORE_CLAIM",
     "SNAPSHOT_SUFFIX",
@@ -46,6 +47,9 @@ CLOCK_NAME = "clock"
 FOUNDING_CLAIM = re.compile(r"founding-(?P<number>[0-9]{6})\.json")
 RESTORE_CLAIM = re.compile(r"(?P<lineage>[0-9a-f]{16})/(?P<generation>[0-9]{6})\.json")
 """Matches the name of a restore's claim. See `e2d.snapshots.reading.claims`."""
+
+LEFT_MARK = "left.json"
+"""The name of the mark of a store that was left: `e2d.snapshots.reading.left_mark`."""
 
 
 _DIGIT = "0123456789"

@@ -225,5 +225,8 @@ class Code(Enum):
     TWIN = "E2D-H30"
     """A cluster with these nodes' addresses or disks is alive in another network."""
 
+    STORE_LEFT = "E2D-H31"
+    """The cluster has moved its backups from this node's store to another one."""
+
     APART = "E2D-H21"
     """Enough members have data, but they have reached no quorum for ten minutes."""

@@ -212,6 +212,8 @@ class StoreAnswer:
     :param elsewhere: where there are backups that the store lacks.
     :param unmounted: why the check may have read the wrong disk, as when the store's
         volume is not mounted.
+    :param left_for: the store that the cluster has moved its backups to, if this store
+        is marked as left. That is also a ``doubt``.
     """
 
     state: StoreState
@@ -229,6 +231,7 @@ class StoreAnswer:
     foundings: tuple[FoundingClaim, ...] = field(default=(), kw_only=True)
     elsewhere: Elsewhere = field(default=Elsewhere(), kw_only=True)
     unmounted: str | None = field(default=None, kw_only=True)
+    left_for: str | None = field(default=None, kw_only=True)
     is_partial: bool = field(default=False, kw_only=True)
     asked_at: float = field(default=0.0, kw_only=True, eq=False)
     watched_for: float = field(default=0.0, kw_only=True, eq=False)

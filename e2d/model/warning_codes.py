@@ -40,6 +40,7 @@ class WarningCode(Enum):
     PUBLIC_KEYS = "E2D-W59"
     APPEND_ONLY = "E2D-W61"
     COPY = "E2D-W62"
+    NOT_MARKED = "E2D-W77"
     REFUSED_CLIENTS = "E2D-W64"
     CANNOT_SET_ASIDE = "E2D-W69"
     WIDE_ROLE = "E2D-W71"

@@ -5,22 +5,34 @@ from __future__ import annotations
 import os
 import secrets
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from e2d.cluster.backups.drills import DrillSchedule
 from e2d.cluster.backups.scheduling import Pace
 from e2d.config.configuration import Configuration
-from e2d.interfaces import IChangeSource, IDaemonReactor, IEtcdClient, ILoop
+from e2d.config.sections.snapshot import S3Options
+from e2d.interfaces import (
+    IChangeSource,
+    IDaemonReactor,
+    IEtcdClient,
+    ILoop,
+    ISnapshotStore,
+)
 from e2d.snapshots.feature import (
     Backups,
     Rechecks,
     own_lag,
     store_warnings,
 )
-from e2d.snapshots.opening import is_s3, make_copy_store, make_store, unmounted
+from e2d.snapshots.opening import (
+    is_s3,
+    make_copy_store,
+    make_store,
+    unmounted,
+)
 from e2d.snapshots.reading.change_log import LogWait
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
 from e2d.snapshots.reading.polling import StoreCheck
@@ -43,6 +55,7 @@ from e2d.snapshots.writing.heartbeats import (
     heartbeat_interval,
 )
 from e2d.snapshots.writing.lag import Pings, WriterLag
+from e2d.snapshots.writing.leaving import FormerStores
 from e2d.snapshots.writing.pruning_rounds import PruningRounds
 from e2d.snapshots.writing.retention import make_pruner
 from e2d.snapshots.writing.scheduler import SnapshotService
@@ -127,9 +140,10 @@ class BackupBuilder:
         drills = self._drills(scheduler, log_wait if changes else None)
         last_writes = self._last_writes(heartbeats, scheduler, changes, upkeep)
         copy = self._copy()
+        former = self._former_stores()
         lag = self._writer_lag(partial(own_lag, scheduler, changes))
         loop.follow(Rechecks(heartbeats, scheduler, check).follow)
-        for service in (heartbeats, scheduler, drills, last_writes):
+        for service in (heartbeats, scheduler, drills, last_writes, former):
             if service is not None:
                 service.follow(loop)
         return Backups(
@@ -141,6 +155,7 @@ class BackupBuilder:
                 "last-writes": last_writes,
                 "copy": copy,
                 "writer-lag": lag,
+                "former-stores": former,
             },
             last_writes=self._after_etcd(last_writes, copy),
             store_check=check,
@@ -160,6 +175,7 @@ class BackupBuilder:
             changes=changes,
             copy=copy,
             lag=lag,
+            former_warnings=former.warnings,
             tick=tick,
             store_warnings=partial(
                 store_warnings, settings, duties, taker, scheduler, upkeep
@@ -318,6 +334,24 @@ class BackupBuilder:
 
         return make_copy_service(
             self._configuration, stores.copy_pool, self._loop, self._duties, stores.log
+        )
+
+    def _former_stores(self) -> FormerStores:
+        configuration, run = self._configuration, self._stores.pool.run
+
+        def open_store(url: str, s3: S3Options) -> ISnapshotStore:
+            snapshot = evolve(configuration.snapshot, file=url, s3=s3)
+            return make_store(evolve(configuration, snapshot=snapshot), run)
+
+        return FormerStores(
+            clock=self._clock,
+            path=_own_directory(configuration, "stores.json"),
+            store=self._stores.main,
+            s3=configuration.snapshot.s3,
+            open_store=cache(open_store),
+            unmounted=unmounted,
+            inventory=self._duties.inventory,
+            run_in_pool=run,
         )
 
     def _writer_lag(self, own: Callable[[], float | None]) -> WriterLag | None:

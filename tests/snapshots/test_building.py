@@ -39,7 +39,8 @@ class TreeTests(SynchronousTestCase):
         backups = built(on + "copy: {file: 'file:///y/'}", ring)
         self.assertEqual(
             names(backups),
-            "heartbeats scheduler change-log drill last-writes copy writer-lag",
+            "heartbeats scheduler change-log drill last-writes copy writer-lag"
+            " former-stores",
         )
         self.assertEqual(
             names(backups.last_writes),
@@ -50,7 +51,9 @@ class TreeTests(SynchronousTestCase):
     def test_off(self):
         """Features that are off have no service."""
         backups = built("continuous: {enabled: false}, drill: {enabled: false}")
-        self.assertEqual(names(backups), "heartbeats scheduler last-writes")
+        self.assertEqual(
+            names(backups), "heartbeats scheduler last-writes former-stores"
+        )
         self.assertEqual(
             names(backups.last_writes), "threads store-threads last-upload"
         )

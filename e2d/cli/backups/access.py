@@ -16,7 +16,7 @@ from e2d.advice import Advice, Command, Place, joined
 from e2d.archive.catalogue import Catalogue, catalogue_of
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.history import History, Point
-from e2d.archive.names import SnapshotName
+from e2d.archive.names import LEFT_MARK, SnapshotName
 from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.options import KeyOptions, Wanted, point_lines
 from e2d.cli.config import file_or_packaged, load_or_refuse, service_file
@@ -24,6 +24,7 @@ from e2d.cli.terminal import Failed, WrongUsage, echo, print_note, run_with_reac
 from e2d.config import needs
 from e2d.interfaces import EtcdError, SnapshotFailed, StoreError
 from e2d.interfaces.snapshot_store import Period
+from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys, load_keys
@@ -31,6 +32,7 @@ from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.reading.protection import Weakness
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.snapshots.stores.as_of import store_as_of_time
+from e2d.snapshots.stores.objects import exists
 from e2d.status.text import printable
 
 if TYPE_CHECKING:
@@ -79,6 +81,7 @@ def with_backup(
         )
         for missing in fetcher.keys.missing:
             click.echo(f"warning: {printable(missing)}", err=True)
+        await _warn_if_left(store)
         if version is None and wanted is not None:
             backup, point = await fetcher.choose_point(wanted.at, wanted.generation)
             await _warn_of_deleted(store, point)
@@ -157,6 +160,7 @@ async def warn_of_missing(
     """
     fetcher = SnapshotFetcher(store, SnapshotKeys(), warn=lambda *_weakness: None)
     try:
+        await _warn_if_left(store)
         backup, point = await fetcher.choose_point(None, listed=listed)
         await _warn_of_deleted(store, point)
     except ArchiveError as error:
@@ -178,6 +182,19 @@ async def warn_of_missing(
         _print_warning(backup)
         return backup.warning is not None
     return True
+
+
+async def why_outdated(store: ISnapshotStore) -> str | None:
+    """Say where the cluster has moved its backups; None unless it has left a store."""
+    if not await exists(store, LEFT_MARK):
+        return None
+    summary, _heartbeats = await StoreSurvey(store, SnapshotKeys()).run()
+    return summary.doubt if summary.left_for else None
+
+
+async def _warn_if_left(store: ISnapshotStore) -> None:
+    if reason := await why_outdated(store):
+        echo(f"WARNING: {reason}", err=True)
 
 
 async def _warn_of_deleted(store: ISnapshotStore, point: Point | None) -> None:

@@ -16,6 +16,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.refusals import Alternative
 from e2d.cli.backups.access import (
     command_for,
+    why_outdated,
     with_backup,
 )
 from e2d.cli.backups.options import (
@@ -119,6 +120,7 @@ def restore(
         pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
     ) -> dict[str, Any]:
         if version is None:
+            await _refuse_if_left(fetcher, backup)
             await _require_name(fetcher, backup, loaded.configuration.cluster_name)
         fetcher.check_opens(backup)
         if is_agent and to_dir is None:
@@ -157,6 +159,18 @@ def restore(
 
     _, outcome = with_backup(version, loaded.configuration, opening, make, wanted)
     _print_outcome(options, outcome)
+
+
+async def _refuse_if_left(fetcher: SnapshotFetcher, backup: Backup) -> None:
+    """Refuse to choose a backup in a store that the cluster has left."""
+    if await why_outdated(fetcher.store):
+        raise Failed(
+            Advice(
+                "the cluster has left this snapshot store: correct snapshot.file; to"
+                " restore the outdated backup anyway, run ",
+                command_for(Alternative("", backup.source.version, backup.up_to)),
+            )
+        )
 
 
 async def _require_name(fetcher: SnapshotFetcher, backup: Backup, own: str) -> None:

@@ -73,6 +73,7 @@ def choose(situation: Situation) -> Choice | Wait | Halt | None:
     return (
         recovery_forbidden(situation)
         or restore_forbidden(situation)
+        or _was_left(situation)
         or _lacks_mount(view)
         or _cannot_set_aside(situation)
         or _needs_operator(situation)
@@ -234,6 +235,20 @@ def offers_advice(situation: Situation, offers: Iterable[RestoreOffer]) -> str |
     )
     return Advice(
         f"make sure that {list_names(old_nodes)} will never run again; then, ", commands
+    )
+
+
+def _was_left(situation: Situation) -> Halt | None:
+    store = situation.recovery.store
+    if store.left_for is None:
+        return None
+    remedy = f"set snapshot.file to {store.left_for} on all nodes, and restart e2d"
+    if offers := store_advice(situation):
+        remedy = Advice(remedy, "; only if that store is lost: ", offers)
+    return Halt(
+        code=Code.STORE_LEFT,
+        reason=f"{store.doubt}; nothing is restored, and no empty cluster is created",
+        remedy=remedy,
     )
 
 

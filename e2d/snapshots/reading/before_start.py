@@ -26,7 +26,13 @@ from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import MAX_WATCHED, Histories
 from e2d.archive.history import History
 from e2d.archive.manifest import ClusterHeartbeat, heartbeat_path
-from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
+from e2d.archive.names import (
+    FOUNDING_CLAIM,
+    LEFT_MARK,
+    RESTORE_CLAIM,
+    ClusterFolder,
+    SnapshotName,
+)
 from e2d.archive.refusals import Incomplete, LogBroken, NotListed
 from e2d.archive.remains import Remains, is_saved_by_hand
 from e2d.cluster.etcd_keys import MAX_SIZE
@@ -39,11 +45,14 @@ from e2d.model import (
     StoredCluster,
     StoreState,
 )
+from e2d.model.recovery import RestoreOffer
 from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
 from e2d.snapshots.reading.choosing import BackupChooser
 from e2d.snapshots.reading.contents import answer
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.left_mark import LeftMark
 from e2d.snapshots.reading.outline import Outline, outline_of
+from e2d.snapshots.stores.objects import read_document
 
 Heartbeats = Mapping[ClusterFolder, StoredFile[ClusterHeartbeat] | None]
 """Each cluster's heartbeat; None for a cluster that has none."""
@@ -126,7 +135,32 @@ class StoreSurvey:
             original = NewestBackup(source=SnapshotSource(ORIGINAL))
             summary = evolve(summary, newest=original, doubt=None)
         summary = await answer(partial(_with_clusters, summary, contents, heartbeats))
+        if LEFT_MARK in sizes or not outline.is_whole:
+            summary = await self._unless_left(summary, heartbeats)
         return summary, heartbeats
+
+    async def _unless_left(
+        self, summary: StoreAnswer, heartbeats: Heartbeats
+    ) -> StoreAnswer:
+        """Leave the newest backup to an operator if the store is marked as left."""
+        try:
+            mark = LeftMark.decode(await read_document(self._store, LEFT_MARK))
+        except ObjectMissing:
+            return summary
+        if not mark.stands(beats_of(heartbeats)):
+            return summary
+        if newest := summary.newest:
+            offer = RestoreOffer("for the outdated backup", newest.source.arguments)
+            summary = evolve(summary, choices=(offer,))
+        return evolve(
+            summary,
+            newest=None,
+            left_for=mark.destination,
+            doubt=f"the cluster has moved its backups to {mark.destination}, so those"
+            f" in {self._store.url} are outdated",
+            unlisted=None,
+            has_lost=False,
+        )
 
     def _with_newest(
         self, summary: StoreAnswer, contents: Contents, heartbeats: Heartbeats
@@ -274,6 +308,15 @@ class StoreSurvey:
                 stored.decode(self._keys.required)
         except ArchiveError as error:
             raise error.about(heartbeat_path(folder)) from None
+
+
+def beats_of(heartbeats: Heartbeats) -> dict[str, str]:
+    """The beat of each readable heartbeat by its folder, as a `LeftMark` has them."""
+    return {
+        str(folder): heartbeat.beat
+        for folder, file in heartbeats.items()
+        if file and (heartbeat := file.if_valid())
+    }
 
 
 async def _log_part(

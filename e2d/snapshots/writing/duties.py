@@ -163,6 +163,13 @@ class SnapshotDuties:
                 self._loss_source = source
         return self._loss
 
+    def inventory(self) -> Inventory | None:
+        """The cluster's inventory; None if it has none, or etcd has no quorum."""
+        last = self._loop.last_situation()
+        keys = last.observation.keys if last else None
+        folder = self.served_folder()
+        return Inventory.decode(keys.inventory, folder) if keys and folder else None
+
     def may_prune(self) -> bool:
         """Whether old snapshots may be removed from the store now."""
         last = self._loop.last_situation()

@@ -61,6 +61,16 @@ class OtherNameTests(StoreCase):
         self.assertIn("another cluster.name, 'blue'", self.refusal(restore))
 
 
+class LeftTests(StoreCase):
+    """The cluster has left the store."""
+
+    def test_refused(self) -> None:
+        """The refusal names the new store, and the command that restores anyway."""
+        self.log.store.content["left.json"] = b'{"file": "s3://new/"}'
+        point = f"{self.snapshot.version} --revision {self.log.restorable()}"
+        self.assertRegex(self.refusal(restore), f"(?s)to s3://new/.*-c - {point}`")
+
+
 class RivalTests(StoreCase):
     """Two clusters have the same generation."""
 

@@ -20,6 +20,7 @@ from e2d.model import (
     StoreState,
     format_id,
 )
+from e2d.model.recovery import RestoreOffer
 from tests.cluster.builders import (
     HOLDS,
     NOW,
@@ -209,6 +210,18 @@ class RefusalTests(SynchronousTestCase):
         )
         other = evolve(IN_PLACE.newest, cluster_name="staging")
         self.halts("'staging'", evolve(IN_PLACE, newest=other))
+
+    def test_left(self):
+        """A store that was left names its successor. Its backup has to be named."""
+        offer = RestoreOffer("for the outdated backup", SOURCE.arguments)
+        left = evolve(IN_PLACE, newest=None, doubt="moved", choices=(offer,))
+        seen = lost(evolve(left, left_for="s3://new/"))
+        seen = without_node(without_node(seen, 2), 3)
+        halt = step(seen, POLICY)
+        self.assertEqual(halt.code, Code.STORE_LEFT)
+        self.assertRegex(halt.remedy, "to s3://new/.*snapshot restore 0badf00d")
+        self.assertRegex(typed(seen).reason, "moved.*snapshot restore 0badf00d")
+        self.assertIn("WARNING: moved.", typed(seen, snapshot=SOURCE).lines)
 
     def test_renamed(self):
         """The command for a snapshot of the earlier name includes the change log."""

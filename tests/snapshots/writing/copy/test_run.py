@@ -73,6 +73,12 @@ class SourceTests(Case):
             (len(self.world.names()), len(self.world.copied_log())), (1, 2)
         )
 
+    def test_left(self) -> None:
+        """The mark of a store that was left stays there."""
+        self.source.content["left.json"] = b'{"file": "s3://new/"}'
+        self.assert_whole(self.world.copy())
+        self.assertNotIn("left.json", self.target.content)
+
     def test_empty(self) -> None:
         """An empty source is an error."""
         self.source.content.clear()

@@ -1,0 +1,220 @@
+"""
+Marks the stores that the cluster has left. See `e2d.snapshots.reading.left_mark`.
+
+Note [Who has left]
+-------------------
+A node's own configuration proves nothing: it may be outdated or mistyped, and the node
+may be a copy of a cluster that still uses the former store. So a node compares both
+stores twice. It writes the mark only if the cluster's heartbeat has moved in the new
+store, names a snapshot that is there, and no heartbeat has moved in the former store.
+
+If both keep moving, the node forgets the former store. Otherwise a staging cluster
+would mark production's store months later, just when production is lost. For the same
+reason every node does this at once, and not only when it becomes the writer.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import NamedTuple
+
+from attrs import asdict, define, field, fields_dict
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.logger import Logger
+
+from e2d import fields as check
+from e2d.archive.errors import ArchiveError
+from e2d.archive.names import LEFT_MARK, ClusterFolder, SnapshotName
+from e2d.cluster.backups.inventory import Inventory
+from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
+from e2d.config.sections.snapshot import S3Options, ServerEncryption, store_id
+from e2d.interfaces import ISnapshotStore, StoreError
+from e2d.model.warning_codes import WarningCode
+from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.before_start import StoreSurvey, beats_of
+from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.reading.left_mark import LeftMark
+from e2d.snapshots.stores.stalls import StallWatch
+from e2d.snapshots.writing.heartbeats import POLL_SECONDS, STALL_SECONDS
+from e2d.snapshots.writing.pruning import is_whole
+from e2d.status.warnings import StatusWarning
+from e2d.support.files import RunInPool, read_json, write_file
+from e2d.support.services import InterruptibleService
+
+WATCH_SECONDS = 3 * HEARTBEAT_SECONDS
+"""Seconds between two comparisons of the stores."""
+
+_IDLE_SECONDS = 3600.0
+
+_MAX_RECORD_BYTES = 64 * 1024
+
+_UNKNOWN = "this node has no record of its address"
+
+_Addresses = dict[str, object]
+"""The address of each store as JSON, by `store_id`; None for an unknown address."""
+
+
+class _Look(NamedTuple):
+    """
+    The heartbeats of both stores at one comparison.
+
+    :param is_shared: whether both had moved since the comparison before.
+    """
+
+    own: str
+    former: Mapping[str, str]
+    is_shared: bool = False
+
+
+@define(eq=False, repr=False, kw_only=True)
+class FormerStores(InterruptibleService):
+    """
+    Remembers the cluster's store on disk, and marks it once the cluster uses another.
+
+    :param path: the file that lists the stores that were used, and are not marked.
+    :param store: the configured store.
+    :param s3: its settings.
+    :param open_store: makes a store from its URL and settings.
+    :param unmounted: returns why a URL's disk seems not to be mounted, or None. Blocks.
+    :param inventory: returns the cluster's inventory; None if it is not known.
+    :param run_in_pool: runs calls that may hang.
+    """
+
+    retry_seconds = WATCH_SECONDS
+    _path: str
+    _store: ISnapshotStore
+    _s3: S3Options
+    _open_store: Callable[[str, S3Options], ISnapshotStore]
+    _unmounted: Callable[[str], str | None]
+    _inventory: Callable[[], Inventory | None]
+    _run_in_pool: RunInPool
+    _log: Logger = field(factory=Logger)
+    _looks: dict[str, _Look] = field(factory=dict, init=False)
+    _problems: list[str] = field(factory=list, init=False)
+    _stalls: StallWatch | None = field(default=None, init=False)
+
+    def warnings(self) -> Iterator[StatusWarning]:
+        """Yield a warning for each former store that cannot be marked."""
+        hangs = self._stalls and self._stalls.problem
+        for problem in [hangs] if hangs else self._problems:
+            yield StatusWarning(
+                WarningCode.NOT_MARKED,
+                "cannot mark the former snapshot store as left, so nodes with the old"
+                f" configuration might restore outdated data from it: {problem}",
+                remedy="make that store writable; if it is gone for good, or you have"
+                f" marked it by hand, delete {self._path}",
+            )
+
+    def stopService(self) -> Deferred[None]:
+        """Stop. A call in progress is cancelled, not awaited: the store may hang."""
+        super().stopService()  # type: ignore[unused-awaitable]
+        return succeed(None)
+
+    async def _turn(self) -> float:
+        if (inventory := self._inventory()) is None:
+            return self._repeater.rest(POLL_SECONDS)
+        own = store_id(self._store.url, self._s3)
+        problems: list[str] = []
+        try:
+            stores = await self._run_in_pool(partial(self._remember, inventory, own))
+            formers = stores.keys() - {own} if inventory.store == own else set()
+            for former in sorted(formers):
+                try:
+                    if await self._settle(former, stores[former], inventory.folder):
+                        del stores[former]
+                        await self._run_in_pool(partial(self._save, inventory, stores))
+                except (StoreError, ArchiveError) as error:
+                    problems.append(str(error))
+        except (OSError, ValueError) as error:
+            self._problems = [f"{self._path}: {error}"]
+            return WATCH_SECONDS
+        self._problems = problems
+        is_settled = inventory.store == own and len(stores) == 1
+        return _IDLE_SECONDS if is_settled else WATCH_SECONDS
+
+    def _remember(self, inventory: Inventory, own: str) -> _Addresses:
+        """Read the record, and add the store that the cluster uses. Blocks."""
+        record = check.Fields(read_json(self._path, _MAX_RECORD_BYTES) or {})
+        known: _Addresses = {}
+        if record.document.get("lineage") == inventory.folder.lineage:
+            known = record.required("stores", check.typed(dict, "a JSON object"))
+        stores = dict(known) or {inventory.store: None}
+        if inventory.store == own:
+            s3 = asdict(self._s3) | {"sse": self._s3.sse and self._s3.sse.value}
+            stores[own] = {"file": _without_query(self._store.url), "s3": s3}
+        if stores != known:
+            self._save(inventory, stores)
+        return stores
+
+    def _save(self, inventory: Inventory, stores: _Addresses) -> None:
+        if os.path.isdir(os.path.dirname(self._path)):  # else the disk has vanished
+            record = {"lineage": inventory.folder.lineage, "stores": stores}
+            write_file(self._path, json.dumps(record, indent=1).encode() + b"\n")
+
+    async def _settle(self, key: str, address: object, folder: ClusterFolder) -> bool:
+        """Compare a former store with this one; return whether it can be forgotten."""
+        before = self._looks.pop(key, None)  # an outage may stop any heartbeat
+        if (own := await self._own_beat(folder)) is None:
+            return False
+        if address is None:
+            raise StoreError(_UNKNOWN)
+        former = self._open_store(*_settings_in(address))
+        if self._stalls is None or before is None:
+            self._stalls = StallWatch(self._clock, former.url, STALL_SECONDS, self._log)
+        beats = await self._stalls.wait(self._unmarked_beats(former, folder))
+        if beats is None:
+            return True
+        if before is None or before.own == own:
+            self._looks[key] = _Look(own, beats)
+            return False
+        if beats != before.former:
+            self._looks[key] = _Look(own, beats, is_shared=True)
+            if before.is_shared:
+                self._log.info("Not marking {url}: it is still in use", url=former.url)
+            return before.is_shared
+        url = _without_query(self._store.url)
+        mark = LeftMark(file=url, endpoint=self._s3.endpoint, beats=beats)
+        self._looks[key] = before  # so that a failure is retried, and keeps its warning
+        await self._stalls.wait(former.write(LEFT_MARK, mark.encode()))
+        self._log.info("Marked the former snapshot store {url} as left", url=former.url)
+        return True
+
+    async def _own_beat(self, folder: ClusterFolder) -> str | None:
+        """The cluster's beat in the configured store; None unless it has a backup."""
+        with suppress(StoreError):  # other warnings are about this store
+            heartbeat = await BackupStore(self._store).heartbeat(folder)
+            if heartbeat and (name := SnapshotName.parse(heartbeat.snapshot or "")):
+                return heartbeat.beat if await is_whole(self._store, name) else None
+        return None
+
+    async def _unmarked_beats(
+        self, former: ISnapshotStore, folder: ClusterFolder
+    ) -> Mapping[str, str] | None:
+        """A former store's beats; None if it is marked, or is another cluster's now."""
+        if problem := await self._run_in_pool(partial(self._unmounted, former.url)):
+            raise StoreError(problem)
+        answer, heartbeats = await StoreSurvey(former, SnapshotKeys()).run()
+        lineages = {other.lineage for other in heartbeats}
+        if answer.left_for or (lineages and folder.lineage not in lineages):
+            return None
+        return beats_of(heartbeats)
+
+
+def _without_query(url: str) -> str:
+    """A store's URL without its query, where a plugin may expect a secret."""
+    return url if url.startswith("file://") else re.split("[?#]", url)[0]
+
+
+def _settings_in(address: object) -> tuple[str, S3Options]:
+    """Decode a store's URL and settings. Raises `ValueError` if they are damaged."""
+    fields = check.Fields(address)
+    given = fields.required("s3", check.typed(dict, "a JSON object"))
+    s3 = {name: given.get(name) for name in fields_dict(S3Options)}
+    s3["sse"] = s3["sse"] and ServerEncryption(s3["sse"])
+    return fields.required("file", check.string), S3Options(**s3)
