@@ -219,17 +219,29 @@ def _make_observer(
         jobs=process.jobs.jobs,
         space=defragmenter.space,
         auth=_authentication(process, etcd).observe,
-        settings=partial(_settings_in_effect, process, etcd),
+        settings=_SettingsInEffect(process, etcd).current,
         only_line=etcd.server.only_line,
     )
 
 
-def _settings_in_effect(process: Process, etcd: Etcd) -> tuple[Setting, ...]:
+@define(eq=False, repr=False)
+class _SettingsInEffect:
     """The shared settings, with the quota that etcd has, even after a reload."""
-    configuration = process.settings.current()
-    quota = etcd.server.running_quota_bytes()
-    options = evolve(configuration.etcd, quota_backend_bytes=quota)
-    return shared_settings(evolve(configuration, etcd=options))
+
+    _process: Process
+    _etcd: Etcd
+    _source: object = None
+    _settings: tuple[Setting, ...] = ()
+
+    def current(self) -> tuple[Setting, ...]:
+        """The settings. Each turn of the loop asks, so they are kept until a change."""
+        configuration = self._process.settings.current()
+        quota = self._etcd.server.running_quota_bytes()
+        if (configuration, quota) != self._source:
+            self._source = configuration, quota
+            options = evolve(configuration.etcd, quota_backend_bytes=quota)
+            self._settings = shared_settings(evolve(configuration, etcd=options))
+        return self._settings
 
 
 def default_name(configuration: Configuration) -> NodeName:

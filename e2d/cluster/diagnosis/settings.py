@@ -111,8 +111,9 @@ def has_minority_store(situation: Situation) -> bool:
     In a tie, as while a voter restarts, the backups stay in the store that etcd's
     inventory names.
     """
-    membership, own = situation.membership, situation.policy.store_id
-    if membership is None or own is None:
+    own = situation.policy.store_id
+    others = [peer.state.store_id for peer in situation.peers if peer.state]
+    if own is None or set(others) <= {own} or not (membership := situation.membership):
         return False
     stores = (_store_of(view, situation.policy) for view in membership.voters)
     votes = Counter(store for store in stores if store not in NO_STORE_MARKS)
@@ -136,4 +137,4 @@ def _store_of(view: MemberView, policy: Policy) -> str | None:
 
 
 def _recorded_store(keys: ClusterKeys | None) -> str:
-    return str(fields_in(keys and keys.inventory).document.get("store"))
+    return str(fields_in(keys.inventory if keys else None).document.get("store"))

@@ -81,7 +81,7 @@ class Server(WorldServer):
 
     running_quota_bytes = WorldServer.quota_bytes
     has_crashed = refuses_plaintext = staticmethod(lambda: False)
-    quarantine_address = trusted_cas = staticmethod(lambda: None)
+    quarantine_address = trusted_cas = only_line = staticmethod(lambda: None)
     election_seconds = staticmethod(lambda: 1.0)
     binary = staticmethod(lambda: "etcd")
 
