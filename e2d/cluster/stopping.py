@@ -50,9 +50,22 @@ def safe_to_stop(situation: Situation, ring: Sequence[GossipMember] = ()) -> boo
         for view in membership.voters
         if not view.local
         and member_serves(view, membership)
+        and not has_moved(view)
         and (view.peer is None or view.peer.name not in doubted)
     ]
     return len(others) > len(membership.voters) // 2
+
+
+def has_moved(view: MemberView) -> bool:
+    """
+    Whether a member's node announces another peer address than etcd's list has.
+
+    Such a member serves over connections that it has opened itself. But two of them
+    cannot reach each other, and without quorum the list cannot be corrected.
+    """
+    announced = view.peer and view.peer.meta.peer_url
+    listed = {url.partition("://")[2] for url in view.member.peer_urls}
+    return bool(announced and announced.partition("://")[2] not in listed)
 
 
 def _others_serve(situation: Situation, doubted: set[NodeName]) -> bool:

@@ -13,6 +13,7 @@ from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.members import title
 from e2d.cluster.restarts.reservation import reserved_by_other
 from e2d.cluster.situation import Situation
+from e2d.cluster.stopping import has_moved
 from e2d.cluster.wording import list_names
 from e2d.convergence.etcd_queries import Answers, EtcdQueries
 from e2d.interfaces import IDaemonView, ILoop
@@ -173,9 +174,15 @@ def _why_member_stays(situation: Situation, report: Report) -> str | None:
         return turn_text(holder.member.name, answers=holder.answer is not None)
     if not report.writable:
         return _reason(report)
+    return _why_no_majority(situation)
+
+
+def _why_no_majority(situation: Situation) -> str:
     voters = situation.membership.voters if situation.membership else ()
     if names := list_names(title(view.member) for view in voters if view.in_doubt):
         return f"{_NO_MAJORITY}; behind, or not accepting clients: {names}"
+    if names := list_names(title(view.member) for view in voters if has_moved(view)):
+        return f"{_NO_MAJORITY}; etcd does not have the new peer address of {names} yet"
     return _NO_MAJORITY
 
 

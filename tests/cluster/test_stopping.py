@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.situation import Situation
@@ -18,6 +20,21 @@ class SafeToStopTests(SynchronousTestCase):
         ring = with_node(cluster(3), holder(2, state=NodeStatus.STOPPING)).gossip
         self.assertTrue(safe_to_stop(Situation(cluster(3), THREE)))
         self.assertFalse(safe_to_stop(Situation(cluster(3), THREE), ring))
+
+    def listed_at(self, url: str) -> Situation:
+        """Three members that serve, and etcd has this peer URL for the second."""
+        first, second, third = cluster(3).members
+        members = first, evolve(second, peer_urls=(url,)), third
+        return Situation(evolve(cluster(3), members=members), THREE)
+
+    def test_moved(self) -> None:
+        """A member does not count until etcd has its new peer address."""
+        self.assertFalse(safe_to_stop(self.listed_at("http://old:2380")))
+
+    def test_other_scheme(self) -> None:
+        """A switch to TLS is no move."""
+        url = holder(2).meta.peer_url.replace("http:", "https:")
+        self.assertTrue(safe_to_stop(self.listed_at(url)))
 
 
 class SuccessorTests(SynchronousTestCase):
