@@ -33,6 +33,7 @@ from e2d.status.text import printable
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
     from e2d.status.document import Status
+    from e2d.status.report import RestartReport
 
 
 POLL_SECONDS = 0.5
@@ -226,7 +227,7 @@ async def follow_restarts(
     if not answer.new:
         click.echo(f"following the {kind.noun} that is under way", err=True)
     limit = kind.limit + daemon.disk_seconds
-    return await poll_status(
+    status = await poll_status(
         daemon,
         partial(_judge, kind, answer.order, Progress()),
         news=partial(_news, kind, answer.order),
@@ -237,6 +238,31 @@ async def follow_restarts(
         ),
         daemon_may_restart=True,
     )
+    if status.restart is not None and status.restart.state == "ended":
+        reason = restart_reason(await _with_advice(daemon, status.restart))
+        raise Failed(Advice(f"the {kind.noun} was given up: ", reason))
+    return status
+
+
+async def _with_advice(daemon: DaemonClient, ended: RestartReport) -> RestartReport:
+    """Wait for the whole reason from the node that gave up, if etcd's is abridged."""
+    from e2d.cluster.key_text import ADVICE_SECONDS, is_abridged
+
+    def judge(status: Status) -> RestartReport | Pending:
+        restart = status.restart
+        is_same = restart is not None and restart.order == ended.order
+        return restart if restart and is_same and restart.advice else Pending()
+
+    if ended.advice is None and is_abridged(ended.reason or ""):
+        with suppress(NoProgress):
+            return await poll_status(
+                daemon,
+                judge,
+                every=POLL_SECONDS,
+                limit=ADVICE_SECONDS,
+                daemon_may_restart=True,
+            )
+    return ended
 
 
 def _judge(
@@ -253,8 +279,6 @@ def _judge(
     if restart is None or restart.order < order:
         return Pending(Advice("on this node, ", status.plan.reason))
     match restart.state:
-        case "ended":
-            raise Failed(f"the {kind.noun} was given up: {restart_reason(restart)}")
         case "blocked":
             raise Failed(Advice(restart.reason, "; ", kind.stands))
         case "done" if restart.skipped and kind is RESTART:
@@ -266,7 +290,7 @@ def _judge(
                     " there",
                 )
             )
-        case "done":
+        case "done" | "ended":
             return status
         case _:
             return Pending(str(restart.reason))

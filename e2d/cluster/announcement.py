@@ -202,7 +202,7 @@ def own_state(
         instance_id=observation.instances.own_id,
         maintenance=own_report(situation),
         change_log=observation.change_log,
-        summary=summary,
+        summary=summary and evolve(summary, given_up=situation.observation.given_up),
         ignores_new_clients=observation.ignores_new_clients,
         copies_database=observation.space.copies_database,
         settings=observation.settings,

@@ -3,6 +3,9 @@ Keeps text from e2d's keys in etcd apart from e2d's own words. Pure.
 
 Any client that may write below ``/`` can write those keys. So a value that is shown
 either has the shape of a name or a number, or is shown as a quotation.
+
+A quotation has no commands, so e2d's own advice cannot travel through a key. The node
+that gives the advice gossips it too, and that copy is shown instead.
 """
 
 from __future__ import annotations
@@ -17,6 +20,15 @@ MAX_QUOTED = 600
 The character limit of a quotation, and of a drill's recorded reason. Three reasons must
 fit into one value in etcd; see `e2d.cluster.etcd_keys`.
 """
+
+ADVICE_SECONDS = 20.0
+"""
+How long a command or an event waits for the gossiped original of an abridged text. That
+takes a turn or two of the control loop on both nodes.
+"""
+
+CUT = "..."
+"""Ends a text that was too long for its key."""
 
 _WORD = r"[\w.:/@+-]{1,255}"
 _COMMAND = re.compile(r"`([^`]*)`?")
@@ -33,6 +45,11 @@ def cited(key: bytes, text: str) -> str:
     plain = _LINK.sub("[link left out]", plain)  # a chat would make it clickable
     plain = plain.encode("ascii", "backslashreplace").decode()  # no other quotes either
     return f'the key {key.decode()} says "{plain[:MAX_QUOTED]}"'
+
+
+def is_abridged(text: str) -> bool:
+    """Whether a key's text was cut, or has something that a quotation leaves out."""
+    return text.endswith(CUT) or " left out]" in cited(b"", text)
 
 
 def _without_command(code: re.Match[str]) -> str:

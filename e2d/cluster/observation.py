@@ -46,6 +46,7 @@ from e2d.model import (
 from e2d.model.etcd import MinorVersion
 from e2d.model.maintenance import ReportedRestart, Space
 from e2d.model.peer_state import Confirmation, Setting
+from e2d.model.summary import GivenUp
 from e2d.model.trust import CAFile
 
 if TYPE_CHECKING:
@@ -176,6 +177,8 @@ class Observation:
     :param restore_files: whether an earlier e2d had left files of a restore behind.
     :param restart_reasons: why etcd wants a restart, as far as is known.
     :param reported_restart: the restart record, if etcd could not store it.
+    :param given_up: this node's reason for giving up the last rolling restart or
+        defragmentation, if the record cannot say all of it.
     :param jobs: the last job of each kind, with its progress or its outcome.
     :param since: since when each condition holds, in seconds like ``now``.
     """
@@ -249,6 +252,7 @@ class Observation:
     restore_files: bool = False
     restart_reasons: tuple[RestartReason, ...] = ()
     reported_restart: ReportedRestart | None = None
+    given_up: GivenUp | None = None
     jobs: Mapping[JobKind, Job] = field(factory=dict)
     since: Mapping[Condition, float] = field(factory=dict)
 

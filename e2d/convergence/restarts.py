@@ -133,6 +133,7 @@ class RestartRunner:
                 self._job().abort(because)
             case ReleaseRestartLock():
                 _require_unchanged(await self.release(step.record))
+                self._reported.note_written(step.record)
             case WriteRestartRecord(record):
                 _require_unchanged(await _write(self._client, self._reported, record))
             case _:
@@ -247,7 +248,8 @@ class RestartRunner:
             if step.is_ordered:
                 reason = Advice(f"on {step.member.name}, ", error)
                 ended = evolve(step.record, ended=reason)
-                await _write(self._client, self._reported, ended)
+                if await _write(self._client, self._reported, ended):
+                    self._reported.note_written(ended)
             raise StepRefused(str(error)) from error
 
     async def _require_startable(self, step: StopForRestart) -> None:

@@ -112,6 +112,18 @@ class JobSummary:
     percent: int | None
 
 
+@frozen
+class GivenUp:
+    """
+    A node's own reason for giving up a rolling restart or defragmentation.
+
+    :param order: the number of that order.
+    """
+
+    order: int
+    reason: str
+
+
 @frozen(kw_only=True)
 class NodeSummary:
     """
@@ -129,6 +141,7 @@ class NodeSummary:
     :param socket: its control socket, for the commands that are to be run there.
     :param outlooks: what will happen to each failed voter, by ID. Only the coordinator
         reports this.
+    :param given_up: why it gave up the last order, if etcd's key cannot say it all.
     """
 
     ready: bool
@@ -143,6 +156,7 @@ class NodeSummary:
     outlooks: tuple[tuple[str, str], ...] = field(default=(), metadata={"json": False})
 
     socket: str | None = None
+    given_up: GivenUp | None = field(default=None, metadata={"json": False})
 
     @warnings.default
     def _lines(self) -> tuple[str, ...]:
@@ -176,6 +190,7 @@ class NodeSummary:
                 for member, text in self.outlooks[:MAX_OUTLOOKS]
             ],
             _path(self.socket),
+            *([_reason(self.given_up)] if self.given_up else ()),
         ]
 
     @classmethod
@@ -203,6 +218,7 @@ class NodeSummary:
                     pause=_pause(next(rest, None)),
                     outlooks=tuple(_outlooks(next(rest, None))),
                     socket=_path(next(rest, None)),
+                    given_up=_given_up(next(rest, None)),
                 )
             case _:
                 return None
@@ -271,6 +287,21 @@ def _pause(values: object) -> Paused | None:
         case [until, str(by), str(reason), *_] if until_at := _time(until):
             return Paused(until_at, _cut(by), _cut(reason))
     return None
+
+
+def _reason(given_up: GivenUp) -> list[object]:
+    reason = _cut(given_up.reason)
+    return [given_up.order, reason, *encode_commands(reason)]
+
+
+def _given_up(values: object) -> GivenUp | None:
+    match values:
+        case [int(order), str(reason), *commands]:
+            return GivenUp(
+                order, with_commands(_cut(reason), commands, is_foreign=True)
+            )
+        case _:
+            return None
 
 
 def _outlook(member: str, text: str) -> list[object]:

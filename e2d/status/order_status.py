@@ -15,7 +15,12 @@ from e2d.cluster.recovery.generations import generation_of
 from e2d.cluster.recovery.rules import what_recovery_awaits
 from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.restarts.record import RestartRecord, Task
-from e2d.cluster.restarts.rules import next_to_restart, restart_obstacle, restart_record
+from e2d.cluster.restarts.rules import (
+    next_to_restart,
+    restart_obstacle,
+    restart_record,
+    whole_reason,
+)
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import list_names
 from e2d.model import JobKind, MemberID, NodeStatus
@@ -143,6 +148,7 @@ def restart_report(situation: Situation) -> RestartReport | None:
         by=record.by or None,
         state=state,
         reason=reason,
+        advice=whole_reason(situation),
         restarting=None if holder is None else holder.member.name,
         pending=_names(record.pending, membership),
         restarted=_names(record.restarted, membership),

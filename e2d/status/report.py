@@ -425,6 +425,8 @@ class RestartReport:
     :param reason: what it waits for, or why it ended; None: it is done.
     :param restarting: the name of the member that has the lock; None: it is free.
     :param task: ``restart`` or ``defrag``.
+    :param advice: why it ended, in the words of the node that gave it up; None unless
+        a quotation of ``reason`` would leave something out.
     """
 
     order: int
@@ -436,6 +438,7 @@ class RestartReport:
     restarted: tuple[str, ...]
     skipped: tuple[str, ...]
     task: str = "restart"
+    advice: str | None = None
 
     @property
     def is_ordered(self) -> bool:

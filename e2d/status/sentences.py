@@ -167,9 +167,11 @@ def pause_rows(status: Status) -> Iterator[str]:
 
 
 def restart_reason(restart: RestartReport) -> str | None:
-    """The reason for a rolling restart's state. Why it ended is a text from etcd."""
+    """The reason for a rolling restart's state. A text from etcd is quoted."""
     if restart.state != "ended" or restart.reason is None:
         return restart.reason
+    if restart.advice is not None:
+        return restart.advice
     # These imports would slow every `e2d status` down.
     from e2d.cluster.key_text import cited  # noqa: PLC0415
     from e2d.cluster.restarts.record import RESTART  # noqa: PLC0415

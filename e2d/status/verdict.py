@@ -19,7 +19,7 @@ from enum import Enum
 
 from attrs import evolve, frozen
 
-from e2d.advice import Advice
+from e2d.advice import Advice, parts_of
 from e2d.cluster.codes import Code
 from e2d.cluster.wording import list_names
 from e2d.model import Alarm
@@ -47,6 +47,7 @@ _SETTINGS = {
     WarningCode.CANNOT_SET_ASIDE.value,
 }
 _BACKUP = WarningCode.BACKUP.value
+_DRILL_FAILED = "a restore drill failed: "
 _DRILL_QUOTATION = ": the key /.e2d/drill says "  # see `e2d.cluster.key_text`
 # Only the node concerned knows of these two.
 _NOT_RELAYED = STANDING - {WarningCode.APPEND_ONLY.value, WarningCode.RUNNING_OUT.value}
@@ -76,11 +77,13 @@ class BackupVerdict:
     :param in_doubt: whether any node knows a reason not to rely on them.
     :param saved_until: up to when the store is known to have all writes; None if that
         is not known, or while backups fail on any node.
+    :param drill_advice: why the last drill failed, as the node that ran it says.
     """
 
     failure: str | None = None
     in_doubt: bool = False
     saved_until: datetime | None = None
+    drill_advice: str | None = None
 
 
 @frozen(kw_only=True)
@@ -175,7 +178,8 @@ def verdict_of(status: Status) -> Verdict:
     # See Note [Anybody can be refused].
     refused = WarningCode.REFUSED_CLIENTS.value
     notices = [notice for notice in notices_of(status) if notice.code != refused]
-    verdict = evolve(_judge(status, notices), backups=_backups(status, notices))
+    backups = evolve(_backups(status, notices), drill_advice=_drill_advice(notices))
+    verdict = evolve(_judge(status, notices), backups=backups)
     if status.recovery.two_clusters:
         sentence = "There are two clusters with this name."
         verdict = evolve(verdict, tone=Tone.BAD, sentence=sentence)
@@ -228,6 +232,15 @@ def _reason(status: Status) -> str:
             return f"etcd has the alarm {Alarm.CORRUPT}"
         return "etcd does not answer new connections"
     return "etcd answers, but has not confirmed a quorum yet"
+
+
+def _drill_advice(notices: Sequence[Notice]) -> str | None:
+    drills = (notice for notice in notices if notice.code == WarningCode.DRILL.value)
+    for text in (text for notice in drills for text in notice.texts):
+        if text.startswith(_DRILL_FAILED) and _DRILL_QUOTATION not in text:
+            first, *rest = parts_of(text)
+            return Advice(str(first).removeprefix(_DRILL_FAILED), *rest)
+    return None
 
 
 def _backups(status: Status, notices: Sequence[Notice]) -> BackupVerdict:

@@ -114,6 +114,19 @@ class FollowTests(SynchronousTestCase):
         self.show(status("ended"))
         self.assertIn('given up: the key /.e2d/restart says "why"', self.failure())
 
+    def test_advice(self) -> None:
+        """The command waits for the advice of the node that gave the order up."""
+        self.show(status("ended", reason="run `rm -r x`"))
+        self.assertNoResult(self.command)
+        self.show(status("ended", reason="run `rm -r x`", advice="run `e2d restart`"))
+        self.assertIn("given up: run `e2d restart`", self.failure())
+
+    def test_no_advice(self) -> None:
+        """A command that only the key has is left out."""
+        for seconds in 1, 30:
+            self.show(status("ended", reason="run `rm -r x`"), seconds)
+        self.assertIn('says "run [command left out]"', self.failure())
+
     def test_skipped(self) -> None:
         """It is no success if a member was left out."""
         self.show(status("done", skipped=("n3",)))

@@ -127,6 +127,13 @@ class DecoderTests(SynchronousTestCase):
         self.assertEqual(agent.name, "unknown")
         self.assertIn(QUOTED, agent.change_log.unrestorable)
 
+    def test_agent_names_the_status(self) -> None:
+        """If something is left out, e2d's own command says where to find it."""
+        for problem, commands in ((ADVICE, ["e2d status"]), ("no key", [])):
+            agent = Agent.decode(json.dumps({"log": [0, None, problem]}).encode())
+            advised = commands_of(agent.change_log.unrestorable)
+            self.assertEqual([command.line for command in advised], commands)
+
     def test_impossible_snapshot(self) -> None:
         """Such a record counts as none, so that a snapshot is taken."""
         for change in (

@@ -10,13 +10,14 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice import Advice, Command
 from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
 from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.cluster.situation import Situation
 from e2d.model import ClusterID, EtcdRole, Job, JobKind, JobProgress
 from e2d.model.events import EventKind
 from e2d.model.maintenance import DefragRequest
-from e2d.model.summary import NodeSummary, NodeWarning
+from e2d.model.summary import GivenUp, NodeSummary, NodeWarning
 from e2d.model.warning_codes import WarningCode
 from e2d.status.document import status_of
 from e2d.status.events import Event, event_document
@@ -525,6 +526,10 @@ class TroubleTests(EventCase):
         """A hook gets the text of etcd's key as a quotation, without its command."""
         self.turn(keyed(drill=DrillRecord(generation=1)))
         self.turn(keyed(drill=DrillRecord(generation=1, problem="run `rm -r x`")))
+        self.assertEqual(self.sent, [])  # the node that ran it may yet say more
+        self.turn(
+            keyed(drill=DrillRecord(generation=1, problem="run `rm -r x`")), seconds=20
+        )
         self.assertIn('drill says "run [command left out]"', self.sent[0].text)
 
 
@@ -571,6 +576,15 @@ class BackupTests(EventCase):
         self.assertEqual(self.lasts(), [])
         self.assertEqual(self.lasts(FAILING), ["backup-failed"])
         self.assertEqual(self.lasts(), ["backup-recovered"])
+
+    def test_drill_advice(self) -> None:
+        """The event of a failed drill has the advice of the node that ran it."""
+        self.turn(keyed(drill=DrillRecord(generation=1)))
+        text = Advice("a restore drill failed: see ", Command("e2d snapshot list"))
+        warning = NodeWarning(WarningCode.DRILL.value, text)
+        self.said = NodeSummary(ready=True, details=(warning,))
+        self.turn(keyed(drill=DrillRecord(generation=1, problem="see `rm -r x`")))
+        self.assertIn("drill failed: see `e2d snapshot list`", self.sent[0].text)
 
     def test_passed_on(self) -> None:
         """That another node tries now is no recovery; that it succeeds is one."""
@@ -631,6 +645,17 @@ class MaintenanceTests(EventCase):
             [(each.event, each.problem, each.details) for each in self.sent],
             [("maintenance-ended", True, {"task": "defrag"})],
         )
+
+    def test_order_advice(self) -> None:
+        """The end of an order waits for the advice of the node that gave it up."""
+        record = RestartRecord(order=1, pending=member_ids(1, 2))
+        self.turn(keyed(restart=record))
+        ended = keyed(restart=evolve(record, ended="run `rm -r x`"))
+        self.assertEqual(self.turn(ended), [])
+        given_up = GivenUp(1, Advice("run ", Command("e2d restart")))
+        self.said = NodeSummary(ready=True, given_up=given_up)
+        self.turn(ended)
+        self.assertIn("ended early: run `e2d restart`", self.sent[0].text)
 
     def test_automatic_defragmentation(self) -> None:
         """One between two turns has both events; a part of an order has none."""

@@ -16,8 +16,9 @@ import json
 from attrs import evolve, frozen
 
 from e2d import fields as check
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.etcd_keys import AGENTS, fields_in
-from e2d.cluster.key_text import cited, word
+from e2d.cluster.key_text import cited, is_abridged, word
 from e2d.model import ChangeLogState, MemberID, format_id
 
 
@@ -55,13 +56,22 @@ class Agent:
         record = fields_in(value)
         log = record.if_valid("log", ChangeLogState.from_values)
         if log is not None and log.unrestorable:
-            log = evolve(log, unrestorable=cited(AGENTS, log.unrestorable))
+            log = evolve(log, unrestorable=_cited_problem(log.unrestorable))
         return cls(
             name=record.if_valid("name", word) or "unknown",
             member_id=MemberID(record.if_valid("member", check.etcd_id) or 0),
             fails=record.if_valid("fails", check.boolean) is not False,
             change_log=log,
         )
+
+
+def _cited_problem(problem: str) -> str:
+    """Quote another agent's problem. Agents do not gossip their advice."""
+    if not is_abridged(problem):
+        return cited(AGENTS, problem)
+    status = Command("e2d status", where=ELSEWHERE)
+    where = " on the agent that writes the backups shows the whole text"
+    return Advice(cited(AGENTS, problem), "; ", status, where)
 
 
 @frozen

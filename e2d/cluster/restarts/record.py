@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 
 from e2d.advice import cut, printable
 from e2d.advice.encoding import encode_commands
-from e2d.cluster.key_text import operator
+from e2d.cluster.key_text import CUT, operator
 from e2d.fields import Fields, converted, list_of, nullable, number, string
 from e2d.model import MemberID, format_id
 
@@ -165,9 +165,9 @@ def encode_restart(record: RestartRecord) -> bytes:
         "pending": sorted(map(format_id, record.pending)),
         "restarted": sorted(map(format_id, record.restarted)),
         "skipped": sorted(map(format_id, record.skipped)),
-        "ended": None if record.ended is None else _line(record.ended),
+        "ended": None if record.ended is None else stored_reason(record.ended),
     }
-    if commands := encode_commands(_line(record.ended)):
+    if commands := encode_commands(stored_reason(record.ended or "")):
         fields["commands"] = commands  # for e2d 1.3 and earlier
     if record.boot_id is not None:
         fields["boot_id"] = record.boot_id
@@ -176,6 +176,12 @@ def encode_restart(record: RestartRecord) -> bytes:
         name: task.value for name, task in tasks.items() if task is not Task.RESTART
     }
     return json.dumps(fields, sort_keys=True).encode()
+
+
+def stored_reason(reason: str) -> str:
+    """The reason why an order was given up, as far as it fits into the record."""
+    fits = len(reason) <= MAX_TEXT
+    return _line(reason if fits else cut(reason, MAX_TEXT - len(CUT)) + CUT)
 
 
 def read_restart(value: bytes | None, generation: int) -> RestartRecord:

@@ -24,10 +24,18 @@ from collections.abc import Iterable
 
 from attrs import define, evolve, field
 
+from e2d.advice import Advice
+from e2d.cluster.key_text import is_abridged
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer
-from e2d.cluster.restarts.record import RestartRecord, encode_restart, read_restart
+from e2d.cluster.restarts.record import (
+    RestartRecord,
+    encode_restart,
+    read_restart,
+    stored_reason,
+)
 from e2d.model.maintenance import ReportedRestart
+from e2d.model.summary import GivenUp
 
 
 @define(eq=False)
@@ -35,11 +43,13 @@ class ReportedRecord:
     """
     This node's gossiped copy of the restart record, used while etcd refuses writes.
 
-    The copy is not on disk, since the other nodes have it too.
+    The copy is not on disk, since the other nodes have it too. This also keeps the
+    whole reason for which this node gave an order up.
     """
 
     _own: ReportedRestart | None = field(default=None, init=False)
     _stored: RestartRecord = field(default=RestartRecord(), init=False)
+    _ended: RestartRecord | None = field(default=None, init=False)
 
     def update(self, observation: Observation, peers: Iterable[Peer]) -> Observation:
         """
@@ -69,7 +79,28 @@ class ReportedRecord:
             read_only=observation.only_full,
         )
         keys = evolve(keys, restart=record)
-        return evolve(observation, keys=keys, reported_restart=self._own)
+        return evolve(
+            observation,
+            keys=keys,
+            reported_restart=self._own,
+            given_up=self._given_up(record),
+        )
+
+    def note_written(self, record: RestartRecord) -> None:
+        """
+        Keep the reason of a record that this node has written, if that is its own
+        `Advice`. A reason that was read from etcd is a plain string.
+        """
+        reason = record.ended
+        if isinstance(reason, Advice) and is_abridged(stored_reason(reason)):
+            self._ended = record
+
+    def _given_up(self, record: RestartRecord) -> GivenUp | None:
+        own = self._ended
+        if own is None or own.ended is None:
+            return None
+        is_same = (own.generation, own.order) == (record.generation, record.order)
+        return GivenUp(own.order, own.ended) if is_same else None
 
     def write(self, record: RestartRecord) -> bool:
         """

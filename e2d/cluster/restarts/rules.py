@@ -106,6 +106,25 @@ def restart_record(observation: Observation) -> RestartRecord | None:
     return keys.restart.among({member.member_id for member in members})
 
 
+def whole_reason(situation: Situation) -> str | None:
+    """
+    Why the last order was given up, in the words of the node that did so; None unless
+    that node says more than the record can. See `e2d.cluster.key_text`.
+    """
+    observation = situation.observation
+    record = restart_record(observation)
+    status = observation.status
+    if record is None or status is None or record.ended is None:
+        return None
+    reports = [observation.given_up] + [
+        peer.state.summary.given_up
+        for peer in situation.peers
+        if peer.cluster_id == status.cluster_id and peer.state and peer.state.summary
+    ]
+    reasons = (one.reason for one in reports if one and one.order == record.order)
+    return next(reasons, None)
+
+
 def restart_under_way(observation: Observation) -> bool:
     """
     Whether an etcd member is known to be restarting or defragmenting, or to be due for
@@ -245,7 +264,7 @@ def _release(
     else:
         done = job is not None and job.problem is None
     if job is not None and job.problem is not None and record.due:
-        record = evolve(record, ended=f"on {local.member.name}, {job.problem}")
+        record = evolve(record, ended=Advice(f"on {local.member.name}, ", job.problem))
     if done and local.member_id in record.pending:
         record = evolve(
             record,

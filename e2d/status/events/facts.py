@@ -14,7 +14,7 @@ from e2d.cluster.etcd_keys import ClusterKeys
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import is_closed_for_auth, is_quarantined
 from e2d.cluster.restarts.record import RestartRecord
-from e2d.cluster.restarts.rules import restart_record
+from e2d.cluster.restarts.rules import restart_record, whole_reason
 from e2d.cluster.situation import Situation
 from e2d.model import (
     Alarm,
@@ -61,6 +61,7 @@ class ClusterSummary:
     :param full: whether the alarm NOSPACE is raised; None if that is not known.
     :param keys: e2d's own keys in etcd; None if they are not known.
     :param restart: the record of rolling restarts; None if it is not known.
+    :param restart_advice: see `e2d.cluster.restarts.rules.whole_reason`.
     """
 
     cluster_id: ClusterID
@@ -78,6 +79,7 @@ class ClusterSummary:
     full: bool | None = None
     keys: ClusterKeys | None = None
     restart: RestartRecord | None = None
+    restart_advice: str | None = None
 
 
 @frozen(kw_only=True)
@@ -208,6 +210,7 @@ def _cluster(situation: Situation) -> ClusterSummary | None:
         else bool(observation.alarmed(Alarm.NO_SPACE)),
         keys=observation.keys,
         restart=restart_record(observation),
+        restart_advice=whole_reason(situation),
     )
 
 

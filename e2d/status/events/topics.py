@@ -17,7 +17,7 @@ from attrs import frozen
 from e2d.advice import Advice, Command
 from e2d.cluster.backups.drills import cited_reason
 from e2d.cluster.codes import Code
-from e2d.cluster.key_text import cited
+from e2d.cluster.key_text import ADVICE_SECONDS, cited, is_abridged
 from e2d.cluster.restarts.record import RESTART, RestartRecord
 from e2d.cluster.wording import list_names
 from e2d.model import MemberID, format_id
@@ -368,8 +368,10 @@ def _drill(before: Summary | None, now: Summary) -> Change | None:
         return None
     old = before and before.keys
     had_failed = bool(old and old.drill and old.drill.problem is not None)
+    advice = now.backups.drill_advice
     if record.problem is not None and not had_failed:
-        text: str = Advice("A restore drill failed: ", cited_reason(record.problem))
+        reason = advice or cited_reason(record.problem)
+        text: str = Advice("A restore drill failed: ", reason)
         event = _failure(now, EventKind.DRILL_FAILED, text, WarningCode.DRILL.value)
     elif record.problem is None and record.verified is not None and had_failed:
         text = f"A restore drill passed again, with the backup {record.verified}"
@@ -379,7 +381,9 @@ def _drill(before: Summary | None, now: Summary) -> Change | None:
     if now.agent and now.agent.agents and now.agent.agents.older:
         # The oldest agent sends it. If that has just died, its key expires meanwhile.
         return Change((event,), Sender.ANOTHER_NODE, settle=QUORUM_SECONDS)
-    return Change((event,), Sender.THIS_NODE if now.agent else Sender.ONE_VOTER)
+    if now.agent:  # agents do not gossip
+        return Change((event,))
+    return Change((event,), Sender.ONE_VOTER, _wait_for_advice(record.problem, advice))
 
 
 # -- maintenance ------------------------------------------------------------------
@@ -413,18 +417,24 @@ def _order(before: Summary | None, now: Summary) -> Change | None:
         task = record.task.value
         events.append(_event(now, EventKind.MAINTENANCE_BEGAN, text, task=task))
     if not record.due:
-        events.append(_order_ended(now, record))
-    return Change(tuple(events), Sender.ONE_VOTER, may_flap=False)
+        events.append(_order_ended(now, record, cluster.restart_advice))
+    settle = _wait_for_advice(record.ended, cluster.restart_advice)
+    return Change(tuple(events), Sender.ONE_VOTER, settle, may_flap=False)
 
 
-def _order_ended(now: Summary, record: RestartRecord) -> Event:
-    how = "is done"
+def _wait_for_advice(stored: str | None, advice: str | None) -> float:
+    """The seconds for which an event waits for the original of a text from etcd."""
+    return ADVICE_SECONDS if advice is None and is_abridged(stored or "") else 0.0
+
+
+def _order_ended(now: Summary, record: RestartRecord, advice: str | None) -> Event:
+    how: str = "is done"
     if record.ended is not None:
-        how = f"has ended early: {cited(RESTART, record.ended)}"
+        how = Advice("has ended early: ", advice or cited(RESTART, record.ended))
     return _event(
         now,
         EventKind.MAINTENANCE_ENDED,
-        f"The {record.task.noun} {how}",
+        Advice(f"The {record.task.noun} ", how),
         problem=record.ended is not None,
         task=record.task.value,
     )

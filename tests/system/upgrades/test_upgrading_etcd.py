@@ -12,6 +12,7 @@ from tests.harness.etcd.lines import line_at_hand
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL, Cluster, ClusterTestCase
 from tests.harness.nodes.daemon import E2D
+from tests.harness.snapshots.restores import command
 from tests.harness.watching import get, until
 from tests.options import long
 
@@ -114,6 +115,30 @@ class UpgradeTests(ClusterTestCase):
         self.upgrade(cluster, new)
         cluster.await_voters("n1", "n3", "n4")
         cluster.check(*cluster.running())
+
+
+@long
+class RefusalTests(ClusterTestCase):
+    """Etcd 3.5.16 has not recorded the promotion of a replacement."""
+
+    def test_advice_is_whole(self) -> None:
+        """The command and each node's status have the refusing node's advice."""
+        cluster = self.cluster(line_at_hand("3.5"))
+        cluster.write(cluster.found()[0])
+        cluster.replace(cluster["n3"], "n4")
+        nodes = cluster.running()
+        for node in nodes:
+            install(node, line_at_hand("3.6"))
+        advice = "and then run `e2d restart` on each"
+        refused = command(cluster.leader(), "restart", "--rolling", "--yes", code=1)
+        self.assertIn(advice, refused.err)
+        for node in nodes:
+            until(
+                f"{node.name} shows the advice",
+                lambda node=node: advice in " ".join(node.e2d("status").out.split()),
+                FORMING,
+                1.0,
+            )
 
 
 class GrownTests(ClusterTestCase):
