@@ -325,6 +325,13 @@ class SnapshotCommandsTests(SynchronousTestCase):
             (answer.code, answer.document["error"]), (500, "the disk is full")
         )
 
+    def test_outvoted(self) -> None:
+        """A node takes no snapshot while most members have another store."""
+        commands = snapshot_commands(FakeSnapshotControl(), lambda: True)
+        site = ApiSite(PathResource(command_pages(commands)), Clock())
+        answer = ask(site, "POST", "/snapshot", b"")
+        self.assertIn("most members have another one", answer.document["error"])
+
     def test_no_store(self) -> None:
         """Without a store, the command does nothing and succeeds."""
         self.assertEqual(post_snapshot(None).document, {"taken": False, "newest": None})

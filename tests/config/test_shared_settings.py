@@ -1,5 +1,7 @@
 """Tests of `e2d.config.writing.shared_settings`."""
 
+from attrs import evolve
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.writing import shared_settings
@@ -61,6 +63,13 @@ class SharedSettingsTests(SynchronousTestCase):
     def test_copy_retention(self) -> None:
         """A node without a copy holds up no other node's deletions."""
         self.assertNotIn("copy.retention", str(told("")))
+
+    def test_query(self) -> None:
+        """The URL of a plugin's store may carry a token."""
+        plain = loaded(beta(""))
+        snapshot = evolve(plain.snapshot, file="other://b/p?token=hunter2")
+        settings = shared_settings(evolve(plain, snapshot=snapshot))
+        self.assertNotIn("hunter2", str(settings))
 
     def test_long_value(self) -> None:
         """A digest stands for it."""

@@ -9,6 +9,7 @@ from attrs import evolve
 
 from e2d.cli.backups.access import (
     configuration_or_packaged,
+    why_outdated,
     with_store,
 )
 from e2d.cli.backups.options import (
@@ -20,6 +21,7 @@ from e2d.cli.backups.output import (
 )
 from e2d.cli.config import json_option
 from e2d.cli.terminal import (
+    Failed,
     print_note,
     print_result,
 )
@@ -49,6 +51,8 @@ def save(config: str | None, *, accept_loss: bool, as_json: bool) -> None:
         from e2d.snapshots.writing.taking import as_failure
         from e2d.tap.backups.building import make_taker
 
+        if reason := await why_outdated(store):  # a new heartbeat would cancel the mark
+            raise Failed(f"{reason}: correct snapshot.file")
         client = make_client(configuration, pool)
         try:
             taker = make_taker(configuration, client, store, pool)

@@ -15,6 +15,7 @@ from e2d.cluster.membership.members import MemberView
 from e2d.cluster.policy import Policy
 from e2d.cluster.restarts.rules import restart_under_way
 from e2d.cluster.situation import Situation
+from e2d.model import MemberID
 from e2d.model.peer_state import Difference, Setting, SettingValue
 
 STORE_KEYS = ("snapshot.file", "snapshot.s3.endpoint")
@@ -77,20 +78,23 @@ def another_keeps_more(situation: Situation) -> bool:
     """
     Whether another node may keep backups that this node would delete.
 
-    That is not known of a member's node that is away. It is awaited for ``keepSeat``.
+    That is not known of a member's node that is away.
     """
-    observation = situation.observation
-    own = {setting.key: setting.keeps for setting in observation.settings}
-    if any(
-        (observation.lasted(unknown) or 0.0) < situation.policy.keep_seat
-        for unknown in _unknown_settings(situation)
-    ):
-        return True
-    return any(
+    own = {setting.key: setting.keeps for setting in situation.observation.settings}
+    return bool(_awaited(situation)) or any(
         setting.keeps > own.get(setting.key, setting.keeps)
         for settings in _settings_by_node(situation).values()
         for setting in settings
     )
+
+
+def _awaited(situation: Situation) -> set[MemberID]:
+    """The members whose settings have been unknown for less than ``keepSeat``."""
+    return {
+        unknown.member_id
+        for unknown in _unknown_settings(situation)
+        if (situation.observation.lasted(unknown) or 0.0) < situation.policy.keep_seat
+    }
 
 
 def _unknown_settings(situation: Situation) -> list[SettingsUnknown]:
@@ -108,20 +112,21 @@ def has_minority_store(situation: Situation) -> bool:
     """
     Whether more voters have another snapshot store than have this node's.
 
-    In a tie, as while a voter restarts, the backups stay in the store that etcd's
-    inventory names.
+    The store that etcd's inventory names wins a tie. It also gets the votes of the
+    nodes that are awaited: an outdated node may serve before it hears of the others.
     """
-    own = situation.policy.store_id
-    others = [peer.state.store_id for peer in situation.peers if peer.state]
-    if own is None or set(others) <= {own} or not (membership := situation.membership):
+    membership, own = situation.membership, situation.policy.store_id
+    if membership is None or own is None:
         return False
-    stores = (_store_of(view, situation.policy) for view in membership.voters)
+    voters = membership.voters
+    stores = [_store_of(view, situation.policy) for view in voters]
+    if set(stores) == {own}:
+        return False
+    recorded, awaited = _recorded_store(situation.observation.keys), _awaited(situation)
+    stores += [recorded for view in voters if view.member_id in awaited]
     votes = Counter(store for store in stores if store not in NO_STORE_MARKS)
-    most = max(votes.values(), default=0)
-    if votes[own] < most:
-        return True
-    tied = {store for store, count in votes.items() if count == most} - {own}
-    return bool(tied) and _recorded_store(situation.observation.keys) in tied
+    ranks = {store: (count, store == recorded) for store, count in votes.items()}
+    return max(ranks.values(), default=(0, False)) > ranks.get(own, (0, False))
 
 
 def _store_of(view: MemberView, policy: Policy) -> str | None:
@@ -136,5 +141,6 @@ def _store_of(view: MemberView, policy: Policy) -> str | None:
     )
 
 
-def _recorded_store(keys: ClusterKeys | None) -> str:
-    return str(fields_in(keys.inventory if keys else None).document.get("store"))
+def _recorded_store(keys: ClusterKeys | None) -> str | None:
+    store = fields_in(keys.inventory if keys else None).document.get("store")
+    return store if isinstance(store, str) else None

@@ -27,6 +27,7 @@ from e2d.archive.histories import MAX_WATCHED, Histories
 from e2d.archive.history import History
 from e2d.archive.manifest import ClusterHeartbeat, heartbeat_path
 from e2d.archive.names import (
+    CLOCK_NAME,
     FOUNDING_CLAIM,
     LEFT_MARK,
     RESTORE_CLAIM,
@@ -91,7 +92,11 @@ class StoreSurvey:
         :raises StoreError: the store did not answer completely.
         """
         outline = await outline_of(self._store)
-        sizes = outline.sizes
+        sizes = {
+            name: size
+            for name, size in outline.sizes.items()
+            if not name.endswith(f"/{CLOCK_NAME}")
+        }
         claims = await self._claims(sizes)
         has_original = await self._store.original() is not None
         foundings = sorted(filter(FOUNDING_CLAIM.fullmatch, sizes))

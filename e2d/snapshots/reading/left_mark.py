@@ -18,7 +18,10 @@ from e2d import fields as check
 from e2d.archive.manifest import MAX_MANIFEST_BYTES
 from e2d.archive.names import LEFT_MARK
 
-_url = check.nullable(check.matching(r"[!-~]{1,2048}", "a URL"))
+# The mark is not signed, and its URL is shown in advice. So it must not look like code.
+_url = check.nullable(
+    check.matching(r"[a-z0-9+.-]+://[\w%+,./:=@~\[\]-]{1,2048}", "a URL")
+)
 
 
 @frozen(kw_only=True)
@@ -40,7 +43,7 @@ class LeftMark:
     def destination(self) -> str:
         """The new store, for a message."""
         if self.file is None:
-            return f"another store ({LEFT_MARK} does not say which)"
+            return f"the new store (see {LEFT_MARK} in the old one)"
         return f"{self.file} at {self.endpoint}" if self.endpoint else self.file
 
     def stands(self, beats: Mapping[str, str]) -> bool:

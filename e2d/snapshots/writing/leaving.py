@@ -7,6 +7,7 @@ A node's own configuration proves nothing: it may be outdated or mistyped, and t
 may be a copy of a cluster that still uses the former store. So a node compares both
 stores twice. It writes the mark only if the cluster's heartbeat has moved in the new
 store, names a snapshot that is there, and no heartbeat has moved in the former store.
+A former store that is ahead is never marked: this cluster may be an old disk image.
 
 If both keep moving, the node forgets the former store. Otherwise a staging cluster
 would mark production's store months later, just when production is lost. For the same
@@ -30,6 +31,7 @@ from twisted.logger import Logger
 
 from e2d import fields as check
 from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import LEFT_MARK, ClusterFolder, SnapshotName
 from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
@@ -37,9 +39,10 @@ from e2d.config.sections.snapshot import S3Options, ServerEncryption, store_id
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.model.warning_codes import WarningCode
 from e2d.snapshots.reading.backup_store import BackupStore
-from e2d.snapshots.reading.before_start import StoreSurvey, beats_of
+from e2d.snapshots.reading.before_start import Heartbeats, StoreSurvey, beats_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.left_mark import LeftMark
+from e2d.snapshots.stores.objects import read_document
 from e2d.snapshots.stores.stalls import StallWatch
 from e2d.snapshots.writing.heartbeats import POLL_SECONDS, STALL_SECONDS
 from e2d.snapshots.writing.pruning import is_whole
@@ -107,8 +110,9 @@ class FormerStores(InterruptibleService):
                 WarningCode.NOT_MARKED,
                 "cannot mark the former snapshot store as left, so nodes with the old"
                 f" configuration might restore outdated data from it: {problem}",
-                remedy="make that store writable; if it is gone for good, or you have"
-                f" marked it by hand, delete {self._path}",
+                remedy=f"delete {self._path} if this cluster is a copy whose original"
+                " uses that store, or if the store is gone for good; otherwise make"
+                " the store writable",
             )
 
     def stopService(self) -> Deferred[None]:
@@ -135,6 +139,8 @@ class FormerStores(InterruptibleService):
             self._problems = [f"{self._path}: {error}"]
             return WATCH_SECONDS
         self._problems = problems
+        if inventory.store == own:
+            await self._remove_own_mark()
         is_settled = inventory.store == own and len(stores) == 1
         return _IDLE_SECONDS if is_settled else WATCH_SECONDS
 
@@ -147,7 +153,10 @@ class FormerStores(InterruptibleService):
         stores = dict(known) or {inventory.store: None}
         if inventory.store == own:
             s3 = asdict(self._s3) | {"sse": self._s3.sse and self._s3.sse.value}
-            stores[own] = {"file": _without_query(self._store.url), "s3": s3}
+            url = self._store.url  # without its query, it may name another place
+            stores[own] = (
+                {"file": url, "s3": s3} if url == _without_query(url) else None
+            )
         if stores != known:
             self._save(inventory, stores)
         return stores
@@ -160,24 +169,28 @@ class FormerStores(InterruptibleService):
     async def _settle(self, key: str, address: object, folder: ClusterFolder) -> bool:
         """Compare a former store with this one; return whether it can be forgotten."""
         before = self._looks.pop(key, None)  # an outage may stop any heartbeat
-        if (own := await self._own_beat(folder)) is None:
+        if (own := await self._own_heartbeat(folder)) is None:
             return False
         if address is None:
             raise StoreError(_UNKNOWN)
         former = self._open_store(*_settings_in(address))
         if self._stalls is None or before is None:
             self._stalls = StallWatch(self._clock, former.url, STALL_SECONDS, self._log)
-        beats = await self._stalls.wait(self._unmarked_beats(former, folder))
-        if beats is None:
+        heartbeats = await self._stalls.wait(self._unmarked_heartbeats(former, folder))
+        if heartbeats is None:
             return True
-        if before is None or before.own == own:
-            self._looks[key] = _Look(own, beats)
+        beats = beats_of(heartbeats)
+        if before is None or before.own == own.beat:
+            self._looks[key] = _Look(own.beat, beats)
             return False
         if beats != before.former:
-            self._looks[key] = _Look(own, beats, is_shared=True)
+            self._looks[key] = _Look(own.beat, beats, is_shared=True)
             if before.is_shared:
                 self._log.info("Not marking {url}: it is still in use", url=former.url)
             return before.is_shared
+        if _is_ahead(heartbeats, own):
+            self._log.warn("Not marking {url}: it has newer data", url=former.url)
+            return True
         url = _without_query(self._store.url)
         mark = LeftMark(file=url, endpoint=self._s3.endpoint, beats=beats)
         self._looks[key] = before  # so that a failure is retried, and keeps its warning
@@ -185,25 +198,41 @@ class FormerStores(InterruptibleService):
         self._log.info("Marked the former snapshot store {url} as left", url=former.url)
         return True
 
-    async def _own_beat(self, folder: ClusterFolder) -> str | None:
-        """The cluster's beat in the configured store; None unless it has a backup."""
+    async def _remove_own_mark(self) -> None:
+        """Remove a mark that heartbeats have cancelled, in case they are ever lost."""
+        with suppress(StoreError):  # usually there is none
+            mark = LeftMark.decode(await read_document(self._store, LEFT_MARK))
+            if mark.beats is not None:
+                await self._store.remove(LEFT_MARK)
+
+    async def _own_heartbeat(self, folder: ClusterFolder) -> ClusterHeartbeat | None:
+        """The heartbeat in the configured store; None unless that has a backup."""
         with suppress(StoreError):  # other warnings are about this store
             heartbeat = await BackupStore(self._store).heartbeat(folder)
             if heartbeat and (name := SnapshotName.parse(heartbeat.snapshot or "")):
-                return heartbeat.beat if await is_whole(self._store, name) else None
+                return heartbeat if await is_whole(self._store, name) else None
         return None
 
-    async def _unmarked_beats(
+    async def _unmarked_heartbeats(
         self, former: ISnapshotStore, folder: ClusterFolder
-    ) -> Mapping[str, str] | None:
-        """A former store's beats; None if it is marked, or is another cluster's now."""
+    ) -> Heartbeats | None:
+        """Those of a former store; None if it is marked, or another cluster's now."""
         if problem := await self._run_in_pool(partial(self._unmounted, former.url)):
             raise StoreError(problem)
         answer, heartbeats = await StoreSurvey(former, SnapshotKeys()).run()
         lineages = {other.lineage for other in heartbeats}
         if answer.left_for or (lineages and folder.lineage not in lineages):
             return None
-        return beats_of(heartbeats)
+        return heartbeats
+
+
+def _is_ahead(heartbeats: Heartbeats, own: ClusterHeartbeat) -> bool:
+    """Whether a store's last generation is later than ours, or has more writes."""
+    valid = filter(None, (file and file.if_valid() for file in heartbeats.values()))
+    generation, revision = max(
+        ((other.folder.generation, other.revision) for other in valid), default=(0, 0)
+    )
+    return generation > own.folder.generation or revision > own.revision
 
 
 def _without_query(url: str) -> str:

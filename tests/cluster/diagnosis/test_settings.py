@@ -161,6 +161,20 @@ class StoreTests(SynchronousTestCase):
             found = settings.has_minority_store(situation)
             self.assertEqual(found, expected, (others, recorded))
 
+    def test_others_unheard(self) -> None:
+        """For some time, they are taken to have the store that is in use."""
+        found = []
+        for recorded, seconds in (("b", 1), ("b", 1800), ("a", 1), (None, 1)):
+            seen = evolve(with_stores("b", "b", recorded=recorded), reports=())
+            situation = Situation(lasting(seen, seconds, STORED), STORED)
+            found.append(settings.has_minority_store(situation))
+        self.assertEqual(found, [True, False, False, False])
+
+    def test_move_with_a_dead_voter(self) -> None:
+        """The other two decide."""
+        seen = dead(with_stores("a", "b", recorded="b"), 3)
+        self.assertFalse(settings.has_minority_store(Situation(seen, STORED)))
+
     def test_older_nodes_vote(self) -> None:
         """They tell only a mark of their store."""
         found = [
@@ -175,7 +189,7 @@ class StoreTests(SynchronousTestCase):
     def test_mutant_without_a_tie_break(self) -> None:
         """A mistyped store would get the backups while another voter reboots."""
         name = "cluster.diagnosis.settings"
-        edit = name, "return bool(tied) and", "return False and"
+        edit = name, "store == recorded", "False"
         mutant = load_changed(self.id(), [name], [edit], [name])[name]
         self.patch(settings, "has_minority_store", mutant.has_minority_store)
         self.assertRaises(self.failureException, self.test_all_combinations)

@@ -164,6 +164,23 @@ class MarkingTests(MovingCase):
         self.old.pass_seconds(SETTLED)
         self.assert_unmarked()
 
+    def test_old_image(self):
+        """An old copy of a cluster that is lost leaves its newer backups alone."""
+        self.old.put(b"written", b"since the image was made")
+        self.old.put(b"written", b"and again")
+        self.old.pass_seconds(WATCH_SECONDS)
+        self.move()
+        self.assert_unmarked()
+
+    def test_query(self):
+        """Without its query, a former store's URL may name another place."""
+        self.old.store.url = "vault://old/etcd?bucket=b"
+        self.recorded_store = store_id(self.old.store.url, OLD_S3)
+        self.record.unlink()
+        self.start(self.old.store, OLD_S3)
+        self.move()
+        self.assertIn("no record of its address", self.warnings())
+
     def test_handover(self):
         """The former writer's last heartbeats do not prevent the mark."""
         self.move(old_goes_on=True, seconds=WATCH_SECONDS + 15)
@@ -281,6 +298,7 @@ class ReadingTests(MovingCase):
         self.start(self.old.store, OLD_S3)
         self.old.pass_seconds(SETTLED)
         self.assertIsNotNone(self.survey().newest)
+        self.assertNotIn(LEFT_MARK, self.old.store.content)
         left_for = self.survey(self.new).left_for
         self.assertEqual(left_for, "s3://old/ at https://old.example.org")
 
@@ -294,8 +312,14 @@ class ReadingTests(MovingCase):
 
     def test_damaged(self):
         """A damaged mark still counts."""
-        self.old.store.content[LEFT_MARK] = b'{"file": "\\u001b[2J'
-        self.assertIn("does not say which", self.survey().left_for)
+        for content in (b'{"file": "\\u001b[2J', b'{"file": "s3://x/`reboot`"}'):
+            self.old.store.content[LEFT_MARK] = content
+            self.assertIn("see left.json", self.survey().left_for)
+
+    def test_stray_clock(self):
+        """A leftover reading of the store's clock is not another cluster."""
+        self.old.store.content[f"{'0' * 16}/000001-{'0' * 15}1/clock"] = b"\n"
+        self.assertIsNotNone(self.survey().newest)
 
     def test_released(self):
         """The format of the first release that wrote a mark stays."""

@@ -76,8 +76,6 @@ class OutdatedTests(RestoreTestCase):
         self.assertEqual(difference["values"][1]["nodes"], ["n4"])
         until("it promises nothing", lambda: "gets no backups" in self.status(node))
         self.assertNotIn("would cost", self.status(node))
-        refusal = node.e2d("snapshot", "save")
-        self.assertIn("run the command on one of them", refusal.err)
         first, second = (one for one in self.nodes.leader_first() if one is not node)
         second.stop()  # the leader and n4 remain, and a follower would write
         self.nodes.write(first)

@@ -121,6 +121,7 @@ class MoveTests(RestoreTestCase):
             self.assertIn(new["file"], await_code(node, "E2D-H31")["remedy"])
         for words in ("recover",), ("snapshot", "restore"):
             self.assertIn("outdated", command(first, *words, "--yes", code=1).err)
+        self.assertIn("outdated", command(first, "snapshot", "save", code=1).err)
 
         reader.type_next(shell_of(first))
         self.assertEqual([each.name for each in old_store.iterdir()], ["left.json"])
