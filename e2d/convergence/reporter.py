@@ -148,7 +148,7 @@ class Reporter(BaseReporter):
                 yield from (
                     StatusWarning(refusal.code, refusal.reason, remedy=refusal.remedy)
                     for refusal in refusals(members)
-                    if refusal.reason != report.plan.reason
+                    if members.is_coordinator and refusal.reason != report.plan.reason
                 )
             for difference in report.settings.differences:
                 if is_lasting(difference, situation):

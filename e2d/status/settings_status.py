@@ -60,5 +60,7 @@ def settings_rows(settings: SettingsReport, warnings: tuple[str, ...]) -> Iterat
     for text in map(describe_difference, settings.differences):
         if not any(text in warning for warning in warnings):
             yield text
-    if settings.changed:
-        yield reminder(settings.changed)
+    # While nodes differ, this node's value may be the wrong one.
+    differing = {difference.key for difference in settings.differences}
+    if agreed := tuple(key for key in settings.changed if key not in differing):
+        yield reminder(agreed)

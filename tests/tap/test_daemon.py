@@ -85,6 +85,7 @@ class PolicyTests(SynchronousTestCase):
                 ALONE,
                 discovery_keys=("discovery.initialPeers",),
                 store=policy.store,
+                store_id=policy.store_id,
                 require_snapshot=True,
                 starts_paused=True,
             ),

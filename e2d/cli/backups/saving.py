@@ -26,11 +26,17 @@ from e2d.cli.terminal import (
     print_result,
 )
 from e2d.config import needs
+from e2d.config.sections.snapshot import store_id
 from e2d.interfaces import EtcdError, ISnapshotStore
 
 if TYPE_CHECKING:
     from e2d.snapshots.writing.taking import TakenSnapshot
     from e2d.support.machine.threads import SnapshotThreads
+
+_OTHER_STORE = (
+    "warning: the cluster backs up to another snapshot.file. This store gets no later"
+    " writes, and nodes that have this configuration would restore without them"
+)
 
 
 @click.command()
@@ -62,6 +68,9 @@ def save(config: str | None, *, accept_loss: bool, as_json: bool) -> None:
                 )
                 taker = evolve(taker, is_exclusive=False)  # the store was just listed
             state = await taker.read_state()
+            own_store = store_id(configuration.snapshot.file, configuration.snapshot.s3)
+            if state.inventory and state.inventory.store != own_store:
+                click.echo(_OTHER_STORE, err=True)
             with progress_bar("saving", state.status.db_size_bytes) as progress:
                 taken = await taker.take(state, progress)
             await taker.ensure_heartbeat(state)

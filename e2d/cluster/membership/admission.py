@@ -76,7 +76,7 @@ def _refusal(
             f" {mebibytes(quota_bytes)} is too small for the data, and a full member"
             " stops all writes",
             remedy=Advice(
-                f"set it to the members' value on {name}, at least"
+                f"give {name} the members' value, or at least"
                 f" {mebibytes(demands.quota_bytes)}, and run ",
                 Command("e2d restart", where=name),
                 " there",

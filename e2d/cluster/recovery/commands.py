@@ -427,7 +427,10 @@ def _order_from_newest_backup(
         restore_command("VERSION"),
         f" {KEEP_LATER_WRITES}, or give a file in place of VERSION",
     )
-    advice = joined("; or ", (*view.store.elsewhere.ways, advice))
+    ways = view.store.elsewhere.ways
+    if left_for := view.store.left_for:
+        ways = (f"set snapshot.file to {left_for} on all nodes, and restart e2d",)
+    advice = joined("; or ", (*ways, advice))
     return Refusal(
         Advice(
             "no reachable node has data, and e2d cannot choose a snapshot: ",

@@ -19,9 +19,8 @@ from e2d.archive.manifest import MAX_MANIFEST_BYTES
 from e2d.archive.names import LEFT_MARK
 
 # The mark is not signed, and its URL is shown in advice. So it must not look like code.
-_url = check.nullable(
-    check.matching(r"[a-z0-9+.-]+://[\w%+,./:=@~\[\]-]{1,2048}", "a URL")
-)
+_URL = r"[a-z0-9+.-]{1,32}://[\w%+,./:=@~\[\]-]{1,2048}"
+_url = check.nullable(check.matching(_URL, "a URL"))
 
 
 @frozen(kw_only=True)

@@ -171,8 +171,6 @@ class FormerStores(InterruptibleService):
         before = self._looks.pop(key, None)  # an outage may stop any heartbeat
         if (own := await self._own_heartbeat(folder)) is None:
             return False
-        if address is None:
-            raise StoreError(_UNKNOWN)
         former = self._open_store(*_settings_in(address))
         if self._stalls is None or before is None:
             self._stalls = StallWatch(self._clock, former.url, STALL_SECONDS, self._log)
@@ -241,7 +239,14 @@ def _without_query(url: str) -> str:
 
 
 def _settings_in(address: object) -> tuple[str, S3Options]:
-    """Decode a store's URL and settings. Raises `ValueError` if they are damaged."""
+    """
+    Decode a store's URL and settings.
+
+    :raises StoreError: they are not known.
+    :raises ValueError: they are damaged.
+    """
+    if address is None:
+        raise StoreError(_UNKNOWN)
     fields = check.Fields(address)
     given = fields.required("s3", check.typed(dict, "a JSON object"))
     s3 = {name: given.get(name) for name in fields_dict(S3Options)}

@@ -18,7 +18,8 @@ from e2d.cluster.situation import Situation
 from e2d.model import DataKind
 from e2d.model.peer_state import Setting
 from e2d.model.summary import STORE_MAY_BE_MOVING, LossCost
-from e2d.status.settings_status import describe_difference
+from e2d.status.report import SettingsReport
+from e2d.status.settings_status import describe_difference, settings_rows
 from tests.cluster.builders import (
     NOON,
     THREE,
@@ -90,6 +91,13 @@ class DifferenceTests(SynchronousTestCase):
             describe_difference(difference),
             "nodes differ in recovery.mode (snapshot on n1, n2; manual on n3)",
         )
+
+    def test_reminder(self) -> None:
+        """The operator is not told to keep a value in which the nodes differ."""
+        found = tuple(differences(Situation(self.seen, THREE)))
+        changed = ("evictAfter", "recovery.mode")
+        *_, row = settings_rows(SettingsReport(differences=found, changed=changed), ())
+        self.assertRegex(row, "^evictAfter changed on this node")
 
     def test_no_difference(self) -> None:
         """An older node tells nothing, and a dead one may come back with any value."""

@@ -220,7 +220,7 @@ class RefusalTests(SynchronousTestCase):
         halt = step(seen, POLICY)
         self.assertEqual(halt.code, Code.STORE_LEFT)
         self.assertRegex(halt.remedy, "to s3://new/.*snapshot restore 0badf00d")
-        self.assertRegex(typed(seen).reason, "moved.*snapshot restore 0badf00d")
+        self.assertRegex(typed(seen).reason, "moved.*s3://new/.*restore 0badf00d")
         self.assertIn("WARNING: moved.", typed(seen, snapshot=SOURCE).lines)
 
     def test_renamed(self):

@@ -81,6 +81,7 @@ class OutdatedTests(RestoreTestCase):
         self.nodes.write(first)
         command(first, "wait", "--for", "backed-up")
         self.assertEqual([*self.old_directory.iterdir()], [])
+        self.assertIn("gets no later writes", node.e2d("snapshot", "save").err)
         second.start()
         self.nodes.await_voters("n1", "n2", "n4")
         node.stop()
