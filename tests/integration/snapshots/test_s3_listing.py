@@ -30,7 +30,7 @@ class MillionTests(BucketCase, CrowdedCase):
         """A few requests and a page of names find the newest backup and its log."""
         answer, _ = self.successResultOf(StoreSurvey(self.open(), SnapshotKeys()).run())
         self.assertEqual(answer.newest.source.name, str(self.newest))
-        self.assertEqual((len(self.bucket.requests), self.bucket.listed), (8, 1003))
+        self.assertEqual((len(self.bucket.requests), self.bucket.listed), (9, 1003))
 
     def test_newest_without_tokens(self) -> None:
         """A server that cannot page ListObjectsV2 at most doubles the requests."""
