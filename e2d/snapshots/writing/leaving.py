@@ -226,10 +226,9 @@ class FormerStores(InterruptibleService):
 
 def _is_ahead(heartbeats: Heartbeats, own: ClusterHeartbeat) -> bool:
     """Whether a store's last generation is later than ours, or has more writes."""
-    valid = filter(None, (file and file.if_valid() for file in heartbeats.values()))
-    generation, revision = max(
-        ((other.folder.generation, other.revision) for other in valid), default=(0, 0)
-    )
+    read = [file.if_valid() for file in heartbeats.values() if file]
+    states = [(other.folder.generation, other.revision) for other in read if other]
+    generation, revision = max(states, default=(0, 0))
     return generation > own.folder.generation or revision > own.revision
 
 
