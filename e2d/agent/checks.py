@@ -18,7 +18,7 @@ from e2d.etcd.performance_watch import PerformanceWatch
 from e2d.etcd.role_check import RoleCheck
 from e2d.interfaces import ILoop
 from e2d.model import Absent, ChildState
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.snapshots.feature import Backups
 from e2d.snapshots.reading.encryption_keys import load_keys
 from e2d.status.performance import AgentPerformance
@@ -65,10 +65,10 @@ class Checks(Feature):
                 " or raise that limit",
             )
         findings = self._certificates.findings()
-        yield from coded(WarningCode.CERTIFICATE, *map(str, findings))
+        yield from coded(Code.CERTIFICATE_FAULT, *map(str, findings))
         if (problem := self._keys.problem) is not None:
             remedy = "give all agents the same passphrase or key files"
-            yield StatusWarning(WarningCode.BACKUP, problem, remedy=remedy)
+            yield StatusWarning(Code.BACKUP, problem, remedy=remedy)
 
 
 def make_checks(

@@ -9,10 +9,9 @@ from attrs import evolve, frozen
 from zope.interface import implementer
 
 from e2d.advice import ELSEWHERE, Advice, Command
-from e2d.cluster.codes import Code
 from e2d.interfaces import IDaemonView
 from e2d.model import Alarm
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.health import backup_risk
 from e2d.status.report import (
     AgentReport,
@@ -85,7 +84,7 @@ def _warnings(agent: AgentReport, cluster: ClusterReport) -> Iterator[StatusWarn
     for name in agent.failing or ():
         text = f"the agent {name} cannot write backups"
         yield StatusWarning(
-            WarningCode.BACKUP,
+            Code.BACKUP,
             text,
             remedy=Advice("run ", Command("e2d status", where=ELSEWHERE), " there"),
         )

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 
 from e2d.advice import Advice
 from e2d.advice.recovery import restore_command
-from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Situation
@@ -16,6 +15,7 @@ from e2d.cluster.steps import Halt, Plan, Wait
 from e2d.etcd.client.errors import HandshakeRefused
 from e2d.interfaces import EtcdDenied, EtcdError
 from e2d.model import EtcdStatus, StoreAnswer
+from e2d.model.codes import Code
 from e2d.rpc.errors import KEY_CAUSE, KEY_REMEDY
 
 _NEW_FOLDER = "set snapshot.file to a new, empty folder, and restart its agents"

@@ -14,7 +14,7 @@ from e2d.api.listen_addresses import SocketLocation, link_directories, socket_lo
 from e2d.api.service import ApiService
 from e2d.config.configuration import Configuration
 from e2d.interfaces import Command, IDaemonReactor, IDaemonView
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, coded
 from e2d.support.tree import Feature
@@ -44,7 +44,7 @@ class Api(Feature):
 
     def warnings(self) -> Sequence[StatusWarning]:
         """The warnings about API listeners that could not be opened."""
-        return coded(WarningCode.API, *self._api.warnings)
+        return coded(Code.API, *self._api.warnings)
 
 
 def make_api(

@@ -22,10 +22,10 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector, CollectorRegistry
 
-from e2d.cluster.codes import Code
 from e2d.cluster.membership.members import MemberReport
 from e2d.interfaces import IDaemonView
 from e2d.model import EtcdMember, EtcdRole, EtcdStatus, JobKind, RingTraffic
+from e2d.model.codes import Code
 from e2d.status.document import pause_in_force, status_of
 from e2d.status.performance import STALE_SECONDS
 from e2d.status.report import Report, SpaceReport
@@ -434,7 +434,11 @@ def _plan(report: Report) -> Iterator[Metric | None]:
         "e2d_plan_code",
         "1 for the code that says why e2d waits or has halted.",
         "code",
-        [(code.value, code.value == report.plan.code) for code in Code],
+        [
+            (code.value, code.value == report.plan.code)
+            for code in Code
+            if code.traits.is_plan
+        ],
     )
     pause = pause_in_force(report)
     yield _gauge("e2d_paused", "Whether e2d is paused.", bool(pause))

@@ -42,7 +42,7 @@ from e2d.config.original_flags import OriginalFlags
 from e2d.config.sections.gossip import parse_ring_keys
 from e2d.config.sections.snapshot import other_scheme
 from e2d.host import host_facts, this_host
-from e2d.model.warning_codes import WarningCode, is_acknowledged
+from e2d.model.codes import Code, is_acknowledged
 from e2d.text_files import text_of
 
 if TYPE_CHECKING:
@@ -326,7 +326,7 @@ def _slash_warnings(loaded: Loaded) -> Iterator[Problem]:
             remedy = "write that URL, unless Go e2d's snapshot may have to be restored"
         message = f"`{key}` has no final slash, and {where}"
         problem = _problem(loaded, key, message, remedy)
-        yield evolve(problem, code=WarningCode.CONFIGURATION)
+        yield evolve(problem, code=Code.CONFIGURATION)
 
 
 def _password_warnings(loaded: Loaded) -> Iterator[Problem]:

@@ -44,7 +44,6 @@ from typing import assert_never
 
 from e2d.advice import ELSEWHERE, Advice, Command, joined, on_nodes
 from e2d.advice.recovery import gone_option
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, PeersUnheard
 from e2d.cluster.etcd_keys import CHANGE, PREFIX, SIZE
 from e2d.cluster.membership.members import title
@@ -104,6 +103,7 @@ from e2d.model import (
     StoreState,
     format_id,
 )
+from e2d.model.codes import Code
 
 
 def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step

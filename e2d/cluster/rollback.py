@@ -27,7 +27,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, LogOlder
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer
@@ -44,6 +43,7 @@ from e2d.model import (
     Starting,
     format_id,
 )
+from e2d.model.codes import Code
 
 _FRESH_SECONDS = 30.0
 """Seconds after its start in which etcd is assumed not to have answered other nodes."""

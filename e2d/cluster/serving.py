@@ -11,7 +11,6 @@ node does that itself, once etcd listens at the new address and has quorum.
 from __future__ import annotations
 
 from e2d.advice import ELSEWHERE, Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.leader import leader_unreached
 from e2d.cluster.diagnosis.quorum import (
     REPORTED_AFTER,
@@ -43,6 +42,7 @@ from e2d.cluster.steps import (
     Wait,
 )
 from e2d.model import Alarm, EtcdRole, EtcdStatus, Serving, format_id
+from e2d.model.codes import Code
 
 CLOSE_LOOK_SECONDS = 1.0
 """

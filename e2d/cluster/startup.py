@@ -24,7 +24,6 @@ from __future__ import annotations
 
 from e2d.advice import Advice, Command
 from e2d.cluster.bootstrap.preconditions import wait_as_spare
-from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, missing_voters
 from e2d.cluster.maintenance.defrag import just_defragmented
@@ -60,6 +59,7 @@ from e2d.model import (
     Swapping,
     Unreadable,
 )
+from e2d.model.codes import Code
 
 # -- etcd starts, or stops --------------------------------------------------------
 

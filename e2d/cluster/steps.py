@@ -14,7 +14,6 @@ from math import ceil
 
 from attrs import field, frozen
 
-from e2d.cluster.codes import Code
 from e2d.cluster.etcd_keys import JoiningRecord, SizeInForce
 from e2d.cluster.recovery.steps import (
     RecoveryStep,
@@ -30,6 +29,7 @@ from e2d.model import (
     NodeName,
     SeenPosition,
 )
+from e2d.model.codes import Code
 
 
 @frozen(kw_only=True)

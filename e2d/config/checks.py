@@ -33,7 +33,7 @@ from e2d.config.sections.snapshot import (
 )
 from e2d.config.settings import Settings
 from e2d.model import Address
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 
 _MAXIMUM_SOCKET_BYTES = 107
 
@@ -187,7 +187,7 @@ def _check_migration(node: Configuration, report: _Report) -> None:
         f"`certs.migration`: TLS protects nothing yet, since clients"
         f"{' and gossip' if gossip else ''} are still accepted in plaintext",
         Advice(Command("e2d certs migration"), " shows the next step"),
-        WarningCode.NO_TLS,
+        Code.NO_TLS,
     )
 
 

@@ -34,8 +34,10 @@ from e2d.config.sections.membership import Membership
 from e2d.config.sections.recovery import Recovery
 from e2d.config.sections.snapshot import Snapshots
 from e2d.model import Address
+from e2d.model.codes import Code, is_setting
 from e2d.model.tls_stage import TLSStage
-from e2d.model.warning_codes import STANDING
+
+_SETTING_CODES = sorted(code.value for code in Code if is_setting(code.value))
 
 
 @frozen(kw_only=True)
@@ -125,9 +127,9 @@ class Configuration:
         "acknowledged",
         ListOf(
             item=Text(
-                words=f"a warning about settings ({', '.join(sorted(STANDING))}),"
+                words=f"a warning about settings ({', '.join(_SETTING_CODES)}),"
                 " optionally with a space and some of its words",
-                pattern=f"({'|'.join(sorted(STANDING))})(:? .*[A-Za-z0-9].*)?",
+                pattern=f"({'|'.join(_SETTING_CODES)})(:? .*[A-Za-z0-9].*)?",
             ),
             what="codes",
         ),

@@ -9,7 +9,7 @@ from difflib import SequenceMatcher
 from attrs import define, evolve, field, frozen
 
 from e2d.advice import Advice
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 
 _SHOWN_LENGTH = 80
 """Messages show this many characters of a value, so that they stay short."""
@@ -62,7 +62,7 @@ class Problem:
     message: str
     suggestion: str = ""
     about: tuple[str, ...] = ()
-    code: WarningCode | None = None
+    code: Code | None = None
 
     def __str__(self) -> str:
         where = self.source
@@ -133,7 +133,7 @@ class Findings:
         key: str,
         message: str,
         suggestion: str = "",
-        code: WarningCode = WarningCode.CONFIGURATION,
+        code: Code = Code.CONFIGURATION,
     ) -> None:
         """Record a warning about a configuration key."""
         found = self._found(place, key, message, suggestion)
@@ -151,7 +151,7 @@ class Findings:
             evolve(
                 problem,
                 suggestion=f"{quoted(used)} is used",
-                code=WarningCode.CONFIGURATION,
+                code=Code.CONFIGURATION,
             )
             for problem in there
         ]

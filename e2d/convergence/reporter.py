@@ -8,7 +8,6 @@ from attrs import define, evolve, field, frozen
 
 from zope.interface import implementer
 
-from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.settings import differences, is_lasting
 from e2d.cluster.diagnosis.tls import certificate_warnings
 from e2d.cluster.diagnosis.unserved import stalled_warnings
@@ -22,9 +21,9 @@ from e2d.cluster.stopping import safe_to_stop
 from e2d.convergence.act import StepRunner
 from e2d.interfaces import IDaemonView, IEtcdServer, IGossipRing
 from e2d.model import GossipState, RingView, Serving
+from e2d.model.codes import Code
 from e2d.model.etcd import line_text
 from e2d.model.summary import NodeSummary
-from e2d.model.warning_codes import WarningCode
 from e2d.status.node_status import (
     child_report,
     cluster_report,
@@ -132,19 +131,19 @@ class Reporter(BaseReporter):
         )
 
     def _warnings(self, report: Report) -> Iterator[StatusWarning]:
-        yield from choices(WarningCode.ETCD, *self._server.standing_warnings())
+        yield from choices(Code.ETCD, *self._server.standing_warnings())
         failures = self._server.failures()
         for text in self._server.warnings():
-            code = WarningCode.NODE_FAILURE if text in failures else WarningCode.ETCD
+            code = Code.NODE_FAILURE if text in failures else Code.ETCD
             yield StatusWarning(code, text)
-        yield from coded(WarningCode.NOT_RECORDED, self._step_runner.warning)
+        yield from coded(Code.NOT_RECORDED, self._step_runner.warning)
         yield from ring_warnings(report.ring)
         if (situation := self._loop.last_situation()) is not None:
             if (members := situation.membership) is not None:
-                yield from coded(WarningCode.STALLED, *stalled_warnings(members))
+                yield from coded(Code.STALLED, *stalled_warnings(members))
                 sizes = size_warning(members), spares_warning(members)
                 ignored = unconfirmed_warnings(members)
-                yield from coded(WarningCode.SIZE, *ignored, *sizes)
+                yield from coded(Code.SIZE, *ignored, *sizes)
                 yield from (
                     StatusWarning(refusal.code, refusal.reason, remedy=refusal.remedy)
                     for refusal in refusals(members)
@@ -154,10 +153,10 @@ class Reporter(BaseReporter):
                 if is_lasting(difference, situation):
                     yield difference_warning(difference)
             findings = certificate_warnings(situation.observation, report.plan.code)
-            yield from coded(WarningCode.CERTIFICATE, *findings)
+            yield from coded(Code.CERTIFICATE_FAULT, *findings)
             yield from recovery_warnings(situation, report.plan.code)
             problem = situation.observation.aside_problem
-            yield from coded(WarningCode.CANNOT_SET_ASIDE, problem)
+            yield from coded(Code.CANNOT_SET_ASIDE, problem)
 
     def _ring_report(
         self, view: RingView, now: float, observation: Observation | None

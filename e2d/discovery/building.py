@@ -18,7 +18,7 @@ from e2d.discovery.last_answer import LastAnswerFile
 from e2d.discovery.providers import make_provider
 from e2d.discovery.service import DiscoveryService
 from e2d.interfaces import IDaemonReactor
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning
 from e2d.support.machine.clock import wall_clock
@@ -64,7 +64,7 @@ class Discovery(Feature):
     def warnings(self) -> Iterator[StatusWarning]:
         """Yield a warning if the last attempt to discover peers failed."""
         if problem := self.lookups.problem:
-            yield StatusWarning(WarningCode.DISCOVERY, f"discovery fails: {problem}")
+            yield StatusWarning(Code.DISCOVERY, f"discovery fails: {problem}")
 
     def reload(self, _configuration: Configuration, /) -> None:
         """Ask the provider at once."""

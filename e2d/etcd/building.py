@@ -41,7 +41,7 @@ from e2d.interfaces import (
     ILoop,
 )
 from e2d.model import NodeMeta, NodeStatus, mark_cluster
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, coded
 from e2d.support.files import RunInPool
@@ -90,9 +90,9 @@ class Etcd(Feature):
         Yield warnings about e2d's state files or certificates that cannot be written,
         an unrestricted etcd peer port, the gateway's user, and refused clients.
         """
-        yield from coded(WarningCode.NOT_RECORDED, *self.directory.warnings)
+        yield from coded(Code.NOT_RECORDED, *self.directory.warnings)
         if self.renewer is not None:
-            yield from coded(WarningCode.CERTIFICATE, *self.renewer.warnings)
+            yield from coded(Code.CERTIFICATE_FAULT, *self.renewer.warnings)
         if self.peer_port is not None:
             access = self.launcher.peer_access
             yield from self.peer_port.warnings(access, self.server.state())

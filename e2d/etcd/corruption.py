@@ -15,10 +15,10 @@ from math import inf
 
 from attrs import define, field
 
-from e2d.cluster.codes import Code
 from e2d.cluster.wording import list_names
 from e2d.interfaces import EtcdError, IEtcdPeers, ILoop
 from e2d.model import Alarm, EtcdMember
+from e2d.model.codes import Code
 from e2d.status.warnings import StatusWarning, coded
 from e2d.support.services import InterruptibleService
 

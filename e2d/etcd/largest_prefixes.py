@@ -19,11 +19,11 @@ from attrs import define, field
 from twisted.internet.defer import CancelledError
 
 from e2d.advice import Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.maintenance.prefixes import PrefixCounter, escape_key
 from e2d.etcd.key_scan import Counted, KeyScan, count_keys
 from e2d.interfaces import EtcdError, IEtcdClient, ILoop
 from e2d.model import Alarm
+from e2d.model.codes import Code
 from e2d.status.warnings import StatusWarning
 from e2d.support.services import InterruptibleService
 

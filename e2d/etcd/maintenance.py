@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from attrs import define, evolve
 
 from e2d.advice import Advice
-from e2d.cluster.codes import Code
 from e2d.cluster.maintenance.defrag import defrag_warning
 from e2d.config.configuration import Configuration
 from e2d.config.sections.maintenance import OnNoSpace
@@ -22,8 +21,8 @@ from e2d.etcd.recount import Recounts
 from e2d.etcd.repair import SpaceRepair
 from e2d.etcd.role_check import RoleCheck
 from e2d.interfaces import IDaemonReactor, ILoop, ISnapshotControl
+from e2d.model.codes import Code
 from e2d.model.maintenance import DefragMode
-from e2d.model.warning_codes import WarningCode
 from e2d.status.performance import Performance
 from e2d.status.report import Report
 from e2d.status.space_status import room_warnings, space_report, space_warning
@@ -65,7 +64,7 @@ class Space(Feature):
         if self._largest is not None:
             yield from self._largest.warnings()
         if (situation := self._loop.last_situation()) is not None:
-            yield from coded(WarningCode.DEFRAG, defrag_warning(situation))
+            yield from coded(Code.DEFRAG, defrag_warning(situation))
             compacts = self._watch.compaction_interval() > 0
             filling = space_warning(situation, self._watch.growth, compacts=compacts)
             yield from filter(None, (filling, *room_warnings(situation)))

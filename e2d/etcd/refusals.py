@@ -22,7 +22,7 @@ from twisted.logger import Logger
 from e2d.advice import Advice
 from e2d.advice.certificates import issue_for_client
 from e2d.etcd.process.log_lines import LogLine
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.text import format_time
 from e2d.status.warnings import StatusWarning
 
@@ -46,7 +46,7 @@ _NAMED_PER_END = 3
 
 _LOG = "<dataDir>/e2d/etcd.log"
 _OVERFLOW = StatusWarning(
-    WarningCode.REFUSED_CLIENTS,
+    Code.REFUSED_CLIENTS,
     "connections to etcd fail from too many addresses to track, so a refused client of"
     " yours may not be named",
     remedy=f'look for "rejected connection" in {_LOG}, and block strangers in your'
@@ -164,7 +164,7 @@ class Refusals:
             named = ", ".join(hosts[:_NAMED_PER_END] + hosts[-_NAMED_PER_END:])
             named += f" and {len(rest)} more (see {_LOG})"
         return StatusWarning(
-            WarningCode.REFUSED_CLIENTS,
+            Code.REFUSED_CLIENTS,
             f"connections to etcd from {named} have failed since"
             f" {format_time(firsts[0])}, most recently at {format_time(max(lasts))}:"
             f" {reason}",

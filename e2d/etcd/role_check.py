@@ -17,7 +17,7 @@ from e2d.cluster.wording import list_names
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.interfaces import EtcdError, ILoop
 from e2d.model import ClusterID
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.rpc import methods
 from e2d.rpc.methods import Reply
 from e2d.status.warnings import StatusWarning
@@ -55,14 +55,14 @@ class RoleCheck(InterruptibleService):
             if last and last.membership and last.membership.has_old_voter:
                 text += ", and so remove voters as long as one runs e2d 1.3 or older"
             yield StatusWarning(
-                WarningCode.WIDE_ROLE,
+                Code.WIDE_ROLE,
                 text,
                 remedy="grant only the prefixes that the clients need",
                 is_choice=True,
             )
         if self._problem is not None:
             text = f"cannot check which etcd roles may write {_KEYS}: {self._problem}"
-            yield StatusWarning(WarningCode.WIDE_ROLE, text, is_choice=True)
+            yield StatusWarning(Code.WIDE_ROLE, text, is_choice=True)
 
     async def _turn(self) -> float:
         situation = self._loop.last_situation()

@@ -16,8 +16,8 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
+from e2d.model.codes import Code
 from e2d.model.events import EventKind
-from e2d.model.warning_codes import WarningCode
 from e2d.status.events import Event, one_line
 from e2d.status.warnings import StatusWarning
 from e2d.support.deadlines import TimedOut, within
@@ -153,7 +153,7 @@ class Delivery(InterruptibleService):
         counts = f"events waiting: {len(self._queue)}, dropped: {self._dropped}"
         text = f"{self.label} fails: {error.reason} (event: {kind}; {counts})"
         private = f"{text}: {error.output}" if error.output else None
-        return StatusWarning(WarningCode.HOOK, text, private)
+        return StatusWarning(Code.HOOK, text, private)
 
     async def finish(self) -> None:
         """
@@ -252,7 +252,7 @@ class Delivery(InterruptibleService):
             self._log.warn(
                 "{code}: {hook} fails: {reason} (event: {kind})",
                 kind=event.event,
-                code=WarningCode.HOOK.value,
+                code=Code.HOOK.value,
                 hook=self.label,
                 reason=": ".join(filter(None, [error.reason, error.output])),
             )

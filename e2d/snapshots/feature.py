@@ -27,7 +27,7 @@ from e2d.cluster.wording import duration_text
 from e2d.config.sections.snapshot import Snapshots
 from e2d.interfaces import ILoop
 from e2d.model import ChangeLogState, StoreState
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.snapshots.reading.change_log import LogWait
 from e2d.snapshots.reading.lost import copy_back, undelete
 from e2d.snapshots.reading.polling import StoreCheck
@@ -107,13 +107,13 @@ def store_warnings(
     """Yield warnings if the snapshot store loses backups, or denies their removal."""
     if (inventory := duties.loss(taker.unrecorded_inventory)) and inventory.loss:
         remedy = advice.joined("; ", _loss_remedies(settings, inventory))
-        yield StatusWarning(WarningCode.VANISHED, inventory.loss, remedy=remedy)
+        yield StatusWarning(Code.BACKUPS_VANISHED, inventory.loss, remedy=remedy)
     denied = snapshots.removal_denied or upkeep.denied
     if denied and duties.takes_snapshots():
         text = (
             f"the snapshot store denies removals, so it grows without limit: {denied}"
         )
-        yield from choices(WarningCode.APPEND_ONLY, text)
+        yield from choices(Code.APPEND_ONLY, text)
 
 
 def own_lag(
@@ -281,7 +281,7 @@ class Backups(Feature):
         situation = self._loop.last_situation()
         lost = None if situation is None else lost_backup(situation)
         if lost is not None:
-            yield StatusWarning(WarningCode.BACKUP, lost, remedy=_SAVE)
+            yield StatusWarning(Code.BACKUP, lost, remedy=_SAVE)
         yield from (warning for warning in self._failures() if warning.text != lost)
         yield from self._store_warnings()
         yield from self._former_warnings()
@@ -289,37 +289,33 @@ class Backups(Feature):
             text = Advice("snapshot.copy: ", problem)
             if not (situation and situation.observation.agents):
                 text += "; if the copy is unreadable, a total loss needs an operator"
-            yield StatusWarning(WarningCode.COPY, text)
+            yield StatusWarning(Code.COPY, text)
         if self.snapshots.report().blind:
-            yield from choices(WarningCode.PUBLIC_KEYS, _CANNOT_RESTORE)
+            yield from choices(Code.PUBLIC_KEYS, _CANNOT_RESTORE)
 
     def _failures(self) -> Iterator[StatusWarning]:
         own = self.snapshots.report()
         drill = self._drills.report() if self._drills else None
-        yield from coded(WarningCode.BACKUP, *self._backup_problems(own))
+        yield from coded(Code.BACKUP, *self._backup_problems(own))
         if (problem := own.prune_problem) is not None:
             text = f"old snapshots were not removed: {problem}"
-            yield StatusWarning(WarningCode.RETENTION, text)
+            yield StatusWarning(Code.RETENTION, text)
         changes = ChangeLogReport() if self._changes is None else self._changes.report()
         if (problem := changes.problem) is not None:
-            yield StatusWarning(
-                WarningCode.BACKUP, f"the change log is behind: {problem}"
-            )
+            yield StatusWarning(Code.BACKUP, f"the change log is behind: {problem}")
         if (problem := changes.merge_problem) is not None:
             text = f"the objects of the change log were not merged: {problem}"
-            yield StatusWarning(WarningCode.RETENTION, text)
+            yield StatusWarning(Code.RETENTION, text)
         if (gaps := changes.gaps or 0) > 1:
             stop = "stop that job, or let it compact an older revision"
-            yield StatusWarning(WarningCode.RETENTION, _GAPS.format(gaps), remedy=stop)
+            yield StatusWarning(Code.RETENTION, _GAPS.format(gaps), remedy=stop)
         if drill is not None:
-            yield from coded(WarningCode.DRILL, *drill_warnings(drill.record))
+            yield from coded(Code.DRILL, *drill_warnings(drill.record))
 
     def problem(self) -> str | None:
         """The reason why backups fail or are late; None if this node knows of none."""
         problems = (
-            warning.text
-            for warning in self._failures()
-            if warning.code is WarningCode.BACKUP
+            warning.text for warning in self._failures() if warning.code is Code.BACKUP
         )
         return next(problems, None)
 

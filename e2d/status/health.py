@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from e2d.cluster.codes import Code
+from e2d.model.codes import Code
 from e2d.model.summary import STORE_MAY_BE_MOVING
 from e2d.status.document import Cluster, Member, Status
 from e2d.status.report import SnapshotReport

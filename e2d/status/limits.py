@@ -11,16 +11,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from attrs import define, field, frozen
 
-from e2d.cluster.codes import Code
 from e2d.cluster.maintenance.growth import NEARLY_FULL_FRACTION, WARNING_END_FRACTION
+from e2d.model.codes import Code
 from e2d.model.limits import INODES_REMEDY, Usage
-from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
 from e2d.status.space_status import LOW_DISK_BYTES
 from e2d.status.text import format_size
 from e2d.status.warnings import StatusWarning
 
-_Codes = Sequence[WarningCode | Code]
+_Codes = Sequence[Code]
 
 
 @frozen
@@ -49,7 +48,7 @@ def _is_quota_watched(report: Report, codes: _Codes) -> bool:
 
 
 def _is_append_only(_report: Report, codes: _Codes) -> bool:
-    return WarningCode.APPEND_ONLY in codes
+    return Code.APPEND_ONLY in codes
 
 
 _INODES = Resource("inodes", INODES_REMEDY)
@@ -148,7 +147,7 @@ def _warning(usage: Usage) -> StatusWarning:
     state = "running out of" if usage.used < usage.limit else "out of"
     where = f" at {usage.path}" if usage.path else ""
     return StatusWarning(
-        WarningCode.RUNNING_OUT,
+        Code.RUNNING_OUT,
         f"{state} {resource.what}{where}: {amount(usage.used)} of"
         f" {amount(usage.limit)} in use",
         remedy=resource.remedy,

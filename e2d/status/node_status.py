@@ -7,7 +7,6 @@ from typing import assert_never
 
 from attrs import evolve
 
-from e2d.cluster.codes import Code
 from e2d.cluster.describing import describe
 from e2d.cluster.diagnosis.quorum import newest_voter_list
 from e2d.cluster.etcd_keys import SIZE
@@ -38,6 +37,7 @@ from e2d.model import (
     Unreadable,
     format_id,
 )
+from e2d.model.codes import Code
 from e2d.status.removal_status import outlooks
 from e2d.status.report import (
     EMPTY_DATA,
@@ -52,23 +52,6 @@ MAX_RING_FACTS = 16
 """
 The maximum number of gossip members to name when a decision of the control loop is
 logged. A cluster has fewer nodes than this.
-"""
-
-_USUAL_SECONDS = {
-    Code.NOT_ANSWERING: 2.0,  # the moment in which a removed member exits
-    Code.NO_QUORUM: 10.0,  # an election, or the restart that opens a restored cluster
-    Code.CHECKING_STORE: 10.0,
-    Code.LISTENING: 15.0,  # nodes that are started together
-    Code.AGREEING: 15.0,
-    Code.CHANGING: 30.0,  # etcd's calls and the ring's reports are not in step
-    Code.LEARNER: 60.0,
-    Code.NOT_INVITED: 60.0,  # nodes join one after the other
-}
-"""
-The seconds for which each kind of wait in the control loop is normal, by the wait's
-code.
-
-A bootstrap, a join, a replacement or a restore passes through these waits.
 """
 
 _REFUSED_SECONDS = 10.0
@@ -92,7 +75,7 @@ def plan_report(plan: Plan) -> PlanReport:
             kind = "wait"
             code = last.code.value
             remedy = last.remedy
-            usual_seconds = _USUAL_SECONDS.get(last.code, 0.0)
+            usual_seconds = last.code.traits.usual_seconds
         case Halt():
             kind = "halt"
             code = last.code.value

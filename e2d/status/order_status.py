@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from datetime import datetime, timedelta
 
 from e2d.advice import Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.cut_off import explain_cut_off, serves_elsewhere
 from e2d.cluster.diagnosis.twins import explain_twin
 from e2d.cluster.guards import paused_anywhere, two_clusters
@@ -24,7 +23,7 @@ from e2d.cluster.restarts.rules import (
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import list_names
 from e2d.model import JobKind, MemberID, NodeStatus
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.report import RecoveryReport, RestartReport
 from e2d.status.text import turn_text
 from e2d.status.warnings import StatusWarning
@@ -118,7 +117,7 @@ def recovery_warnings(
     compared = situation.observation.jobs.get(JobKind.COMPARE)
     if compared is not None and isinstance(compared.result, tuple) and compared.result:
         yield StatusWarning(
-            WarningCode.KEYS_DIFFER,
+            Code.KEYS_DIFFER,
             f"the keys on {', '.join(compared.result)} differ from the keys that this"
             " node restored",
             remedy=Advice(

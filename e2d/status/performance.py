@@ -22,8 +22,8 @@ from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer
 from e2d.cluster.wording import list_names
 from e2d.model import MemberID
+from e2d.model.codes import Code
 from e2d.model.limits import Usage
-from e2d.model.warning_codes import WarningCode
 from e2d.status.histograms import Histogram, Metrics
 from e2d.status.warnings import StatusWarning
 
@@ -383,9 +383,7 @@ class AgentPerformance(Performance):
         super().judge(observation, nodes, election)
         if self.warnings:
             self.warnings = [
-                warning
-                for warning in self.warnings
-                if warning.code is WarningCode.SLOW_DISK
+                warning for warning in self.warnings if warning.code is Code.SLOW_DISK
             ]
 
 
@@ -408,7 +406,7 @@ def _milliseconds(seconds: float) -> str:
 
 def _disk_warning(name: str, fault: str) -> StatusWarning:
     return StatusWarning(
-        WarningCode.SLOW_DISK,
+        Code.SLOW_DISK,
         f"the disk of {name} is slow: {fault}",
         remedy=_DISK_REMEDY,
     )
@@ -417,7 +415,7 @@ def _disk_warning(name: str, fault: str) -> StatusWarning:
 def _link_warning(name: str, links: dict[str, float]) -> StatusWarning:
     qualifier = "up to " if len(links) > 1 else ""
     return StatusWarning(
-        WarningCode.SLOW_LINK,
+        Code.SLOW_LINK,
         f"the link from {name} to {list_names(links)} is slow: a round trip takes"
         f" {qualifier}{_milliseconds(max(links.values()))}",
         remedy="check their CPU load and the network between them; if they are meant"
@@ -443,7 +441,7 @@ def _leader_warning(
         node.name: node.state.summary for node in nodes if node.alive and node.state
     }
 
-    def nodes_with(code: WarningCode) -> list[str]:
+    def nodes_with(code: Code) -> list[str]:
         names: list[str] = [
             node
             for node, summary in summaries.items()
@@ -454,10 +452,10 @@ def _leader_warning(
         return sorted(names)
 
     text = f"the leader has changed {changes} times in {_LEADER_MINUTES} minutes"
-    if names := nodes_with(WarningCode.SLOW_DISK):
+    if names := nodes_with(Code.SLOW_DISK):
         text += f", and the likely cause is the slow disk of {list_names(names)}"
         remedy = _DISK_REMEDY
-    elif nodes_with(WarningCode.SLOW_LINK):
+    elif nodes_with(Code.SLOW_LINK):
         text += ", and the likely cause is a slow link"
         remedy = "check the network between the members"
     else:
@@ -474,4 +472,4 @@ def _leader_warning(
         }
         if names := sorted(members - measured - {name}):
             text += f" (no measurements from {list_names(names)})"
-    return StatusWarning(WarningCode.LEADER_CHANGES, text, remedy=remedy)
+    return StatusWarning(Code.LEADER_CHANGES, text, remedy=remedy)

@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from math import ceil
 
 from e2d.advice import Advice
-from e2d.cluster.codes import Code
 from e2d.cluster.guards import forbidden
 from e2d.cluster.membership.changes import change_membership
 from e2d.cluster.membership.joining import candidates
@@ -21,6 +20,7 @@ from e2d.cluster.situation import Membership
 from e2d.cluster.steps import Halt, MoveLeader, Wait
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import format_id
+from e2d.model.codes import Code
 
 _STEP_SECONDS = 10
 """

@@ -20,7 +20,7 @@ from e2d.model import (
     UndecodableMeta,
     format_id,
 )
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.ring_report import RingClash, RingMemberReport, RingReport
 from e2d.status.warnings import StatusWarning, coded
 
@@ -74,17 +74,17 @@ def ring_warnings(report: RingReport | None) -> Iterator[StatusWarning]:
     """Yield warnings if gossip fails, or another node uses this node's name."""
     if report is None:
         return
-    yield from coded(WarningCode.GOSSIP, report.problem)
+    yield from coded(Code.GOSSIP, report.problem)
     if report.tcp_only:
         yield StatusWarning(
-            WarningCode.UDP_BLOCKED,
+            Code.UDP_BLOCKED,
             f"gossip with {list_names(report.tcp_only)} works over TCP but not over"
             " UDP, probably because of a firewall",
             remedy="open the gossip port for UDP in both directions, at both ends",
         )
     for clash in (clash for clash in report.clashes if clash.ours):
         yield StatusWarning(
-            WarningCode.GOSSIP,
+            Code.GOSSIP,
             f"the node at {clash.claimed} also uses this node's name, {clash.name}, and"
             " names must be unique in the gossip ring",
             remedy="give one of the two another overrideName, or shut down the copy of"

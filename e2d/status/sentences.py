@@ -9,8 +9,8 @@ from math import ceil
 from e2d.advice import ELSEWHERE, HERE, Advice, Command, Place, on_nodes
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
+from e2d.model.codes import Code
 from e2d.model.summary import Paused
-from e2d.model.warning_codes import WarningCode
 from e2d.status.document import Cluster, Snapshots, Status
 from e2d.status.health import lacks_voters, voters_down
 from e2d.status.json_form import to_json
@@ -83,7 +83,7 @@ def _member_remedies(status: Status) -> Iterator[str]:
     restart = status.restart
     planned = restart.restarting if restart and restart.state == "running" else None
     voters = [voter.name or voter.member_id for voter in voters_down(cluster)]
-    disk = WarningCode.SLOW_DISK.value
+    disk = Code.SLOW_DISK.value
     slow = [warning.node for warning in status.warning_details if warning.code == disk]
     if names := ", ".join(name for name in voters if name in slow and name != planned):
         yield f"check the slow disk of {names}: its etcd does not answer in time"
@@ -253,7 +253,7 @@ def doubt_rows(status: Status) -> Iterator[str]:
         command = Command("e2d status", where=writer or ELSEWHERE)
         yield Advice(f"{backups.late}: run ", command, f" on {writer or 'the leader'}")
     codes = {warning.code for warning in status.warning_details}
-    if WarningCode.VANISHED.value in codes and backups.store.startswith("file://"):
+    if Code.BACKUPS_VANISHED.value in codes and backups.store.startswith("file://"):
         yield "if the store is not mounted, new backups are lost with a node's disk"
     has_figure = backups.loss_seconds is not None or backups.no_promise
     if status.ready and backups.newest and not has_figure:

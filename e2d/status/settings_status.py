@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from e2d.cluster.wording import list_names
+from e2d.model.codes import Code
 from e2d.model.peer_state import Difference
-from e2d.model.warning_codes import WarningCode
 from e2d.status.report import SettingsReport
 from e2d.status.warnings import StatusWarning
 
@@ -39,7 +39,7 @@ def describe_difference(difference: Difference) -> str:
 def difference_warning(difference: Difference) -> StatusWarning:
     """The warning about a difference that no change is about to end."""
     return StatusWarning(
-        WarningCode.SETTINGS_DIFFER,
+        Code.SETTINGS_DIFFER,
         describe_difference(difference),
         remedy="give all nodes the same value, and restart e2d on those that you"
         " change, one at a time",

@@ -12,8 +12,8 @@ from e2d.cluster.membership.members import MemberView
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import mebibytes
 from e2d.model import Alarm, EtcdRole, EtcdStatus, format_id
+from e2d.model.codes import Code
 from e2d.model.maintenance import DefragMode
-from e2d.model.warning_codes import WarningCode
 from e2d.status.report import MemberSpace, SpaceReport
 from e2d.status.warnings import StatusWarning
 
@@ -97,7 +97,7 @@ def room_warnings(situation: Situation) -> Iterator[StatusWarning]:
     space = situation.observation.space
     if (disk := space.fullest) and disk.free_bytes < LOW_DISK_BYTES:
         yield StatusWarning(
-            WarningCode.NEARLY_FULL,
+            Code.NEARLY_FULL,
             f"the disk of {disk.directory} has only {mebibytes(disk.free_bytes)} free,"
             " and etcd exits when it is full",
             remedy="free some space or enlarge the disk",
@@ -122,7 +122,7 @@ def space_warning(
         state += f" ({mebibytes(defrag.in_use(status))} of {mebibytes(quota)} in use)"
     history = "" if compacts else "set compactionInterval so that history is removed, "
     return StatusWarning(
-        WarningCode.NEARLY_FULL,
+        Code.NEARLY_FULL,
         f"the database {state}, and a full one refuses writes",
         remedy=Advice(
             "run ",

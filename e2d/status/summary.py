@@ -10,11 +10,10 @@ from math import inf
 
 from attrs import define, evolve, field
 
-from e2d.cluster.codes import Code
 from e2d.cluster.peers import Peer
 from e2d.model import GossipMember, GossipState
+from e2d.model.codes import Code
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning, Paused
-from e2d.model.warning_codes import WarningCode
 from e2d.status.document import target_of
 from e2d.status.node_status import plan_in_force
 from e2d.status.report import OtherNode, Report
@@ -62,12 +61,10 @@ def summary_of(report: Report, lasted: float = 0.0) -> NodeSummary:
     :param lasted: for how many seconds the control loop has been waiting or halted with
         the same reason code.
     """
-    # See Note [Anybody can be refused]. Each node checks the roles itself, and e2d 1.3
-    # would take that code for a failure.
     warnings = [
         warning.published()
         for warning in report.warnings
-        if warning.code not in (WarningCode.REFUSED_CLIENTS, WarningCode.WIDE_ROLE)
+        if warning.code.traits.is_gossiped
     ]
     plan = plan_in_force(report.plan, report.loop)
     if plan is not report.plan:

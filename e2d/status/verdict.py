@@ -20,10 +20,9 @@ from enum import Enum
 from attrs import evolve, frozen
 
 from e2d.advice import Advice, parts_of
-from e2d.cluster.codes import Code
 from e2d.cluster.wording import list_names
 from e2d.model import Alarm
-from e2d.model.warning_codes import STANDING, WarningCode
+from e2d.model.codes import Code, is_setting, traits_of, urgency
 from e2d.status.document import Status
 from e2d.status.health import (
     CHILD_WORDS,
@@ -35,27 +34,24 @@ from e2d.status.health import (
 )
 from e2d.status.sentences import TRANSIENT_STATES, remedies_of, without_e2d
 from e2d.status.text import format_count
-from e2d.status.warnings import CONCERNS, urgency
 
 _NO_QUORUM = {Code.NO_QUORUM.value, Code.NOT_ENOUGH.value, Code.APART.value}
 _RESTORING = {Code.RESTORING.value, Code.QUARANTINED.value, Code.RESTORE_FAILED.value}
 _RESTORE_JOB = "restore"  # to import JobKind would slow `e2d status` down
-_SETTINGS = {
-    *STANDING,
-    WarningCode.SIZE.value,
-    WarningCode.API.value,
-    WarningCode.CANNOT_SET_ASIDE.value,
-}
-_BACKUP = WarningCode.BACKUP.value
+_BACKUP = Code.BACKUP.value
 _DRILL_FAILED = "a restore drill failed: "
 _DRILL_QUOTATION = ": the key /.e2d/drill says "  # see `e2d.cluster.key_text`
-# Only the node concerned knows of these two.
-_NOT_RELAYED = STANDING - {WarningCode.APPEND_ONLY.value, WarningCode.RUNNING_OUT.value}
-_ABOUT_BACKUPS = {
-    _BACKUP,
-    WarningCode.VANISHED.value,
-    WarningCode.DRILL.value,
-    Code.TWO_IN_STORE.value,
+CONCERNS = {
+    Code.NO_SPACE.value: "the database is full",
+    Code.NEARLY_FULL.value: "the database may run out of room",
+    Code.STALLED.value: "a member does not follow the leader",
+    Code.SLOW_DISK.value: "a disk is slow",
+    Code.SLOW_LINK.value: "a link is slow",
+    Code.LEADER_CHANGES.value: "the leader changes often",
+    Code.BACKUPS_VANISHED.value: "backups have vanished from the store",
+    Code.BACKUP.value: "the backups need attention",
+    Code.DRILL.value: "the last drill of the backups did not pass",
+    Code.CERTIFICATE_FAULT.value: "a certificate needs attention",
 }
 
 
@@ -133,7 +129,7 @@ def notices_of(status: Status) -> list[Notice]:
             notice.texts.setdefault(warning.message, []).append(
                 warning.node or "this node"
             )
-    if drill := notices.get(WarningCode.DRILL.value):
+    if drill := notices.get(Code.DRILL.value):
         _drop_quotations(drill.texts)
     return list(notices.values())
 
@@ -155,7 +151,7 @@ def printed_warnings(status: Status) -> list[str]:
         for text, nodes in notice.texts.items():
             if own in nodes:
                 lines.append(Advice(f"{notice.code}: ", text))
-            elif notice.code not in _NOT_RELAYED:
+            elif traits_of(notice.code).is_relayed:
                 lines.append(
                     Advice(f"{notice.code}: on {list_names(sorted(nodes))}: ", text)
                 )
@@ -176,7 +172,7 @@ def verdict_of(status: Status) -> Verdict:
             code=plan.code if has_failed else Code.STANDS_STILL.value,
         )
     # See Note [Anybody can be refused].
-    refused = WarningCode.REFUSED_CLIENTS.value
+    refused = Code.REFUSED_CLIENTS.value
     notices = [notice for notice in notices_of(status) if notice.code != refused]
     backups = evolve(_backups(status, notices), drill_advice=_drill_advice(notices))
     verdict = evolve(_judge(status, notices), backups=backups)
@@ -235,7 +231,7 @@ def _reason(status: Status) -> str:
 
 
 def _drill_advice(notices: Sequence[Notice]) -> str | None:
-    drills = (notice for notice in notices if notice.code == WarningCode.DRILL.value)
+    drills = (notice for notice in notices if notice.code == Code.DRILL.value)
     for text in (text for notice in drills for text in notice.texts):
         if text.startswith(_DRILL_FAILED) and _DRILL_QUOTATION not in text:
             first, *rest = parts_of(text)
@@ -257,7 +253,9 @@ def _backups(status: Status, notices: Sequence[Notice]) -> BackupVerdict:
     all_would_warn = all(node.summary for node in status.other_nodes)
     if backups.loss_seconds is not None and all_would_warn:
         saved_until = status.at - timedelta(seconds=backups.loss_seconds)
-    in_doubt = bool(codes & _ABOUT_BACKUPS or (status.agent and status.agent.risk))
+    in_doubt = any(traits_of(code).about_backups for code in codes) or bool(
+        status.agent and status.agent.risk
+    )
     return BackupVerdict(None, in_doubt, saved_until)
 
 
@@ -267,9 +265,9 @@ def _agent(status: Status, notices: Sequence[Notice]) -> Verdict:
     state = "current"
     if status.snapshots and status.snapshots.users_unknown:
         state += ", except perhaps for users and roles"
-    if any(notice.code == WarningCode.VANISHED.value for notice in notices):
+    if any(notice.code == Code.BACKUPS_VANISHED.value for notice in notices):
         state = "AT RISK"  # still ready, or a rolling update could not fix the cause
-    is_well = all(notice.code in STANDING for notice in notices)
+    is_well = all(is_setting(notice.code) for notice in notices)
     return Verdict(
         tone=Tone.GOOD if is_well else Tone.CAUTION,
         sentence=f"The backups are {state}.",
@@ -295,7 +293,7 @@ def _serving(
     if notices:
         warnings = format_count(sum(len(notice.texts) for notice in notices), "warning")
         # A page that is always amber would warn nobody.
-        only_settings = all(notice.code in STANDING for notice in notices)
+        only_settings = all(is_setting(notice.code) for notice in notices)
         tone = Tone.GOOD if only_settings else Tone.CAUTION
         return tone, f"The cluster is healthy, with {warnings}."
     return Tone.GOOD, "The cluster is healthy."
@@ -344,15 +342,13 @@ def _unchecked(status: Status) -> str | None:
 
 def _failure(notices: Sequence[Notice]) -> str | None:
     """The most urgent warning that is not about a setting, in a few words."""
-    notice = next((notice for notice in notices if notice.code not in _SETTINGS), None)
+    notice = next(
+        (notice for notice in notices if traits_of(notice.code).spoils_health), None
+    )
     if notice is None:
         return None
     names = sorted({name for nodes in notice.texts.values() for name in nodes})
-    what = (
-        "a hook fails"
-        if notice.code == WarningCode.HOOK.value
-        else "e2d needs attention"
-    )
+    what = "a hook fails" if notice.code == Code.HOOK.value else "e2d needs attention"
     return CONCERNS.get(notice.code, f"{what} on {list_names(names)}")
 
 

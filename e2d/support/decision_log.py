@@ -37,9 +37,9 @@ from attrs import define, evolve, field, frozen
 from twisted.logger import Logger
 
 from e2d.advice import Advice, joined, parts_of
-from e2d.cluster.codes import Code
 from e2d.cluster.observation import Observation
 from e2d.cluster.wording import duration_text
+from e2d.model.codes import Code
 from e2d.status.node_status import facts
 from e2d.status.report import Decision, PlanReport
 

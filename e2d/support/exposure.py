@@ -18,7 +18,7 @@ from e2d.config.loading import Loaded
 from e2d.config.problems import Problem
 from e2d.config.sections.recovery import RecoveryMode
 from e2d.config.sections.snapshot import Retention
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.support.secret_files import misread_file_warnings, secret_file_warnings
 
 
@@ -34,7 +34,7 @@ def exposure_warnings(loaded: Loaded) -> Iterator[Problem]:
             message=f"etcd has no TLS: anyone who can reach {' or '.join(exposed)} can"
             " read and change its data",
             suggestion="switch to TLS, or acknowledge this warning",
-            code=WarningCode.NO_TLS,
+            code=Code.NO_TLS,
         )
     if node.snapshot.file is not None and not node.snapshot.encryption:
         yield problem(
@@ -42,17 +42,17 @@ def exposure_warnings(loaded: Loaded) -> Iterator[Problem]:
             message="backups are not encrypted: anyone who can read the store can read"
             " all data",
             suggestion="switch encryption on, or acknowledge this warning",
-            code=WarningCode.NOT_ENCRYPTED,
+            code=Code.NOT_ENCRYPTED,
         )
     for key, message, suggestion in (*_old_defaults(node), *_second_clusters(node)):
         yield problem(
             key=key,
             message=message,
             suggestion=suggestion,
-            code=WarningCode.CONFIGURATION,
+            code=Code.CONFIGURATION,
         )
     for line in secret_file_warnings(loaded):
-        yield problem(message=line, code=WarningCode.READABLE_SECRET)
+        yield problem(message=line, code=Code.READABLE_SECRET)
     for line in misread_file_warnings(node):
         yield problem(message=line)
 

@@ -13,7 +13,7 @@ from twisted.logger import Logger
 
 from e2d.interfaces import IFeature
 from e2d.model import Job, JobKind
-from e2d.model.warning_codes import STANDING, WarningCode
+from e2d.model.codes import Code, is_setting
 from e2d.status.limits import LimitRule, certificate_usage
 from e2d.status.node_status import job_reports
 from e2d.status.report import ChildReport, ClusterReport, Decision, NodeReport, Report
@@ -25,14 +25,6 @@ if TYPE_CHECKING:
     from e2d.status.timeline import Timeline
 
 _log = Logger(namespace="e2d.status")
-
-_LOGGED = {
-    WarningCode.STALLED,
-    WarningCode.UDP_BLOCKED,
-    WarningCode.RUNNING_OUT,
-    WarningCode.SETTINGS_DIFFER,
-}
-"""The warnings that are derived in a report, so that no service has logged them."""
 
 
 @frozen(eq=False, repr=False, kw_only=True)
@@ -114,10 +106,10 @@ class BaseReporter:
             # A failure that replaces another with the same code is the same problem
             # in other words, and keeps its start time.
             code = warning.code.value
-            is_setting = code in STANDING and code != WarningCode.RUNNING_OUT.value
-            earlier = None if is_setting else ended.get(code)
+            stands = is_setting(code) and warning.code is not Code.RUNNING_OUT
+            earlier = None if stands else ended.get(code)
             since = before.get(key) or earlier or report.at.replace(microsecond=0)
             self._warned_at[key] = since
-            if warning.code in _LOGGED and key not in before and earlier is None:
+            if warning.code.traits.is_logged and key not in before and earlier is None:
                 _log.warn("{code}: {text}", code=code, text=warning.text)
             yield evolve(warning, since=since)

@@ -13,7 +13,6 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from e2d.api.control_commands import waiting_commands
-from e2d.cluster.codes import Code
 from e2d.config.configuration import Configuration
 from e2d.config.endpoints import is_ip
 from e2d.config.host_addresses import (
@@ -32,7 +31,7 @@ from e2d.interfaces import (
     IDaemonView,
 )
 from e2d.model import Absent, HoldsMember
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.node_status import cluster_report, waiting_report
 from e2d.status.report import ChildReport, Report
 from e2d.support.machine.clock import wall_clock
@@ -61,7 +60,7 @@ def waiting_tree(process: Process) -> Children:
         node=process.node,
         client_url="",
         features=(process.root,),
-        shows=lambda warning: warning.code is WarningCode.API,
+        shows=lambda warning: warning.code is Code.API,
     )
 
     async def refuse(_body: bytes, _by: str) -> NoReturn:

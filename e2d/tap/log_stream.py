@@ -24,7 +24,7 @@ from attrs import define
 
 from twisted.logger import Logger
 
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.warnings import StatusWarning
 from e2d.support.machine.clock import boottime
 from e2d.support.machine.heap import share_one_arena
@@ -136,7 +136,7 @@ class LogCheck(Feature):
         count = self._stream.dropped
         if count or self._seconds() > self._stream.writing_since + STALL_SECONDS:
             yield StatusWarning(
-                WarningCode.LOG_STALLED,
+                Code.LOG_STALLED,
                 f"e2d's log is not being read ({count} lines dropped so far)",
                 remedy="check journald, or the container's log driver",
             )

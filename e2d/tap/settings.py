@@ -15,7 +15,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.loading import Loaded
 from e2d.etcd.client.access import password_file_warnings
 from e2d.interfaces import IDaemonReactor
-from e2d.model.warning_codes import WarningCode, is_acknowledged
+from e2d.model.codes import Code, is_acknowledged
 from e2d.status.warnings import StatusWarning, choices, coded
 from e2d.support.exposure import exposure_warnings
 from e2d.support.machine.threads import SnapshotThreads
@@ -94,15 +94,13 @@ class Settings:
         if self.is_rejected:
             text = "the configuration was not reloaded because it has errors"
             remedy = "correct the errors that e2d's log names, and reload again"
-            warnings.append(
-                StatusWarning(WarningCode.CONFIGURATION, text, remedy=remedy)
-            )
+            warnings.append(StatusWarning(Code.CONFIGURATION, text, remedy=remedy))
         if keys := ", ".join(self.not_applied):
             text = f"the change of {keys} applies once you restart e2d"
-            warnings.append(StatusWarning(WarningCode.CONFIGURATION, text))
+            warnings.append(StatusWarning(Code.CONFIGURATION, text))
         if self._reactor.seconds() > self._checking_since + _CHECK_SECONDS:
             text = "cannot check the secret files: look for a disk that hangs"
-            warnings.append(StatusWarning(WarningCode.NODE_FAILURE, text))
+            warnings.append(StatusWarning(Code.NODE_FAILURE, text))
         return tuple(warnings)
 
     def _find_warnings(self) -> Iterator[StatusWarning]:
@@ -110,12 +108,12 @@ class Settings:
         # bbolt writes in the machine's byte order; `e2d.archive` reads little endian.
         unsupported = "big-endian machines are not supported: do not rely on backups"
         yield from coded(
-            WarningCode.NODE_FAILURE,
+            Code.NODE_FAILURE,
             unsupported if byteorder == "big" else None,
             *password_file_warnings(loaded.configuration),
         )
         for problem in exposure_warnings(loaded):
-            code = problem.code or WarningCode.CONFIGURATION
+            code = problem.code or Code.CONFIGURATION
             yield StatusWarning(code, problem.text, is_choice=problem.code is not None)
         for problem in loaded.warnings:
-            yield from choices(problem.code or WarningCode.CONFIGURATION, str(problem))
+            yield from choices(problem.code or Code.CONFIGURATION, str(problem))

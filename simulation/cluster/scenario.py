@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 
 from attrs import evolve, frozen
 
-from e2d.cluster.codes import Code
 from e2d.cluster.policy import Policy
 from e2d.model import EtcdMember, EtcdRole
+from e2d.model.codes import Code
 from simulation.cluster.daemon import Host
 from simulation.cluster.fault_injector import FAULTS, FaultInjector
 from simulation.cluster.invariants import ClusterInvariants, DataInvariants

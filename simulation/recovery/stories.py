@@ -10,9 +10,9 @@ from attrs import evolve
 
 from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import RESTORE_CLAIM
-from e2d.cluster.codes import Code
 from e2d.cluster.recovery.withdrawing import Withdrawal
 from e2d.model import Pause, SnapshotSource, format_id
+from e2d.model.codes import Code
 from simulation.cluster.daemon import Host
 from simulation.cluster.stores import SimulatedStore, StoreFault
 from simulation.recovery.run import RECOVER, RecoveryRun

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2d.cluster.codes import Code
+from e2d.model.codes import Code
 from simulation.cluster.daemon import Host
 from simulation.cluster.stores import SimulatedStore, StoreFault
 from simulation.recovery.run import RecoveryRun

@@ -11,9 +11,9 @@ from e2d.api.metrics import ReportCollector
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.membership.members import MemberReport
 from e2d.model import CertificateExpiry, Pause
+from e2d.model.codes import Code
 from e2d.model.limits import Usage
 from e2d.model.summary import JobSummary, NodeSummary
-from e2d.model.warning_codes import WarningCode
 from e2d.status.performance import Sample
 from e2d.status.report import (
     AgentReport,
@@ -72,7 +72,7 @@ def complete_report() -> Report:
             interval=60.0,
             last_seconds=1.0,
         ),
-        warnings=(StatusWarning(WarningCode.BACKUP, "late"),),
+        warnings=(StatusWarning(Code.BACKUP, "late"),),
         recovery=RecoveryReport(generation=2),
         other_nodes=(
             OtherNode(

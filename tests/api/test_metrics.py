@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.report import SpaceReport
 from e2d.status.warnings import coded
 from simulation.fake_daemon import starting_report
@@ -71,7 +71,7 @@ class MetricsTests(ReadsCase):
 
     def test_metrics_warning_codes(self) -> None:
         """A code has one sample, however many warnings have it."""
-        warnings = tuple(coded(WarningCode.BACKUP, "late", "blind"))
+        warnings = tuple(coded(Code.BACKUP, "late", "blind"))
         self.daemon.current = evolve(starting_report(), warnings=warnings)
         self.assertEqual(self.get("/metrics").body.count(b"e2d_warning_code{"), 1)
         self.assertEqual(self.sample('e2d_warning_code{code="E2D-W38"}'), "1.0")

@@ -12,8 +12,7 @@ from e2d.api.runbook import read_pages
 from e2d.cli.explain import page_text
 from e2d.cli.program import program
 from e2d.cli.text import WIDTH
-from e2d.cluster.codes import Code
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 
 PAGE = """\
 E2D-W99: nothing
@@ -57,7 +56,7 @@ class ExplainTests(SynchronousTestCase):
     def test_list(self) -> None:
         """Without a code, all codes are listed."""
         lines = explain().output.splitlines()
-        codes = {code.value for code in (*Code, *WarningCode)}
+        codes = {code.value for code in Code}
         self.assertEqual({line[:7] for line in lines}, codes)
         self.assertIn("E2D-W07  paused", lines)
 

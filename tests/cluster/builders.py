@@ -13,7 +13,6 @@ from datetime import UTC, datetime, timedelta
 
 from attrs import evolve
 
-from e2d.cluster.codes import Code
 from e2d.cluster.etcd_keys import (
     ClusterKeys,
     JoiningRecord,
@@ -66,6 +65,7 @@ from e2d.model import (
     VoterList,
     mark_cluster,
 )
+from e2d.model.codes import Code
 
 Rule = Callable[[Situation], Step | None]
 

@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.guards import forbidden
 from e2d.cluster.observation import Observation
 from e2d.cluster.planning import plan
@@ -29,6 +28,7 @@ from e2d.model import (
     Joining,
     UndecodableMeta,
 )
+from e2d.model.codes import Code
 from tests.cluster.builders import (
     ALONE,
     CLUSTER_ID,

@@ -7,7 +7,6 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.bootstrap.proposal import bootstrap
-from e2d.cluster.codes import Code
 from e2d.cluster.etcd_keys import SizeInForce
 from e2d.cluster.membership.joining import (
     Offer,
@@ -38,6 +37,7 @@ from e2d.model import (
     NodeID,
     ProblemKind,
 )
+from e2d.model.codes import Code
 from tests.cluster.builders import (
     FIVE,
     HOLDS,

@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.planning import plan
 from e2d.cluster.serving import wait_for_majority
 from e2d.cluster.situation import Situation
@@ -26,6 +25,7 @@ from e2d.model import (
     NameClash,
     NodeStatus,
 )
+from e2d.model.codes import Code
 from tests.cluster.builders import (
     ALONE,
     MEMBER,

@@ -8,7 +8,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.describing import describe, plan_of
 from e2d.cluster.recovery.steps import (
     ClearVolatile,
@@ -63,6 +62,7 @@ from e2d.model import (
     RecoveryRecord,
     RestoreClaim,
 )
+from e2d.model.codes import Code
 from e2d.model.maintenance import DefragRequest
 from tests.cluster.builders import (
     CLUSTER_ID,

@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.internet.defer import Deferred
 
-from e2d.cluster.codes import Code
 from e2d.cluster.etcd_keys import leaving_key
 from e2d.cluster.steps import (
     AbandonBootstrap,
@@ -51,6 +50,7 @@ from e2d.model import (
     NodeName,
     SeenPosition,
 )
+from e2d.model.codes import Code
 from simulation.etcd.data_directory import (
     FakeDataDirectory,
     FakeDisk,

@@ -8,7 +8,7 @@ from zope.interface.verify import verifyObject
 
 from e2d.advice import Advice, Command
 from e2d.interfaces import IFeature
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.report import DiscoveryReport
 from e2d.status.warnings import StatusWarning, coded
 from e2d.support.tree import Feature
@@ -28,7 +28,7 @@ class Finding(Feature):
 
     def warnings(self):
         """One, since None is none."""
-        return coded(WarningCode.DISCOVERY, "it is slow", None)
+        return coded(Code.DISCOVERY, "it is slow", None)
 
 
 @define(kw_only=True)
@@ -58,7 +58,7 @@ class FeatureTests(NodeCase):
         node = self.node()
         with capturedLogs() as events:
             for text in ("81 of 100", "82 of 100"):
-                warning = StatusWarning(WarningCode.RUNNING_OUT, text)
+                warning = StatusWarning(Code.RUNNING_OUT, text)
                 node.features[:] = [Warns(warning=warning)]
                 node.view.report()
         self.assertEqual([event["text"] for event in events], ["81 of 100"])
@@ -78,8 +78,8 @@ class FeatureTests(NodeCase):
         node.view.report()
         node.clock.advance(5)
         node.features[:] = [
-            Warns(warning=StatusWarning(WarningCode.DISCOVERY, "old")),
-            Warns(warning=StatusWarning(WarningCode.HOOK, "new")),
+            Warns(warning=StatusWarning(Code.DISCOVERY, "old")),
+            Warns(warning=StatusWarning(Code.HOOK, "new")),
         ]
         self.assertEqual([e.text for e in node.view.summary().details], ["new", "old"])
 
@@ -89,16 +89,14 @@ class FeatureTests(NodeCase):
         node.features.append(Finding())
         node.view.report()
         node.clock.advance(5)
-        node.features.insert(
-            0, Warns(warning=StatusWarning(WarningCode.DISCOVERY, "new"))
-        )
+        node.features.insert(0, Warns(warning=StatusWarning(Code.DISCOVERY, "new")))
         new, old = node.view.report().warnings
         self.assertEqual((new.since - old.since).total_seconds(), 5)
 
     def test_remedy_names_configuration(self) -> None:
         """Its command can be copied, also from the page of another node."""
         node, save = self.node(), Advice("run ", Command("e2d snapshot save"))
-        lost = StatusWarning(WarningCode.BACKUP, "lost", remedy=save)
+        lost = StatusWarning(Code.BACKUP, "lost", remedy=save)
         node.features.append(Warns(warning=lost))
         own = evolve(node.view.report().node, config="/my e2d.yaml")
         (warning,) = evolve(node.view, node=own).summary().details

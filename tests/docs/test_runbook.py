@@ -8,7 +8,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.api.runbook import blocks_of, read_pages
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 
 ROOT = Path(__file__).parents[2]
 
@@ -101,7 +101,7 @@ NOTHING_TO_TYPE = {
     "E2D-W22": "an address, a firewall or a certificate is mended",
 }
 
-WARNINGS = [each.value for each in WarningCode]
+WARNINGS = [each.value for each in Code if not each.traits.is_plan]
 """Each has several causes. Its text names the remedy, and its page the manual."""
 
 

@@ -11,7 +11,7 @@ from e2d.cluster.situation import Situation
 from e2d.etcd.role_check import INTERVAL_SECONDS, MAX_ROLES, RoleCheck
 from e2d.interfaces import EtcdUnavailable
 from e2d.model import DataKind
-from e2d.model.warning_codes import STANDING
+from e2d.model.codes import is_setting
 from e2d.rpc import methods
 from tests.cluster.builders import THREE, cluster, holder, member_ref, says, with_node
 
@@ -74,7 +74,7 @@ class RoleCheckTests(SynchronousTestCase):
         }
         self.assertIn("roles 'all', 'key', 'slash' may write", self.after(0))
         (warning,) = self.check.warnings()
-        self.assertIn(warning.code.value, STANDING)
+        self.assertTrue(is_setting(warning.code.value))
         self.assertTrue(warning.is_choice)
 
     def test_old_voter(self) -> None:

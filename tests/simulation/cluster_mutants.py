@@ -50,8 +50,8 @@ from __future__ import annotations
 
 from attrs import define, evolve, field, frozen
 
-from e2d.cluster.codes import Code
 from e2d.model import DataState, Empty, Lost, Missing
+from e2d.model.codes import Code
 from simulation.cluster.parts import DaemonParts
 from simulation.cluster.scenario import ClusterScenario, UnfoundedScenario
 from simulation.cluster.simulation import PATIENCE

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.model import (
     BootstrapPhase,
     BootstrapProposal,
@@ -14,6 +13,7 @@ from e2d.model import (
     InitialMember,
     NodeName,
 )
+from e2d.model.codes import Code
 from simulation.cluster.daemon import Host
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.invariants import ClusterInvariants

@@ -7,9 +7,9 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.interfaces import JobFailed
 from e2d.model import InstanceState
+from e2d.model.codes import Code
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.etcd.restorer import FakeRestorer
 from simulation.recovery.scenarios import HOURLY_SURVIVOR

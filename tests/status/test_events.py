@@ -15,10 +15,10 @@ from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
 from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.cluster.situation import Situation
 from e2d.model import ClusterID, EtcdRole, Job, JobKind, JobProgress
+from e2d.model.codes import Code
 from e2d.model.events import EventKind
 from e2d.model.maintenance import DefragRequest
 from e2d.model.summary import GivenUp, NodeSummary, NodeWarning
-from e2d.model.warning_codes import WarningCode
 from e2d.status.document import status_of
 from e2d.status.events import Event, event_document
 from e2d.status.events.facts import summarize
@@ -130,7 +130,7 @@ class SlownessTests(EventCase):
 
     def test_restart_is_no_end(self) -> None:
         """Nor does another figure begin it again."""
-        first, second = coded(WarningCode.SLOW_DISK, "it is slow", "it is slower")
+        first, second = coded(Code.SLOW_DISK, "it is slow", "it is slower")
         self.assertEqual(self.texts([first]), ["It is slow (`e2d explain E2D-W50`)."])
         self.assertEqual([self.texts(None), self.texts([second])], [[], []])
         ended = f"The warning that a disk is slow has cleared on {name(1)}."
@@ -538,7 +538,7 @@ class BackupTests(EventCase):
 
     policy = evolve(THREE, store="file:///b/")
     warning = NodeSummary(
-        ready=True, details=(NodeWarning(WarningCode.BACKUP.value, FAILING),)
+        ready=True, details=(NodeWarning(Code.BACKUP.value, FAILING),)
     )
 
     def verdict(self, seen, problem):
@@ -581,7 +581,7 @@ class BackupTests(EventCase):
         """The event of a failed drill has the advice of the node that ran it."""
         self.turn(keyed(drill=DrillRecord(generation=1)))
         text = Advice("a restore drill failed: see ", Command("e2d snapshot list"))
-        warning = NodeWarning(WarningCode.DRILL.value, text)
+        warning = NodeWarning(Code.DRILL.value, text)
         self.said = NodeSummary(ready=True, details=(warning,))
         self.turn(keyed(drill=DrillRecord(generation=1, problem="see `rm -r x`")))
         self.assertIn("drill failed: see `e2d snapshot list`", self.sent[0].text)

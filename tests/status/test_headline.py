@@ -6,7 +6,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.document import status_of
 from e2d.status.headline import headline
 from e2d.status.report import Report
@@ -63,7 +63,5 @@ class HealthTests(SynchronousTestCase):
 
     def test_warnings(self) -> None:
         """Warnings are counted beside the verdict."""
-        report = evolve(
-            three("well", "well"), warnings=coded(WarningCode.API, "a", "b")
-        )
+        report = evolve(three("well", "well"), warnings=coded(Code.API, "a", "b"))
         self.assertIn("healthy, with 2 warnings;", line(report))

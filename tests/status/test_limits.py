@@ -8,10 +8,9 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.model import CertificateExpiry
+from e2d.model.codes import Code
 from e2d.model.limits import Usage
-from e2d.model.warning_codes import WarningCode
 from e2d.status.document import status_of
 from e2d.status.limits import RESOURCES, LimitRule, certificate_usage
 from e2d.status.report import SpaceReport
@@ -59,7 +58,7 @@ class RuleTests(SynchronousTestCase):
 
     def test_append_only(self) -> None:
         """A store that denies removals has its own warning."""
-        denied = coded(WarningCode.APPEND_ONLY, "x")
+        denied = coded(Code.APPEND_ONLY, "x")
         self.assertTrue(self.warned("checked_log_objects"))
         self.assertFalse(self.warned("checked_log_objects", others=denied))
 

@@ -8,7 +8,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.observation import Observation
 from e2d.cluster.steps import EndDaemon, Halt, Plan, Wait
 from e2d.model import (
@@ -32,6 +31,7 @@ from e2d.model import (
     Stopping,
     Unreadable,
 )
+from e2d.model.codes import Code
 from e2d.status.node_status import (
     child_report,
     describe_data,

@@ -11,15 +11,15 @@ from e2d.advice import Advice
 from e2d.advice.recovery import restore_command
 from e2d.cluster.policy import INITIAL_PAUSE
 from e2d.model import Address
+from e2d.model.codes import Code
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning, Paused
-from e2d.model.warning_codes import WarningCode
 from e2d.status.report import JobReport
 from e2d.status.summary import SteadySummary, summary_of
 from e2d.status.warnings import StatusWarning
 from simulation.fake_daemon import failed_report, serving_report, starting_report
 
 
-def warning(text, code=WarningCode.BACKUP):
+def warning(text, code=Code.BACKUP):
     """A node with this warning."""
     return evolve(serving_report(), warnings=(StatusWarning(code, text, "/private"),))
 
@@ -47,8 +47,8 @@ class SummaryTests(SynchronousTestCase):
 
     def test_urgent_first(self):
         """Many warnings of one code do not crowd out another."""
-        texts = [StatusWarning(WarningCode.CONFIGURATION, str(n)) for n in range(9)]
-        texts += [StatusWarning(e, "x") for e in (WarningCode.API, WarningCode.BACKUP)]
+        texts = [StatusWarning(Code.CONFIGURATION, str(n)) for n in range(9)]
+        texts += [StatusWarning(e, "x") for e in (Code.API, Code.BACKUP)]
         summary = summary_of(evolve(serving_report(), warnings=tuple(texts)))
         self.assertEqual(
             summary.warnings[:3], ("E2D-W38: x", "E2D-W43: x", "E2D-W33: 0")
@@ -56,7 +56,7 @@ class SummaryTests(SynchronousTestCase):
 
     def test_wide_role(self):
         """That warning is not sent, since e2d 1.3 would take it for a failure."""
-        self.assertEqual(summary_of(warning("x", WarningCode.WIDE_ROLE)).warnings, ())
+        self.assertEqual(summary_of(warning("x", Code.WIDE_ROLE)).warnings, ())
 
     def test_job(self):
         """Its progress is a percentage, which changes less often than its bytes."""
@@ -89,7 +89,7 @@ class SummaryTests(SynchronousTestCase):
         steady = SteadySummary()
         steady.update(warning("late"), 0)
         self.assertEqual(
-            steady.update(warning("x", WarningCode.DRILL), 1).warnings, ("E2D-W40: x",)
+            steady.update(warning("x", Code.DRILL), 1).warnings, ("E2D-W40: x",)
         )
         self.assertEqual(steady.update(serving_report(), 2).warnings, ())
 

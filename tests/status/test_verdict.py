@@ -14,7 +14,7 @@ from e2d.api.systemd import status_line
 from e2d.cli.status.rendering import status_lines
 from e2d.cluster.backups.drills import drill_warnings
 from e2d.cluster.etcd_keys import DrillRecord
-from e2d.model.warning_codes import STANDING, WarningCode
+from e2d.model.codes import Code
 from e2d.status.document import Status, status_of
 from e2d.status.json_form import from_json, to_json
 from e2d.status.report import AgentReport, ChangeLogReport, RecoveryReport
@@ -54,8 +54,11 @@ class VerdictTests(SynchronousTestCase):
     @slow
     def test_every_warning(self) -> None:
         """Only one about settings leaves the cluster healthy, on whichever node."""
-        settings = {*STANDING, "E2D-W37", "E2D-W43", "E2D-W64", "E2D-W69"}
-        for code in WarningCode:
+        settings = {
+            f"E2D-W{number}"
+            for number in (33, 34, 37, 43, 53, 54, 55, 56, 59, 61, 64, 69, 71, 75, 78)
+        }
+        for code in (code for code in Code if not code.traits.is_plan):
             here = evolve(HEALTHY, warnings=coded(code, "x"))
             there = beside(HEALTHY, n2={"warnings": (f"{code.value}: x",)})
             for line in (self.agreed(here), self.agreed(there)):
@@ -64,7 +67,7 @@ class VerdictTests(SynchronousTestCase):
 
     def test_refused_clients(self) -> None:
         """They are shown, but change no verdict, here or on an older node."""
-        report = evolve(HEALTHY, warnings=coded(WarningCode.REFUSED_CLIENTS, "x"))
+        report = evolve(HEALTHY, warnings=coded(Code.REFUSED_CLIENTS, "x"))
         self.assertIn("E2D-W64: x", printed(report))
         self.assertEqual(verdict_of(status_of(report)), verdict_of(status_of(HEALTHY)))
         self.assertEqual(summary_of(report), summary_of(HEALTHY))
@@ -77,7 +80,7 @@ class VerdictTests(SynchronousTestCase):
             lines = tuple(f"{code.value}: {text}" for text in drill_warnings(other))
             return printed(beside(report, n2={"warnings": lines}))
 
-        code = WarningCode.DRILL
+        code = Code.DRILL
         ran = DrillRecord(generation=1, problem=Advice("run ", Command("e2d why")))
         read = evolve(ran, problem="run `e2d why`")
         for text in (told(ran, read), told(read, ran)):

@@ -9,9 +9,9 @@ from twisted.logger import ILogObserver, LogEvent, Logger, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import implementer
 
-from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.steps import Wait
+from e2d.model.codes import Code
 from e2d.status.node_status import plan_report
 from e2d.status.report import PlanReport
 from e2d.support.decision_log import PlanLog

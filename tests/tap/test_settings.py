@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config import HostFacts, load
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.tap import settings
 from tests.options import scaled
 
@@ -40,6 +40,6 @@ class ReloadTests(SynchronousTestCase):
         function, result = calls.get(timeout=scaled(10))
         function(result)
         codes = [warning.code for warning in running.warnings()]
-        self.assertIn(WarningCode.NOT_ENCRYPTED, codes)
+        self.assertIn(Code.NOT_ENCRYPTED, codes)
         self.assertIn("apiVersion", str(running.warnings()))
         self.assertNotIn("hangs", str(running.warnings()))

@@ -19,8 +19,8 @@ from e2d.api.page.elements import (
     section,
     state,
 )
+from e2d.model.codes import Code
 from e2d.model.events import EventKind
-from e2d.model.warning_codes import WarningCode
 from e2d.status import sentences
 from e2d.status.document import Status, turn_of
 from e2d.status.events import Event
@@ -57,7 +57,7 @@ def certificates_section(status: Status) -> Tag:
         for words, names in _by_time_left(times, status.at).items()
     ]
     # A day may be much or little, so only the daemons know whether it is too soon.
-    warned = WarningCode.CERTIFICATE.value in {
+    warned = Code.CERTIFICATE_FAULT.value in {
         warning.code for warning in status.warning_details
     }
     if rows:

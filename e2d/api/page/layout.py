@@ -22,7 +22,7 @@ from e2d.api.page.graphs import graphs_section
 from e2d.api.page.members import members_section
 from e2d.api.runbook import Block, blocks_of, title_of
 from e2d.cluster.wording import list_names
-from e2d.model.warning_codes import STANDING
+from e2d.model.codes import is_setting
 from e2d.status.document import Status, status_of, target_of
 from e2d.status.report import Report
 from e2d.status.sentences import outlook, pause_rows, restored_rows
@@ -140,7 +140,7 @@ def _verdict(
     pauses = [_labelled("Paused", row) for row in pause_rows(status)]
     is_explained = bool(verdict.reason or remedies or pauses)
     # Some warnings last for months, and would push the members off the screen.
-    failing = sum(notice.code not in STANDING for notice in notices[:MAX_UNFOLDED])
+    failing = sum(not is_setting(notice.code) for notice in notices[:MAX_UNFOLDED])
     minimum_shown = 0 if is_explained else 1
     shown = max(failing, minimum_shown)
     return element(

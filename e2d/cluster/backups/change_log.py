@@ -40,8 +40,8 @@ from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_generation
 from e2d.cluster.recovery.watching import WATCHED_INTERVALS, watched_interval
 from e2d.cluster.situation import Situation
 from e2d.model import ChangeLogState, GossipState, Serving, StoreAnswer, StoreState
+from e2d.model.codes import Code
 from e2d.model.summary import STORE_MAY_BE_MOVING, LossCost
-from e2d.model.warning_codes import WarningCode
 
 RARE_INTERVAL = 3600.0
 """Seconds between two snapshots while the change log allows them to be rare."""
@@ -231,7 +231,7 @@ def _minority_store(situation: Situation) -> str:
 
 def _peer_cannot_remove(situation: Situation) -> bool:
     return any(
-        peer.state.summary.has_warning(WarningCode.APPEND_ONLY.value)
+        peer.state.summary.has_warning(Code.APPEND_ONLY.value)
         for peer in situation.peers
         if peer.state and peer.state.summary
     )

@@ -6,10 +6,10 @@ See "Authentication comes before clients" in docs/internals/safety.rst.
 
 from __future__ import annotations
 
-from e2d.cluster.codes import Code
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import EnableAuth, Halt, Wait
+from e2d.model.codes import Code
 
 _REMEDY = "correct the password file; e2d reads it again by itself"
 _WITHOUT_LOGIN = frozenset(

@@ -28,7 +28,6 @@ from e2d.cluster.bootstrap.unheard import (
     silence_conditions,
     silent_peers,
 )
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, DiscoveryFails, SeedUnreached
 from e2d.cluster.diagnosis.tcp_gossip import unknown_disks
 from e2d.cluster.guards import two_clusters
@@ -47,6 +46,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names, list_with_states
 from e2d.model import Address, DataKind, NodeID, NodeStatus
+from e2d.model.codes import Code
 from e2d.model.ring import CLASH_SECONDS
 
 _UNCLEAR = UNCLEAR | {DataKind.LOST}

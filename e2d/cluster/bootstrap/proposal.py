@@ -43,7 +43,6 @@ from e2d.cluster.bootstrap.rivals import (
 )
 from e2d.cluster.bootstrap.store import claim_store, has_claim
 from e2d.cluster.bootstrap.unheard import peers_given_up
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import BoundTo, Condition, SameCandidates
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer, bootstrap_records
@@ -64,6 +63,7 @@ from e2d.model import (
     BootstrapRecord,
     InitialMember,
 )
+from e2d.model.codes import Code
 
 _MAX_DOUBLINGS = 5
 """How often withdrawals can double a proposal's timeout: up to eight minutes."""

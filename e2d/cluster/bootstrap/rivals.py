@@ -30,13 +30,13 @@ from collections.abc import Callable, Iterator, Sequence
 
 from e2d.cluster.bootstrap.agreement import BootstrapRules
 from e2d.cluster.bootstrap.unheard import peers_awaited
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, ProposerSilent
 from e2d.cluster.peers import DATA_GONE, Peer, bootstrap_records, may_still_bootstrap
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.wording import list_names
 from e2d.model import BootstrapProposal, BootstrapRecord, DataKind, NodeID
+from e2d.model.codes import Code
 
 IsWithdrawn = Callable[[BootstrapProposal], bool]
 """A function that tells whether a bootstrap proposal can no longer reach a quorum."""

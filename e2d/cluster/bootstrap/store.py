@@ -13,13 +13,13 @@ from __future__ import annotations
 
 from e2d.advice import Advice, joined
 from e2d.advice.recovery import restore_command
-from e2d.cluster.codes import Code
 from e2d.cluster.jobs import job_for, start_when_due
 from e2d.cluster.peers import bootstrap_records
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Step, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import BootstrapProposal, FoundingClaim, StoreAnswer, StoreState
+from e2d.model.codes import Code
 
 
 def snapshots_forbid(situation: Situation) -> Halt | Wait | None:

@@ -28,7 +28,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, PeerSilent
 from e2d.cluster.observation import LastHeard, Observation
 from e2d.cluster.peers import data_text, undecodable_members
@@ -36,6 +35,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import BootstrapProposal, DataKind, NodeName
+from e2d.model.codes import Code
 
 
 def silent_peers(situation: Situation) -> Halt | Wait | None:

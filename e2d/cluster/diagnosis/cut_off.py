@@ -19,7 +19,6 @@ from math import inf
 from attrs import evolve
 
 from e2d.advice import Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, QuorumUnheard
 from e2d.cluster.diagnosis.quorum import (
     REPORTED_AFTER,
@@ -35,6 +34,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import StoredCluster, format_id
+from e2d.model.codes import Code
 
 RECONNECT = (
     "repair the network between this node and those members (routes, firewalls,"

@@ -19,13 +19,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, LeaderUnreached
 from e2d.cluster.membership.changes import needs_closer_look
 from e2d.cluster.membership.members import title
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
 from e2d.model import NodeStatus
+from e2d.model.codes import Code
 
 LEADER_SECONDS = 30.0
 """

@@ -6,7 +6,6 @@ from attrs import evolve
 
 from e2d.advice import Advice, Command
 from e2d.advice.recovery import gone_option
-from e2d.cluster.codes import Code
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.recovery.fencing import (
     Account,
@@ -21,6 +20,7 @@ from e2d.cluster.recovery.orders import LOST_FOR_GOOD, can_open, may_order
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names
+from e2d.model.codes import Code
 
 _NEEDS_QUORUM = {Code.STARTING, Code.NO_QUORUM, Code.NOT_ENOUGH, Code.NOT_INVITED}
 

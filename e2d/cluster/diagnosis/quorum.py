@@ -33,7 +33,6 @@ from attrs import define, evolve, field, frozen
 
 from e2d.advice import Advice, Command
 from e2d.advice.recovery import gone_option
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, NoQuorum
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer, data_text
@@ -56,6 +55,7 @@ from e2d.model import (
     Voter,
     VoterList,
 )
+from e2d.model.codes import Code
 
 _UNKNOWN_POSITION = LogPosition(term=0, index=0)
 

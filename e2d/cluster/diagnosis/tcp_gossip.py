@@ -16,7 +16,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from e2d.advice import Advice, Command, on_nodes
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, DeathUnconfirmed, NoTCPGossip
 from e2d.cluster.membership.evidence import (
     others_are_stopping,
@@ -27,6 +26,7 @@ from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.wording import list_names, list_with_states
 from e2d.model import DataKind
+from e2d.model.codes import Code
 
 REPORTED_SECONDS = 45.0
 """

@@ -16,7 +16,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from e2d.advice import Advice, Command, joined
-from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.quorum import (
     local_member_id,
@@ -28,6 +27,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Plan, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import ChildFailed, ProblemKind
+from e2d.model.codes import Code
 
 _SECURE = "https://"
 

@@ -27,7 +27,6 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from e2d.advice import Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, TwinSuspected
 from e2d.cluster.diagnosis.cut_off import LOOKS_LOST, is_beating
 from e2d.cluster.recovery.fencing import PROVED, fences
@@ -36,6 +35,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import duration_text
 from e2d.model import OrderKind
+from e2d.model.codes import Code
 from e2d.model.recovery import TwinSighting
 
 TWIN_SEEN = "a cluster with these nodes' addresses or disks was alive elsewhere"

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from e2d.advice import Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Behind
 from e2d.cluster.membership.members import title
 from e2d.cluster.peers import Peer
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Plan, Step, Wait
+from e2d.model.codes import Code
 
 NO_NEW_CLIENTS = Wait(
     code=Code.NO_NEW_CLIENTS,

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, DefragPays
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.members import MemberView, title
@@ -31,6 +30,7 @@ from e2d.model import (
     JobKind,
     NodeStatus,
 )
+from e2d.model.codes import Code
 from e2d.model.maintenance import (
     DefragMode,
     DefragRequest,

@@ -10,12 +10,12 @@ from __future__ import annotations
 from math import ceil
 
 from e2d.advice import Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.peers import Peer
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import mebibytes
 from e2d.model import Alarm
+from e2d.model.codes import Code
 from e2d.model.etcd import MinorVersion, line_text, parse_line
 from e2d.model.peer_state import LINE_PENDING, Admission
 

@@ -16,7 +16,6 @@ from attrs import evolve
 
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.bootstrap.preconditions import COPIED_DISK_REMEDY
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import CaughtUp
 from e2d.cluster.diagnosis.tcp_gossip import death_not_confirmed
 from e2d.cluster.diagnosis.tls import differs_in_tls
@@ -53,6 +52,7 @@ from e2d.cluster.steps import (
 )
 from e2d.cluster.wording import list_names
 from e2d.model import NodeStatus, format_id
+from e2d.model.codes import Code
 
 CURRENT_CLASH_SECONDS = 45.0
 """

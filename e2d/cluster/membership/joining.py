@@ -35,7 +35,6 @@ from collections.abc import Mapping, Sequence
 from attrs import frozen
 
 from e2d.advice import ELSEWHERE, Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import AwaitsNextSeat, Condition
 from e2d.cluster.guards import two_clusters
 from e2d.cluster.membership.admission import admission, why_not_added
@@ -55,6 +54,7 @@ from e2d.model import (
     NodeName,
     is_lineage,
 )
+from e2d.model.codes import Code
 from e2d.model.peer_state import LINE_PENDING, Admission
 
 WHY_NOT_INVITED = Advice(

@@ -24,7 +24,6 @@ from collections.abc import Container
 from attrs import evolve, frozen
 
 from e2d.advice import Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import CaughtUp, LearnerUnreached, RemovalEvidence
 from e2d.cluster.etcd_keys import JoiningRecord
 from e2d.cluster.membership.evidence import others_are_stopping
@@ -38,6 +37,7 @@ from e2d.cluster.situation import Membership
 from e2d.cluster.steps import MoveLeader, RemovalReason, RemoveMember, Step, Wait
 from e2d.cluster.wording import duration_text
 from e2d.model import DataKind, MemberID, NodeID, NodeStatus, format_id
+from e2d.model.codes import Code
 
 _REQUESTED_REASONS = frozenset({RemovalReason.SURPLUS, RemovalReason.ASKED})
 

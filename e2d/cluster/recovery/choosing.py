@@ -21,7 +21,6 @@ from e2d.advice import Advice, Command, joined
 from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
 from e2d.cluster.bootstrap.preconditions import restore_forbidden
 from e2d.cluster.bootstrap.rivals import cluster_exists, withdrawal_check
-from e2d.cluster.codes import Code
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.peers import may_still_bootstrap
 from e2d.cluster.recovery.fencing import fences, unaccounted
@@ -40,6 +39,7 @@ from e2d.model import (
     SurvivorSource,
     format_id,
 )
+from e2d.model.codes import Code
 from e2d.model.recovery import FailureCause, RestoreOffer
 
 

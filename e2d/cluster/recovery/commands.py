@@ -45,8 +45,8 @@ from e2d.model import (
     Unreadable,
     format_id,
 )
+from e2d.model.codes import Code
 from e2d.model.store import SHARED_LOG
-from e2d.model.warning_codes import WarningCode
 
 _ENDS_LOCKS = (
     "Clients lose their locks. If a holder's work must never overlap with the next"
@@ -179,7 +179,7 @@ def _cannot_set_aside(situation: Situation) -> Refusal | None:
         peer.name
         for peer in situation.peers
         if peer.alive and peer.state and peer.state.summary
-        if peer.state.summary.has_warning(WarningCode.CANNOT_SET_ASIDE.value)
+        if peer.state.summary.has_warning(Code.CANNOT_SET_ASIDE.value)
     ]
     if not names:
         return None

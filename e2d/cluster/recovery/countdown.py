@@ -15,7 +15,6 @@ from math import ceil
 from attrs import evolve
 
 from e2d.advice import Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.recovery.choosing import Choice, choose, describe_source
 from e2d.cluster.recovery.fencing import Fence, describe_fences, fences, unproved
 from e2d.cluster.recovery.watching import (
@@ -28,6 +27,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.wording import duration_text
 from e2d.model import RecoveryState
+from e2d.model.codes import Code
 
 STORE_PATIENCE = 30.0
 """Seconds after which a restore that an operator ordered ignores a hanging store."""

@@ -23,7 +23,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, SuccessorRuns
 from e2d.cluster.guards import must_not_run, recovery_forbidden
 from e2d.cluster.recovery.fencing import Account, fence_by_data
@@ -39,6 +38,7 @@ from e2d.model import (
     Starting,
     format_id,
 )
+from e2d.model.codes import Code
 
 
 def why_stopped(situation: Situation) -> Wait | Halt | None:

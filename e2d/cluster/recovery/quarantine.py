@@ -15,7 +15,6 @@ from __future__ import annotations
 from attrs import evolve
 
 from e2d.advice import Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.jobs import job_for, start_when_due
 from e2d.cluster.quota import is_full
 from e2d.cluster.recovery.steps import (
@@ -29,6 +28,7 @@ from e2d.cluster.recovery.steps import (
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Step, Wait
 from e2d.model import Alarm, DataKind, JobKind, RestorePhase, Serving, Starting
+from e2d.model.codes import Code
 
 
 def install(situation: Situation) -> Step | None:

@@ -21,7 +21,6 @@ from attrs import evolve
 
 from e2d.advice import Advice, Command, on_nodes
 from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import PromisesAwaited, QuorumUnheard, SeemsLost
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
 from e2d.cluster.instances import InstanceView
@@ -78,6 +77,7 @@ from e2d.model import (
     StoredCluster,
     StoreState,
 )
+from e2d.model.codes import Code
 from e2d.model.recovery import FailureCause, RestoreFailure
 
 CLAIM_SECONDS = 8.0

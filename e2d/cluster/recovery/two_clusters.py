@@ -19,7 +19,6 @@ from __future__ import annotations
 from attrs import evolve
 
 from e2d.advice import ELSEWHERE, Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.guards import must_not_run, two_clusters
 from e2d.cluster.recovery.generations import (
@@ -32,6 +31,7 @@ from e2d.cluster.recovery.watching import WATCHED_INTERVALS, long_interval
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Plan, Wait
 from e2d.model import Serving, StoredCluster, format_id
+from e2d.model.codes import Code
 
 LATE_SECONDS = 10.0
 """Seconds after a cluster has stopped in which its last heartbeat may still arrive."""

@@ -15,7 +15,6 @@ from typing import Any
 from attrs import evolve
 
 from e2d.advice import Advice, Command
-from e2d.cluster.codes import Code
 from e2d.cluster.maintenance import defrag
 from e2d.cluster.membership.evidence import is_close_to_leader
 from e2d.cluster.membership.members import MemberView, title
@@ -37,6 +36,7 @@ from e2d.cluster.trust.peer_names import is_locked_out, lacks_name
 from e2d.cluster.trust.reloading import wants_open_port, wants_reload
 from e2d.cluster.wording import list_names
 from e2d.model import Job, Serving
+from e2d.model.codes import Code
 from e2d.model.maintenance import DefragRequest
 
 SETTLE_SECONDS = 3.0

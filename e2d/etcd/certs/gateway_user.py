@@ -11,7 +11,7 @@ from e2d.advice import Advice, Command
 from e2d.etcd.certs.pem_files import CertificateError, may_be_client, read_certificates
 from e2d.interfaces import EtcdError
 from e2d.model import ChildState, Serving
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.pki.certificates import EXTENSION_ERRORS, common_name_of
 from e2d.status.warnings import StatusWarning
 from e2d.support.files import RunInPool
@@ -56,7 +56,7 @@ class GatewayUser(InterruptibleService):
         """Warn as of a risky setting: the user may well have no rights."""
         if self._name and self._has_logins:
             yield StatusWarning(
-                WarningCode.ETCD,
+                Code.ETCD,
                 "JSON clients that have not logged in can act as the etcd user"
                 f" {self._name[:64]!a}, the common name of {self._cert}",
                 remedy=Advice(

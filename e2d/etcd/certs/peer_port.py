@@ -24,8 +24,8 @@ from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.command_line import PeerAccess
 from e2d.interfaces import DataDirectoryError, ILoop
 from e2d.model import ChildState, EtcdStart, InitialState, Serving
+from e2d.model.codes import Code
 from e2d.model.trust import PEER_NAME
-from e2d.model.warning_codes import WarningCode
 from e2d.status.warnings import StatusWarning
 from e2d.support.files import RunInPool
 from e2d.support.services import PeriodicService
@@ -118,7 +118,7 @@ class PeerPort(PeriodicService):
             return
         if access is None and isinstance(child, Serving) and child.adopted:
             yield StatusWarning(
-                WarningCode.OPEN_PEER_PORT,
+                Code.OPEN_PEER_PORT,
                 "cannot check whether clients can use etcd's peer port, because the"
                 " flags of the running etcd are not known",
                 remedy=Advice("run ", Command("e2d restart")),
@@ -134,7 +134,7 @@ class PeerPort(PeriodicService):
         else:
             return
         yield StatusWarning(
-            WarningCode.OPEN_PEER_PORT,
+            Code.OPEN_PEER_PORT,
             "any client certificate can use etcd's peer port, because"
             f" {reason or 'etcd was started before that could be restricted'}",
             remedy=None if reason else Advice("run ", Command("e2d restart --rolling")),

@@ -14,7 +14,6 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from e2d.advice import Advice, Command, joined
-from e2d.cluster.codes import Code
 from e2d.cluster.membership.requests import Refusal
 from e2d.cluster.trust.peer_names import refused_nodes
 from e2d.cluster.trust.reloading import reload_warnings
@@ -28,6 +27,7 @@ from e2d.interfaces import (
     KeyChangeRefused,
 )
 from e2d.model import Absent, ChildFailed, ChildState, HoldsMember, Serving
+from e2d.model.codes import Code
 from e2d.model.trust import CAFile, RotationOrder, Stage, TrustedCAs, TrustReport
 from e2d.status.report import RotationReport
 from e2d.status.warnings import StatusWarning, coded

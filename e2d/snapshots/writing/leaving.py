@@ -37,7 +37,7 @@ from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
 from e2d.config.sections.snapshot import S3Options, ServerEncryption, store_id
 from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.before_start import Heartbeats, StoreSurvey, beats_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
@@ -107,7 +107,7 @@ class FormerStores(InterruptibleService):
         hangs = self._stalls and self._stalls.problem
         for problem in [hangs] if hangs else self._problems:
             yield StatusWarning(
-                WarningCode.NOT_MARKED,
+                Code.NOT_MARKED,
                 "cannot mark the former snapshot store as left, so nodes with the old"
                 f" configuration might restore outdated data from it: {problem}",
                 remedy=f"delete {self._path} if this cluster is a copy whose original"

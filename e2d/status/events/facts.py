@@ -9,7 +9,6 @@ from datetime import datetime
 
 from attrs import evolve, frozen
 
-from e2d.cluster.codes import Code
 from e2d.cluster.etcd_keys import ClusterKeys
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import is_closed_for_auth, is_quarantined
@@ -26,6 +25,7 @@ from e2d.model import (
     Pause,
     RestorePhase,
 )
+from e2d.model.codes import Code
 from e2d.model.etcd import endpoints_of
 from e2d.model.maintenance import DefragRequest
 from e2d.status.order_status import (

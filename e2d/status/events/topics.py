@@ -16,13 +16,12 @@ from attrs import frozen
 
 from e2d.advice import Advice, Command
 from e2d.cluster.backups.drills import cited_reason
-from e2d.cluster.codes import Code
 from e2d.cluster.key_text import ADVICE_SECONDS, cited, is_abridged
 from e2d.cluster.restarts.record import RESTART, RestartRecord
 from e2d.cluster.wording import list_names
 from e2d.model import MemberID, format_id
+from e2d.model.codes import Code, traits_of
 from e2d.model.events import EventKind
-from e2d.model.warning_codes import WarningCode
 from e2d.status.events import Event
 from e2d.status.events.facts import ClusterSummary, Summary
 from e2d.status.json_form import to_json
@@ -34,7 +33,6 @@ from e2d.status.sentences import (
     restore_loss,
 )
 from e2d.status.text import format_count
-from e2d.status.warnings import CONCERNS
 
 FORMING_SECONDS = 10.0
 """The longest delay of the first endpoints event while a new cluster's voters start."""
@@ -262,7 +260,7 @@ def _slowness(before: Summary | None, now: Summary) -> Change | None:
         text = new[code][0].upper() + new[code][1:]
         events.append(_failure(now, EventKind.SLOWNESS_BEGAN, text, code))
     for code in sorted(old - new.keys()):
-        text = f"The warning that {CONCERNS[code]} has cleared on {now.node}"
+        text = f"The warning that {traits_of(code).topic} has cleared on {now.node}"
         events.append(_event(now, EventKind.SLOWNESS_ENDED, text, code=code))
     return Change(tuple(events))
 
@@ -350,7 +348,7 @@ def _backups(before: Summary | None, now: Summary) -> Change | None:
         if failed:
             return None
         text = Advice(f"Backups fail on {now.node}: ", problem)
-        code = wait_code or WarningCode.BACKUP.value
+        code = wait_code or Code.BACKUP.value
         event = _failure(now, EventKind.BACKUP_FAILED, text, code)
         return Change((event,), settle=BACKUP_SECONDS)
     since = now.failed_at if before is None else failed and failed.at
@@ -372,7 +370,7 @@ def _drill(before: Summary | None, now: Summary) -> Change | None:
     if record.problem is not None and not had_failed:
         reason = advice or cited_reason(record.problem)
         text: str = Advice("A restore drill failed: ", reason)
-        event = _failure(now, EventKind.DRILL_FAILED, text, WarningCode.DRILL.value)
+        event = _failure(now, EventKind.DRILL_FAILED, text, Code.DRILL.value)
     elif record.problem is None and record.verified is not None and had_failed:
         text = f"A restore drill passed again, with the backup {record.verified}"
         event = _event(now, EventKind.DRILL_RECOVERED, text)

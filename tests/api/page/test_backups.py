@@ -5,7 +5,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.etcd_keys import DrillRecord
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.report import ChangeLogReport, DrillReport
 from e2d.status.timeline import RestorableSpan, StoredPoint, Timeline
 from e2d.status.warnings import coded
@@ -162,7 +162,7 @@ class BackupTests(SynchronousTestCase):
 
     def test_store_has_lost_backups(self):
         """That is the verdict, and the writer's lag no longer counts."""
-        warnings = coded(WarningCode.BACKUP, "objects are gone")
+        warnings = coded(Code.BACKUP, "objects are gone")
         report = evolve(backed_up(loss_seconds=None), warnings=warnings)
         page = Shown(report, listed(snapshots=[(600, 7)]))
         self.assertEqual(

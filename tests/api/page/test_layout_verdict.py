@@ -7,8 +7,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.advice import Advice
 from e2d.advice.recovery import restore_command
 from e2d.model import Voter
+from e2d.model.codes import Code
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning
-from e2d.model.warning_codes import WarningCode
 from e2d.status.report import OtherNode, RecoveryReport, RestartReport
 from e2d.status.warnings import StatusWarning
 from simulation.fake_daemon import failed_report, starting_report
@@ -197,7 +197,7 @@ class WarningTests(SynchronousTestCase):
 
     def test_lasting_ones_are_folded(self):
         """The most urgent one is shown."""
-        lasting = StatusWarning(WarningCode.CONFIGURATION, "an old key")
+        lasting = StatusWarning(Code.CONFIGURATION, "an old key")
         report = beside(
             evolve(HEALTHY, warnings=(lasting,)), n2={"warnings": (BACKUP,)}
         )
@@ -235,9 +235,7 @@ class WarningTests(SynchronousTestCase):
 
     def test_no_keys(self):
         """The text that names keys is for the control socket."""
-        warning = StatusWarning(
-            WarningCode.NEARLY_FULL, "nearly full", "/secret/ is large"
-        )
+        warning = StatusWarning(Code.NEARLY_FULL, "nearly full", "/secret/ is large")
         page = Shown(evolve(HEALTHY, warnings=(warning,)))
         self.assertIn("nearly full", page["warnings"])
         self.assertNotIn("/secret/", page.source)

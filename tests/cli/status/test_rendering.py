@@ -13,7 +13,7 @@ from e2d.cli.status.rendering import status_lines
 from e2d.cli.text import Tone
 from e2d.cluster.situation import Situation
 from e2d.model import DataKind, GossipState, Pause
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.document import Status
 from e2d.status.json_form import from_json, to_json
 from e2d.status.node_status import cluster_report
@@ -241,7 +241,7 @@ class StatusTests(SynchronousTestCase):
 
     def test_failure_first(self) -> None:
         """It comes before a warning about a setting, also from an older daemon."""
-        warnings = coded(WarningCode.CONFIGURATION, "a") + coded(WarningCode.HOOK, "b")
+        warnings = coded(Code.CONFIGURATION, "a") + coded(Code.HOOK, "b")
         status = received(evolve(serving_report(), warnings=warnings))
         older = to_json(status)
         del older["warning_details"]

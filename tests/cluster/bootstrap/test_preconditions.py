@@ -10,7 +10,6 @@ from e2d.cluster.bootstrap.preconditions import (
     bootstrap_forbidden,
     listening_conditions,
 )
-from e2d.cluster.codes import Code
 from e2d.cluster.observation import LastHeard, Observation
 from e2d.cluster.peers import data_text
 from e2d.cluster.policy import Policy
@@ -30,6 +29,7 @@ from e2d.model import (
     StoreState,
     UndecodableMeta,
 )
+from e2d.model.codes import Code
 from e2d.model.store import Elsewhere
 from tests.cluster.builders import (
     ALONE,

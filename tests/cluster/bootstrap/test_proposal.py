@@ -11,7 +11,6 @@ from e2d.cluster.bootstrap.proposal import (
     bootstrap_conditions,
     withdrawn_bootstrap,
 )
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import BoundTo, ProposerSilent, SameCandidates
 from e2d.cluster.describing import describe
 from e2d.cluster.observation import LastHeard, Observation
@@ -40,6 +39,7 @@ from e2d.model import (
     StoreAnswer,
     StoreState,
 )
+from e2d.model.codes import Code
 from tests.cluster.builders import (
     ALONE,
     HOLDS,

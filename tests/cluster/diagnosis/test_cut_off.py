@@ -8,10 +8,10 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
 from e2d.cluster.situation import Situation
 from e2d.model import Starting
+from e2d.model.codes import Code
 from e2d.status.order_status import recovery_report
 from tests.cluster.builders import NOW, PENDING, lasting, step
 from tests.cluster.restores import (

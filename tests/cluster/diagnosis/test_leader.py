@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import LeaderUnreached
 from e2d.cluster.diagnosis.leader import (
     LEADER_SECONDS,
@@ -19,6 +18,7 @@ from e2d.cluster.policy import Policy
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import PromoteLearner, Wait
 from e2d.model import DataKind, NodeStatus
+from e2d.model.codes import Code
 from tests.cluster.builders import (
     ALONE,
     FIVE,

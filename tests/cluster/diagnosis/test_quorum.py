@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import NoQuorum
 from e2d.cluster.diagnosis.quorum import quorum_conditions
 from e2d.cluster.observation import Observation
@@ -24,6 +23,7 @@ from e2d.model import (
     Starting,
     VoterList,
 )
+from e2d.model.codes import Code
 from tests.cluster.builders import (
     HOLDS,
     LINEAGE,

@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import DeathUnconfirmed, RemovalEvidence
 from e2d.cluster.diagnosis.tcp_gossip import tcp_gossip_conditions, unknown_disks
 from e2d.cluster.membership.evidence import removal_conditions
@@ -16,6 +15,7 @@ from e2d.cluster.policy import Policy
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import RemovalReason, RemoveMember, Step, Wait
 from e2d.model import DataKind, GossipState, NodeStatus
+from e2d.model.codes import Code
 from tests.cluster.builders import (
     ALONE,
     FIVE,

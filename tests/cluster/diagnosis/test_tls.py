@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.tls import certificate_warnings, differs_in_tls
 from e2d.cluster.observation import Observation
 from e2d.cluster.planning import plan
@@ -23,6 +22,7 @@ from e2d.model import (
     Starting,
     VoterList,
 )
+from e2d.model.codes import Code
 from tests.cluster.builders import (
     ALONE,
     HOLDS,

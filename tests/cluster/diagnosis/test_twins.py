@@ -8,7 +8,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import TwinSuspected
 from e2d.cluster.diagnosis.twins import has_twin, twin_conditions
 from e2d.cluster.recovery.fencing import fences
@@ -16,6 +15,7 @@ from e2d.cluster.recovery.orders import new_order, record_twin, stop_twin
 from e2d.cluster.recovery.watching import seconds_to_watch
 from e2d.cluster.situation import Situation
 from e2d.model import DataKind, NodeID, OrderKind, RecoveryRecord, RestoreClaim
+from e2d.model.codes import Code
 from e2d.model.recovery import TwinSighting
 from tests.cluster.builders import (
     CLUSTER_ID,

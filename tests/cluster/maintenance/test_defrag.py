@@ -5,7 +5,6 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.announcement import health_conditions
-from e2d.cluster.codes import Code
 from e2d.cluster.maintenance.defrag import (
     defrag_warning,
     defragment_spare,
@@ -24,6 +23,7 @@ from e2d.cluster.restarts.steps import (
 )
 from e2d.cluster.situation import Situation
 from e2d.model import Absent, EtcdRole, GossipState, Job, JobKind, JobProgress
+from e2d.model.codes import Code
 from e2d.model.maintenance import DefragMode, DefragRequest
 from e2d.model.trust import CAFile, TrustReport
 from e2d.status.order_status import restart_report

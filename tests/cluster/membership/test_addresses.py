@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import AddressMoved
 from e2d.cluster.membership.addresses import moved_conditions
 from e2d.cluster.observation import Observation
@@ -14,6 +13,7 @@ from e2d.cluster.planning import conditions
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Step, UpdatePeerURL, Wait
 from e2d.model import DataKind, EtcdRole
+from e2d.model.codes import Code
 from tests.cluster.builders import (
     LINEAGE,
     THREE,

@@ -5,10 +5,10 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.announcement import own_state
-from e2d.cluster.codes import Code
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import AddMember
 from e2d.model import DataKind
+from e2d.model.codes import Code
 from e2d.model.maintenance import MaintenanceReport, Space
 from e2d.model.peer_state import LINE_PENDING
 from tests.cluster.builders import (

@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.etcd_keys import PREFIX, SIZE, SizeInForce
 from e2d.cluster.membership.changes import (
     needs_closer_look,
@@ -37,6 +36,7 @@ from e2d.model import (
     NodeName,
     NodeStatus,
 )
+from e2d.model.codes import Code
 from tests.cluster.builders import (
     ALONE,
     FIVE,

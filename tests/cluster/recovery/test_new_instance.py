@@ -4,11 +4,11 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.instances import InstanceView
 from e2d.cluster.recovery.restoring import restore
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Wait
+from e2d.model.codes import Code
 from tests.cluster.builders import NOW
 from tests.cluster.restores import POLICY, lost, store
 

@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.recovery.steps import InstallRestored, StartJob, StopEtcd
 from e2d.cluster.steps import RestartMember, Wait
 from e2d.model import (
@@ -20,6 +19,7 @@ from e2d.model import (
     StoreState,
     format_id,
 )
+from e2d.model.codes import Code
 from e2d.model.recovery import RestoreOffer
 from tests.cluster.builders import (
     HOLDS,

@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import QuorumUnheard, SeemsLost
 from e2d.cluster.diagnosis.lost_majority import explain_lost_majority
 from e2d.cluster.recovery.orders import new_order, prefer_backup
@@ -14,6 +13,7 @@ from e2d.cluster.recovery.restoring import restore
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Wait
 from e2d.model import DataKind, OrderKind, RecoveryRecord
+from e2d.model.codes import Code
 from tests.cluster.builders import CLUSTER_ID, NOW, node, says, with_node
 from tests.cluster.restores import (
     DATA,

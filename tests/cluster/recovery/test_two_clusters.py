@@ -8,7 +8,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.cluster.backups.snapshots import may_prune
-from e2d.cluster.codes import Code
 from e2d.cluster.guards import must_not_run
 from e2d.cluster.recovery.rules import store_check_seconds
 from e2d.cluster.recovery.steps import StopEtcd
@@ -25,6 +24,7 @@ from e2d.model import (
     StoreAnswer,
     StoreState,
 )
+from e2d.model.codes import Code
 from e2d.model.recovery import RestoreOffer
 from e2d.status.order_status import recovery_report, recovery_warnings
 from tests.cluster.builders import (

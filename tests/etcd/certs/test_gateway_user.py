@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.etcd.certs.gateway_user import INTERVAL_SECONDS, RETRY_SECONDS, GatewayUser
 from e2d.interfaces import EtcdUnavailable
 from e2d.model import Serving
-from e2d.model.warning_codes import STANDING
+from e2d.model.codes import is_setting
 from e2d.pki.issuing import SERVER_AUTH
 from simulation.certificates import TestAuthority
 
@@ -53,7 +53,7 @@ class GatewayUserTests(SynchronousTestCase):
         """The warning names the user, is no failure, and can be acknowledged."""
         (warning,) = self.after(0)
         self.assertIn("'db1'", warning.text)
-        self.assertIn(warning.code.value, STANDING)
+        self.assertTrue(is_setting(warning.code.value))
         self.assertTrue(warning.is_choice)
 
     def test_no_gateway(self) -> None:

@@ -21,7 +21,7 @@ from cryptography.x509 import load_pem_x509_certificate
 
 from e2d.cluster.etcd_keys import DrillRecord
 from e2d.config import HostFacts, load
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from e2d.status.warnings import coded
 from simulation.fake_daemon import starting_report
 from tests.api.page.samples import backed_up
@@ -428,13 +428,13 @@ class HealthTests(ReadsCase, SynchronousTestCase):
 
     def test_late(self):
         """An earlier snapshot does not hide a warning."""
-        warnings = tuple(coded(WarningCode.BACKUP, "late"))
+        warnings = tuple(coded(Code.BACKUP, "late"))
         self.daemon.current = evolve(backed_up(), warnings=warnings)
         self.assertEqual(self.reported()["BackedUp"], "0")
 
     def test_vanished(self):
         """Nor does it hide that other backups are gone."""
-        warnings = tuple(coded(WarningCode("E2D-W58"), "gone"))
+        warnings = tuple(coded(Code("E2D-W58"), "gone"))
         self.daemon.current = evolve(backed_up(), warnings=warnings)
         self.assertEqual(self.reported()["BackedUp"], "0")
 

@@ -7,7 +7,7 @@ from attrs import evolve
 from twisted.logger import LogLevel
 
 from e2d.interfaces import ObjectMissing, RemovalDenied, StoreError
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from tests.convergence.one_node import OneNode
 from tests.options import slow
 from tests.snapshots.samples import parts
@@ -73,11 +73,11 @@ class PruningTests(PruningCase):
         self.start()
         self.take(3)
         [unpruned] = node.view.report().warnings
-        self.assertEqual(unpruned.code, WarningCode.RETENTION)
+        self.assertEqual(unpruned.code, Code.RETENTION)
         self.assertIn("500", unpruned.text)
         self.take(1)
         failed, still = node.view.report().warnings
-        self.assertEqual((failed.code, still), (WarningCode.BACKUP, unpruned))
+        self.assertEqual((failed.code, still), (Code.BACKUP, unpruned))
         self.assertIn(str(FULL), failed.text)
 
     @slow

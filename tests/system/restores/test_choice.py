@@ -8,7 +8,7 @@ from attrs import evolve
 
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat
 from e2d.archive.names import ClusterFolder
-from e2d.cluster.codes import Code
+from e2d.model.codes import Code
 from tests.harness.etcd.histories import rows
 from tests.harness.etcd.lines import newest, on_each_line
 from tests.harness.nodes.cluster_node import Places

@@ -1,4 +1,4 @@
-"""Tests of `e2d.cluster.codes`."""
+"""Tests of `e2d.model.codes`."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from click import Context
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.program import program
-from e2d.cluster.codes import Code
-from e2d.model.warning_codes import WarningCode
+from e2d.model.codes import Code
 from tests.options import slow
 
 PLANNED = {
@@ -31,7 +30,7 @@ class RunbookTests(SynchronousTestCase):
     def test_each_code_has_its_page_and_each_page_its_code(self) -> None:
         """The runbook's pages are exactly the codes."""
         pages = {page.stem for page in RUNBOOK.glob("E2D-*.rst")}
-        self.assertEqual(sorted(pages), sorted(e.value for e in (*Code, *WarningCode)))
+        self.assertEqual(sorted(pages), sorted(e.value for e in Code))
 
     def test_no_code_has_a_second_meaning(self) -> None:
         """What was once looked up under a code is never another reason."""
