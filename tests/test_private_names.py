@@ -76,6 +76,7 @@ STANDARD = {
     "_replace",
     "_thread",
     "_typeshed",
+    "_value_",
 }
 """Python documents these, or only type checkers see them."""
 

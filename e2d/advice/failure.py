@@ -60,10 +60,10 @@ class Cause(Enum):
         "cannot allocate memory|out of memory|failed to reserve .*memory",
     )
     NO_DESCRIPTORS = _Row(
-        "there are too many open files",
+        "there are not enough file descriptors",
         "look for a client that leaks connections, or raise LimitNOFILE",
         (errno.EMFILE, errno.ENFILE),
-        pattern="too many open files",
+        pattern="too many open files|file descriptor limit",
     )
     NO_THREADS = _Row(
         "no further thread can be started",
@@ -130,12 +130,13 @@ class Cause(Enum):
         "connection refused",
     )
     NO_ROUTE = _Row(
-        "there is no route to the host",
+        "the host is unreachable",
         "check that the machine of {target} is on, and the routes and firewalls between"
         " here and there",
         (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EHOSTDOWN, errno.ENETDOWN),
         ("NoRouteError",),
-        "no route to host|network is unreachable",
+        # The last is Twisted's text for a connection that an ICMP error has ended.
+        "no route to host|network is unreachable|while connecting: .Failure instance",
     )
     EXPIRED = _Row(
         "a certificate has expired or is not valid yet",
@@ -178,6 +179,10 @@ class Cause(Enum):
         "the messages cannot be decrypted",
         "give all nodes the same {setting}",
     )
+    HANGS_UP = _Row(
+        "it hangs up without a reply",
+        "check that {target} runs e2d with the same cluster.name and gossip.label",
+    )
 
     @property
     def words(self) -> str:
@@ -208,7 +213,7 @@ def cause_of(error: BaseException | str) -> Cause | None:
     )
     by_words = (
         cause
-        for text in map(str, errors or [error])
+        for text in [str(inner) for inner in errors] or [str(error)]
         for cause, row in rows
         if row.pattern and re.search(row.pattern, text, re.IGNORECASE)
     )

@@ -50,6 +50,7 @@ from e2d.model.summary import GivenUp
 from e2d.model.trust import CAFile
 
 if TYPE_CHECKING:
+    from e2d.advice.failure import Failure
     from e2d.cluster.backups.agents import OtherAgents
 
 
@@ -78,6 +79,26 @@ class DeclaredAuth:
 
     is_on: bool | None
     problem: str | None = None
+
+
+@frozen(kw_only=True)
+class Failures:
+    """
+    The errors that explain a symptom to an operator. No decision depends on them.
+
+    :param address: this host has lost an address that the node advertises.
+    :param stopped: the ID of etcd's process, if a signal has stopped it.
+    :param login: etcd has refused e2d's password.
+    :param members: for each member that was checked, why its ports cannot be reached;
+        None if they can.
+    :param gossip: see `RingView.failures`.
+    """
+
+    address: Failure | None = None
+    stopped: int | None = None
+    login: Failure | None = None
+    members: Mapping[MemberID, Failure | None] = field(factory=dict)
+    gossip: Mapping[Address, Failure] = field(factory=dict)
 
 
 @frozen(kw_only=True)
@@ -154,6 +175,7 @@ class Observation:
         nothing more a moment later.
     :param ignores_new_clients: whether the local etcd answers only on old connections.
     :param password_error: why e2d cannot read its password for etcd, or empty.
+    :param failures: the errors of calls that leave other fields unknown.
     :param silent_since: the members from which the leader receives nothing, and since
         when; None if unknown.
     :param ring_ends: by member, whether this e2d saw its absent node leave or die.
@@ -234,6 +256,7 @@ class Observation:
     unmoved: frozenset[MemberID] = frozenset()
     ignores_new_clients: bool = False
     password_error: str = ""
+    failures: Failures = Failures()
     silent_since: Mapping[MemberID, float] | None = None
     ring_ends: Mapping[MemberID, GossipState] = field(factory=dict)
     may_have_missed_stops: bool = False

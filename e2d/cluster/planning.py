@@ -26,6 +26,7 @@ from e2d.cluster.bootstrap.proposal import (
 )
 from e2d.cluster.conditions import Condition
 from e2d.cluster.describing import plan_of
+from e2d.cluster.diagnosis.causes import explain_by_failure
 from e2d.cluster.diagnosis.cut_off import cut_off_conditions, explain_cut_off
 from e2d.cluster.diagnosis.leader import leader_conditions
 from e2d.cluster.diagnosis.lost_majority import explain_lost_majority
@@ -179,7 +180,19 @@ def plan(situation: Situation) -> Plan:
     if not isinstance(decided, Plan):
         decided = plan_of(decided, look_again_after(decided, situation))
     explained = explain_by_tls(_allowed(decided, situation), situation)
-    return report_other_cluster(explained, situation)
+    return _with_cause(report_other_cluster(explained, situation), situation)
+
+
+def _with_cause(decided: Plan, situation: Situation) -> Plan:
+    """Add the error that explains why a plan only waits or halts."""
+    match decided.steps:
+        case (Wait() | Halt() as step,):
+            explained = explain_by_failure(step, situation)
+            return (
+                decided if explained is step else plan_of(explained, decided.look_again)
+            )
+        case _:
+            return decided
 
 
 def _allowed(decided: Plan, situation: Situation) -> Plan:

@@ -32,6 +32,7 @@ from e2d.cluster.recovery.learners import awaits_learner
 from e2d.cluster.recovery.quarantine import report_quarantine
 from e2d.cluster.restarts.rules import restart_under_way, rolling_restart
 from e2d.cluster.situation import Situation
+from e2d.cluster.startup import SILENT_REMEDY
 from e2d.cluster.steps import (
     ClearLeaving,
     Halt,
@@ -133,7 +134,7 @@ def not_answering(situation: Situation) -> Wait | None:
     return Wait(
         code=Code.NOT_ANSWERING,
         reason="etcd is running but does not answer its health checks",
-        remedy="check the disk and etcd's log",
+        remedy=SILENT_REMEDY,
     )
 
 
@@ -287,6 +288,9 @@ def requests_denied(situation: Situation) -> Wait | None:
     denied = situation.observation.denied
     if denied is None:
         return None
+    if login := situation.observation.failures.login:
+        reason = f"etcd is serving, but e2d {login}"
+        return Wait(code=Code.DENIED, reason=reason, remedy=login.remedy)
     return Wait(
         code=Code.DENIED,
         reason=f"etcd is serving but refuses e2d's requests: {denied}",

@@ -61,6 +61,9 @@ from e2d.model import (
 )
 from e2d.model.codes import Code
 
+SILENT_REMEDY = "see etcd's log, and the load of this machine and its disk"
+"""The advice for an etcd that does not answer, until an error says why."""
+
 # -- etcd starts, or stops --------------------------------------------------------
 
 
@@ -93,7 +96,7 @@ def adopted_etcd_hangs(situation: Situation) -> Wait | None:
     return Wait(
         code=Code.NOT_ANSWERING,
         reason="etcd was already running when e2d started, and does not answer",
-        remedy="check the disk and etcd's log",
+        remedy=SILENT_REMEDY,
     )
 
 

@@ -31,7 +31,7 @@ from e2d.cluster.memory.last_heard import (
 from e2d.cluster.memory.placements import Placements, watched_instances
 from e2d.cluster.memory.raft_progress import LogPositions, RaftTraffic
 from e2d.cluster.memory.timers import ConditionTimers
-from e2d.cluster.observation import DeclaredAuth, Observation
+from e2d.cluster.observation import DeclaredAuth, Failures, Observation
 from e2d.cluster.peers import (
     Peer,
     gone_or_decodable,
@@ -119,6 +119,7 @@ class Observer:
         plain text, as in `Observation`.
     :param ignores_new_clients: whether etcd answers only on old connections.
     :param password_error: why e2d cannot read its password for etcd, or empty.
+    :param failures: the last errors of the checks of addresses, and of the login.
     :param ca_file: this node's CA file, as it was last read.
     :param store: returns what was last read from the snapshot store, given a maximum
         age.
@@ -152,6 +153,7 @@ class Observer:
     _refuses_plaintext: Callable[[], bool] = lambda: False
     _ignores_new_clients: Callable[[], bool] = lambda: False
     _password_error: Callable[[], str] = str
+    _failures: Callable[[], Failures] = Failures
     _ca_file: Callable[[], CAFile | None] = lambda: None
     _store: Callable[[float], StoreAnswer | None] = lambda _max_age: None
     _store_fails: Callable[[], bool] = lambda: False
@@ -277,6 +279,7 @@ class Observer:
             unmoved=answers.unmoved,
             ignores_new_clients=self._ignores_new_clients(),
             password_error=self._password_error(),
+            failures=evolve(self._failures(), gossip=ring.failures if ring else {}),
             certificates=self._certificates(),
             refuses_plaintext=self._refuses_plaintext(),
             ca_file=self._ca_file(),

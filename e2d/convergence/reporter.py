@@ -8,6 +8,8 @@ from attrs import define, evolve, field, frozen
 
 from zope.interface import implementer
 
+from e2d.cluster.diagnosis.causes import own_problems
+from e2d.cluster.diagnosis.clocks import CLOCK_REMEDY, PeerClocks
 from e2d.cluster.diagnosis.settings import differences, is_lasting
 from e2d.cluster.diagnosis.tls import certificate_warnings
 from e2d.cluster.diagnosis.unserved import stalled_warnings
@@ -35,7 +37,7 @@ from e2d.status.ring_report import RingReport
 from e2d.status.ring_status import ring_report, ring_warnings
 from e2d.status.settings_status import difference_warning
 from e2d.status.summary import SteadySummary, other_nodes
-from e2d.status.warnings import StatusWarning, choices, coded
+from e2d.status.warnings import StatusWarning, advised, choices, coded
 from e2d.support.reporting import BaseReporter
 
 
@@ -75,6 +77,7 @@ class Reporter(BaseReporter):
     _binary: Callable[[], str] = lambda: "etcd"
     _ring: IGossipRing | None = None
     _summary: SteadySummary = field(factory=SteadySummary, init=False)
+    _clocks: PeerClocks = field(factory=PeerClocks, init=False)
     _turn_report: _TurnReport = field(factory=_TurnReport, init=False)
 
     def report(self) -> Report:
@@ -140,7 +143,8 @@ class Reporter(BaseReporter):
         yield from ring_warnings(report.ring)
         if (situation := self._loop.last_situation()) is not None:
             if (members := situation.membership) is not None:
-                yield from coded(Code.STALLED, *stalled_warnings(members))
+                yield from advised(Code.STALLED, stalled_warnings(members))
+                yield from advised(Code.UNREACHABLE, own_problems(situation))
                 sizes = size_warning(members), spares_warning(members)
                 ignored = unconfirmed_warnings(members)
                 yield from coded(Code.SIZE, *ignored, *sizes)
@@ -149,6 +153,8 @@ class Reporter(BaseReporter):
                     for refusal in refusals(members)
                     if members.is_coordinator and refusal.reason != report.plan.reason
                 )
+            for text in self._clocks.warnings(situation):
+                yield StatusWarning(Code.CLOCK, text, remedy=CLOCK_REMEDY)
             for difference in report.settings.differences:
                 if is_lasting(difference, situation):
                     yield difference_warning(difference)

@@ -25,6 +25,7 @@ from e2d.etcd.client.certificate_monitor import CertificateMonitor
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.new_connections import NewConnectionCheck
 from e2d.etcd.client.peers import EtcdPeers, OwnEtcd
+from e2d.etcd.client.reachability import Reachability, connect
 from e2d.etcd.client.session import ClusterSessions
 from e2d.etcd.data.directory import DataDirectory
 from e2d.etcd.data.lock import DataDirectoryLock
@@ -32,6 +33,7 @@ from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.command_line import EtcdSettings
 from e2d.etcd.process.launcher import Launcher
 from e2d.etcd.process.lifecycle import SupervisionLimits
+from e2d.etcd.process.procfs import Processes
 from e2d.etcd.process.supervisor import EtcdSupervisor
 from e2d.etcd.process.upgrades import PeerEtcd
 from e2d.etcd.refusals import Refusals
@@ -77,6 +79,7 @@ class Etcd(Feature):
     peer_port: PeerPort | None
     launcher: Launcher
     new_connections: NewConnectionCheck
+    reachability: Reachability
     _refusals: Refusals
     _gateway_user: GatewayUser | None
 
@@ -190,6 +193,15 @@ def make_etcd(
         addresses=configuration.client.listen_addresses,
         probe=client.ignores_new_connections,
     )
+    reachability = Reachability(
+        clock=reactor,
+        loop=loop,
+        client=client,
+        peers=peers,
+        hosts=(configuration.peer.advertise.host, configuration.gossip.advertise.host),
+        connect=partial(connect, reactor),
+        is_stopped=lambda pid: on_disk(partial(Processes().is_stopped, pid)),
+    )
     return Etcd(
         children={
             "client": released(client.close),
@@ -200,6 +212,7 @@ def make_etcd(
             "peer-port": peer_port,
             "gateway-user": gateway_user,
             "new-connections": new_connections,
+            "reachability": reachability,
         },
         directory=directory,
         server=server,
@@ -211,6 +224,7 @@ def make_etcd(
         peer_port=peer_port,
         launcher=launcher,
         new_connections=new_connections,
+        reachability=reachability,
         refusals=refusals,
         gateway_user=gateway_user,
     )

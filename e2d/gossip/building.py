@@ -209,6 +209,7 @@ def _subscribe(
             unreached_addresses=rejoining.unreached_addresses(),
             unreached_seeds=rejoining.unreached_seeds(),
             failed_discovery=() if lookups is None else lookups.missing(),
+            unresolved=rejoining.unresolved(),
         )
 
     ring.subscribe_to_exchanges(rejoining.exchange_ended, unreached_peers)

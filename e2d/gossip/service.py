@@ -19,7 +19,7 @@ Note [Sequence numbers of reports]
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from itertools import count
 from random import Random
@@ -34,6 +34,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from e2d.advice.failure import Failure as CallFailure
 from e2d.gossip.addresses import source_address
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.gossip.driver import ExchangeCallback
@@ -47,7 +48,7 @@ from e2d.gossip.streams import StreamOptions
 from e2d.gossip.traffic import Traffic
 from e2d.gossip.udp import UDPProtocol
 from e2d.interfaces import IDaemonReactor, IGossipRing, MessageUndelivered
-from e2d.model import Address, Announcement, NodeName, RingView
+from e2d.model import Address, Announcement, GossipState, NodeName, RingView
 from e2d.support.deadlines import cancel_timer
 from e2d.support.files import RunInPool
 from e2d.support.services import Backoff, start_logged
@@ -67,6 +68,7 @@ class UnreachedPeers:
     unreached_addresses: tuple[Address, ...] = ()
     unreached_seeds: tuple[Address, ...] = ()
     failed_discovery: tuple[str, ...] = ()
+    unresolved: Mapping[Address, CallFailure] = field(factory=dict)
 
 
 @implementer(IGossipRing)
@@ -101,6 +103,7 @@ class GossipService(Service):
     _context: SessionContext = field(init=False)
     _port: RingPort = field(init=False)
     _problem: str | None = field(default=None, init=False)
+    _cannot_listen: CallFailure | None = field(default=None, init=False)
     _failures: int = field(default=0, init=False)
     _retry: IDelayedCall | None = field(default=None, init=False)
     _opening: Deferred[None] | None = field(default=None, init=False)
@@ -204,14 +207,13 @@ class GossipService(Service):
             self._retry_later(f"gossip cannot start without a usable key: {error}")
             return
         except CannotListenError as error:
-            reason = getattr(error.socketError, "strerror", None) or error.socketError
-            self._retry_later(
-                f"gossip cannot listen on {self._address}: {reason}. Free the port, or"
-                " change gossipAddr"
+            failure = CallFailure.of(
+                error, "listen for gossip on", self._address, "gossipAddr"
             )
+            self._retry_later(str(failure), failure)
             return
         self._listening_since = self._reactor.seconds()
-        self._problem = None
+        self._problem = self._cannot_listen = None
         self._log.info("Listening for gossip on {address}", address=self._address)
         self._apply_announcement()
 
@@ -223,10 +225,12 @@ class GossipService(Service):
         self._log.failure("Gossip could not start", failure=failure)
         self._retry_later("gossip could not start because of a bug in e2d, see its log")
 
-    def _retry_later(self, problem: str) -> None:
+    def _retry_later(self, problem: str, failure: CallFailure | None = None) -> None:
         self._failures += 1
+        self._cannot_listen = failure
         if problem != self._problem:
-            self._log.error("{problem}. e2d keeps retrying", problem=problem)
+            remedy = f"; {failure.remedy}" if failure and failure.remedy else ""
+            self._log.error("{problem}. e2d keeps retrying", problem=problem + remedy)
             self._problem = problem
             self._notify_listeners()
         if not self.running:
@@ -268,7 +272,17 @@ class GossipService(Service):
             unreached_seeds=unreached.unreached_seeds,
             failed_discovery=unreached.failed_discovery,
         )
-        return view if session is None else session.complete(view)
+        if session is None:
+            own = self._cannot_listen
+            return evolve(view, failures={self._settings.listen: own}) if own else view
+        view = session.complete(view)
+        alive = {
+            member.address
+            for member in view.members or ()
+            if member.gossip_state is GossipState.ALIVE
+        }
+        failures = self._traffic.failures.current(alive, self._reactor.seconds())
+        return evolve(view, failures={**unreached.unresolved, **failures})
 
     def subscribe(self, listener: Callable[[], None]) -> None:
         """

@@ -351,7 +351,7 @@ class StreamClient:
         :param seconds: the time limit for all of it; None: a limit for each step.
         :raises StreamFailed: there is no reply, or it is an error.
         """
-        return await self._count_failure(self._request(to, message, seconds))
+        return await self._count_failure(to, self._request(to, message, seconds))
 
     async def send(self, to: PeerAddress, message: Message) -> None:
         """
@@ -359,7 +359,7 @@ class StreamClient:
 
         :raises StreamFailed: the other side did not take all of it.
         """
-        await self._count_failure(self._send(to, message))
+        await self._count_failure(to, self._send(to, message))
 
     async def stop(self) -> None:
         """Abort all outgoing gossip connections, the oldest first, and open no more."""
@@ -370,18 +370,27 @@ class StreamClient:
             connection.abort()
             await connection.when_closed()
 
-    async def _count_failure(self, request: Coroutine[Any, Any, _T]) -> _T:
+    async def _count_failure(
+        self, to: PeerAddress, request: Coroutine[Any, Any, _T]
+    ) -> _T:
         self._active_requests += 1
         try:
-            return await request
+            result = await request
         except WireError as error:
-            self._traffic.count_failed(error.fault)
+            self._failed(to, error.fault, error)
             raise StreamFailed(error.fault, error.reason) from None
         except StreamFailed as error:
-            self._traffic.count_failed(error.kind)
+            self._failed(to, error.kind, error)
             raise
         finally:
             self._active_requests -= 1
+        self._traffic.failures.succeeded(address_of(to))
+        return result
+
+    def _failed(self, to: PeerAddress, kind: str, error: Exception) -> None:
+        self._traffic.count_failed(kind)
+        now = self._options.clock.seconds()
+        self._traffic.failures.failed(address_of(to), kind, error, now)
 
     async def _request(
         self, to: PeerAddress, message: Message, seconds: float | None
@@ -448,7 +457,7 @@ class StreamClient:
         except (ConnectError, ConnectingCancelledError, OSError) as error:
             raise StreamFailed(
                 "unreachable", f"the peer cannot be reached: {error}"
-            ) from None
+            ) from error
         finally:
             self._connecting.pop(connecting, None)
         self._traffic.streams_out += 1

@@ -6,6 +6,7 @@ from collections import Counter
 
 from attrs import define, field
 
+from e2d.gossip.failures import GossipFailures
 from e2d.model import RingTraffic
 
 
@@ -15,6 +16,8 @@ class Traffic:
     Monotonic counters of gossip packets, connections, and their failures by reason.
 
     The reasons are constants of e2d, never received text, so that there are few.
+
+    :ivar failures: the last error at each address.
     """
 
     packets_in: int = 0
@@ -25,6 +28,7 @@ class Traffic:
     streams_out: int = 0
     suspicions: int = 0
     refutations: int = 0
+    failures: GossipFailures = field(factory=GossipFailures, init=False)
     _dropped: Counter[str] = field(factory=Counter, init=False)
     _failed: Counter[str] = field(factory=Counter, init=False)
 

@@ -38,18 +38,23 @@ class Traits:
 
     :param is_plan: whether it can be the reason why the control loop waits or halts.
     :param usual_seconds: for how long a bootstrap, a join or a restore may wait so.
+    :param looks_lost: whether the cluster may look lost to the node, which may then
+        advise a restore.
     :param spoils_health: whether the cluster is not called healthy while it stands.
+    :param in_headline: whether the first line of the status may quote it.
     :param is_gossiped: whether the node tells the other nodes of it.
     :param is_relayed: whether their ``e2d status`` prints it.
     :param about_backups: whether it puts the backups in doubt.
     :param is_logged: whether the reporter logs it, because no service does.
-    :param topic: what it warns of, for the event that says that it has cleared.
+    :param topic: what it warns of in a few words, for the page and for events.
     """
 
     rank: Rank
     is_plan: bool = False
     usual_seconds: float = 0
+    looks_lost: bool = False
     spoils_health: bool = True
+    in_headline: bool = True
     is_gossiped: bool = True
     is_relayed: bool = True
     about_backups: bool = False
@@ -61,7 +66,9 @@ _halt = partial(Traits, Rank.HALT, is_plan=True)
 _risk = partial(Traits, Rank.RISK)
 _wait = partial(Traits, Rank.WAIT, is_plan=True)
 _failure = partial(Traits, Rank.FAILURE)
-_setting = partial(Traits, Rank.SETTING, spoils_health=False, is_relayed=False)
+_setting = partial(
+    Traits, Rank.SETTING, spoils_health=False, in_headline=False, is_relayed=False
+)
 
 
 class Code(Enum):
@@ -81,21 +88,35 @@ class Code(Enum):
         code.traits = traits
         return code
 
+    @property
+    def value(self) -> str:
+        """The code as it is shown, such as ``E2D-W05``."""
+        return self._value_
+
     # -- risks, the most urgent first -----------------------------------------------
 
-    NO_SPACE = "E2D-W12", _risk(is_plan=True)
-    NEARLY_FULL = "E2D-W47", _risk()
-    STALLED = "E2D-W72", _risk(is_logged=True)
+    NO_SPACE = "E2D-W12", _risk(is_plan=True, topic="the database is full")
+    NEARLY_FULL = "E2D-W47", _risk(topic="the database may run out of room")
+    STALLED = (
+        "E2D-W72",
+        _risk(is_logged=True, topic="a member does not follow the leader"),
+    )
     SLOW_DISK = "E2D-W50", _risk(topic="a disk is slow")
     SLOW_LINK = "E2D-W51", _risk(topic="a link is slow")
     LEADER_CHANGES = "E2D-W52", _risk(topic="the leader changes often")
-    BACKUPS_VANISHED = "E2D-W58", _risk(about_backups=True)
-    BACKUP = "E2D-W38", _risk(about_backups=True)
-    DRILL = "E2D-W40", _risk(about_backups=True)
-    CERTIFICATE_FAULT = "E2D-W42", _risk()
+    BACKUPS_VANISHED = (
+        "E2D-W58",
+        _risk(about_backups=True, topic="backups have vanished from the store"),
+    )
+    BACKUP = "E2D-W38", _risk(about_backups=True, topic="the backups need attention")
+    DRILL = "E2D-W40", _risk(about_backups=True, topic="the last drill did not pass")
+    CERTIFICATE_FAULT = "E2D-W42", _risk(topic="a certificate needs attention")
 
     # -- other failures -------------------------------------------------------------
 
+    # The other nodes show the error that they get themselves.
+    UNREACHABLE = "E2D-W80", _failure(is_gossiped=False, is_logged=True)
+    CLOCK = "E2D-W81", _failure(is_logged=True)
     NOT_RECORDED = "E2D-W35", _failure()
     GOSSIP = "E2D-W36", _failure()
     UDP_BLOCKED = "E2D-W74", _failure(is_logged=True)
@@ -112,7 +133,10 @@ class Code(Enum):
     NOT_MARKED = "E2D-W77", _failure()
     CANNOT_SET_ASIDE = "E2D-W69", _failure(spoils_health=False)
     # See Note [Anybody can be refused].
-    REFUSED_CLIENTS = "E2D-W64", _failure(spoils_health=False, is_gossiped=False)
+    REFUSED_CLIENTS = (
+        "E2D-W64",
+        _failure(spoils_health=False, in_headline=False, is_gossiped=False),
+    )
 
     # -- settings -------------------------------------------------------------------
 
@@ -126,12 +150,12 @@ class Code(Enum):
     APPEND_ONLY = "E2D-W61", _setting(is_relayed=True)
     # Each node checks the roles itself, and e2d 1.3 would take this for a failure.
     WIDE_ROLE = "E2D-W71", _setting(is_gossiped=False)
-    RUNNING_OUT = "E2D-W75", _setting(is_relayed=True, is_logged=True)
+    RUNNING_OUT = "E2D-W75", _setting(in_headline=True, is_relayed=True, is_logged=True)
     SETTINGS_DIFFER = "E2D-W78", _setting(is_logged=True)
 
     # -- waits and halts ------------------------------------------------------------
 
-    STARTING = "E2D-W01", _wait()
+    STARTING = "E2D-W01", _wait(looks_lost=True)
     """etcd runs and does not serve yet."""
 
     STOPPING = "E2D-W02", _wait()
@@ -143,7 +167,7 @@ class Code(Enum):
     NOT_ANSWERING = "E2D-W04", _wait(usual_seconds=2)  # a removed member exits
     """etcd runs and its health checks fail."""
 
-    NO_QUORUM = "E2D-W05", _wait(usual_seconds=10)  # an election, or a restart
+    NO_QUORUM = "E2D-W05", _wait(usual_seconds=10, looks_lost=True)  # an election
     """This member answers, a majority of the voters does not."""
 
     NOT_MOUNTED = "E2D-W06", _wait()
@@ -182,7 +206,7 @@ class Code(Enum):
     AGREEING = "E2D-W18", _wait(usual_seconds=15)
     """The nodes are agreeing to bootstrap a cluster, and some are still missing."""
 
-    NOT_INVITED = "E2D-W19", _wait(usual_seconds=60)  # nodes join one by one
+    NOT_INVITED = "E2D-W19", _wait(usual_seconds=60, looks_lost=True)  # one by one
     """A node without data waits to be invited into the existing cluster."""
 
     CHANGING = "E2D-W20", _wait(usual_seconds=30)  # etcd and gossip are not in step
@@ -194,7 +218,7 @@ class Code(Enum):
     LEADER_UNREACHED = "E2D-W22", _wait()
     """The leader cannot be asked which members it reaches, so none counts as dead."""
 
-    RESTORE_DUE = "E2D-W23", _wait()
+    RESTORE_DUE = "E2D-W23", _wait(looks_lost=True)
     """The cluster is lost, and will be restored unless it shows a sign of life."""
 
     RESTORING = "E2D-W24", _wait()
@@ -230,7 +254,7 @@ class Code(Enum):
     AGENT_WAITS = "E2D-W49", _wait()
     """A backup agent cannot use etcd, or has not been able to read the store."""
 
-    INSTANCES_AWAITED = "E2D-W60", _wait()
+    INSTANCES_AWAITED = "E2D-W60", _wait(looks_lost=True)
     """A restore waits for discovery to confirm that the old instances are gone."""
 
     NO_NEW_CLIENTS = "E2D-W73", _wait()
@@ -248,7 +272,7 @@ class Code(Enum):
     UNREADABLE = "E2D-H02", _halt()
     """The data directory has contents that e2d cannot read."""
 
-    LOST = "E2D-H03", _halt()
+    LOST = "E2D-H03", _halt(looks_lost=True)
     """etcd once ran in this directory and its data is gone."""
 
     STILL_NOT_MOUNTED = "E2D-H04", _halt()
@@ -280,7 +304,7 @@ class Code(Enum):
     CORRUPT = "E2D-H11", _halt()
     """etcd takes no writes: the data of its members differs."""
 
-    NOT_ENOUGH = "E2D-H13", _halt()
+    NOT_ENOUGH = "E2D-H13", _halt(looks_lost=True)
     """For ten minutes, too few members have had data to form a quorum."""
 
     TWO_LINEAGES = "E2D-H14", _halt()
@@ -307,7 +331,7 @@ class Code(Enum):
     VERSION_UNFIT = "E2D-H22", _halt()
     """etcd is not started, because another etcd version has to run first."""
 
-    STORE_HOLDS = "E2D-H23", _halt()
+    STORE_HOLDS = "E2D-H23", _halt(looks_lost=True)
     """The store of snapshots is not empty, and this node has no data."""
 
     RESTORE_FAILED = "E2D-H24", _halt()
@@ -327,7 +351,7 @@ class Code(Enum):
     SEVERAL_MEMBERS = "E2D-H28", _halt()
     """A backup agent's address leads to more than one member."""
 
-    STORE_EMPTIED = "E2D-H29", _halt()
+    STORE_EMPTIED = "E2D-H29", _halt(looks_lost=True)
     """
     The store is empty, but its old object versions or ``snapshot.copy`` have backups.
     """

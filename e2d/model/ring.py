@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
-from attrs import frozen
+from attrs import field, frozen
 
 from e2d.model.etcd import EtcdVersion
 from e2d.model.gossip import GossipMember, GossipState, MemberRef, NodeStatus
 from e2d.model.identities import Address, NodeID, NodeName
 from e2d.model.peer_state import PeerReport, PeerState
 from e2d.model.summary import RingTraffic
+
+if TYPE_CHECKING:
+    from e2d.advice.failure import Failure
 
 CLASH_SECONDS = 300.0
 """
@@ -95,7 +99,7 @@ class RingView:
     """
     The current members, reports and health of the gossip ring.
 
-    :param problem: why this node does not gossip and what to do, in one line; None: it
+    :param problem: why this node does not gossip, in one line; None: it
         does, or will in a moment.
     :param listening_since: when this node began to gossip, in seconds of the reactor's
         clock; None if it does not gossip.
@@ -117,6 +121,8 @@ class RingView:
     :param health_score: 0 is healthy; more means that this node or its network is slow.
     :param queue_length: how many updates wait to be gossiped.
     :param tcp_only: the addresses of live nodes that keep answering only by TCP.
+    :param failures: the last error at each address where no node is alive, or else the
+        error at this node's own address, if that causes ``problem``.
     """
 
     problem: str | None
@@ -133,3 +139,4 @@ class RingView:
     unreached_seeds: tuple[Address, ...] = ()
     failed_discovery: tuple[str, ...] = ()
     tcp_only: tuple[Address, ...] = ()
+    failures: Mapping[Address, Failure] = field(factory=dict)

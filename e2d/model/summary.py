@@ -142,6 +142,7 @@ class NodeSummary:
     :param outlooks: what will happen to each failed voter, by ID. Only the coordinator
         reports this.
     :param given_up: why it gave up the last order, if etcd's key cannot say it all.
+    :param made_at: by that node's clock.
     """
 
     ready: bool
@@ -157,6 +158,7 @@ class NodeSummary:
 
     socket: str | None = None
     given_up: GivenUp | None = field(default=None, metadata={"json": False})
+    made_at: datetime | None = field(default=None, metadata={"json": False})
 
     @warnings.default
     def _lines(self) -> tuple[str, ...]:
@@ -190,7 +192,8 @@ class NodeSummary:
                 for member, text in self.outlooks[:MAX_OUTLOOKS]
             ],
             _path(self.socket),
-            *([_reason(self.given_up)] if self.given_up else ()),
+            self.given_up and _reason(self.given_up),
+            _seconds(self.made_at),
         ]
 
     @classmethod
@@ -219,6 +222,7 @@ class NodeSummary:
                     outlooks=tuple(_outlooks(next(rest, None))),
                     socket=_path(next(rest, None)),
                     given_up=_given_up(next(rest, None)),
+                    made_at=_time(next(rest, None)),
                 )
             case _:
                 return None

@@ -80,6 +80,9 @@ class Member:
     :param lag_entries: how many entries of the leader's log it has yet to apply.
     :param leaving: whether an operator has asked for its removal.
     :param outlook: when a failed voter will be replaced, or why it will not.
+    :param problem: the error that this node gets from a member that does not serve, or
+        from its e2d.
+    :param remedy: what to do about that error, if its cause is known.
     """
 
     member_id: str
@@ -95,6 +98,8 @@ class Member:
     lag_entries: int | None = None
     leaving: bool = False
     outlook: str | None = None
+    problem: str | None = None
+    remedy: str | None = None
 
 
 @frozen
@@ -412,6 +417,8 @@ def _members(report: Report) -> Iterator[Member]:
             standing=None if judged is None else judged.health,
             since_seconds=None if judged is None else judged.since_seconds,
             node=None if judged is None else judged.node,
+            problem=None if judged is None else judged.problem,
+            remedy=None if judged is None else judged.remedy,
             version=None if answer is None else answer.version,
             lag_entries=None if answer is None else _lag(answer, leader),
             leaving=member.member_id in cluster.leaving,

@@ -31,14 +31,25 @@ def headline(status: Status) -> str:
     if not status.ready:
         word = "backups AT RISK" if status.agent else "NOT serving"
         return Advice(f"{word}{code}: ", verdict.reason)
+    concern = verdict.concern
+    trouble = concern.text if concern else None
     if status.agent is not None:
-        first = Advice(f"backups {verdict.state}{warnings}{code}: ", status.plan.reason)
-        return joined("; ", filter(None, (first, verdict.concern)))
-    if verdict.code is not None:
-        first = Advice(f"serving, but{halted} ({verdict.code}): ", verdict.reason)
-        return joined("; ", filter(None, (first, verdict.concern)))
-    state = "; ".join(filter(None, (verdict.state, verdict.concern)))
-    return "; ".join([f"serving: {state}{warnings}", *_members(status.cluster)])
+        parts = [
+            Advice(f"backups {verdict.state}{warnings}{code}: ", status.plan.reason),
+            trouble,
+        ]
+    elif verdict.code is not None:
+        parts = [
+            Advice(f"serving, but{halted} ({verdict.code}): ", verdict.reason),
+            trouble,
+        ]
+    elif concern is None or concern.error is None:
+        state = "; ".join(filter(None, (verdict.state, trouble)))
+        parts = [f"serving: {state}{warnings}", *_members(status.cluster)]
+    else:
+        state = f"{verdict.state}{warnings}; " if verdict.state else ""
+        parts = [Advice(f"serving: {state}", trouble), *_members(status.cluster)]
+    return joined("; ", filter(None, parts))
 
 
 def _members(cluster: Cluster) -> Iterator[str]:

@@ -8,6 +8,7 @@ from typing import assert_never
 from attrs import evolve
 
 from e2d.cluster.describing import describe
+from e2d.cluster.diagnosis.causes import member_report
 from e2d.cluster.diagnosis.quorum import newest_voter_list
 from e2d.cluster.etcd_keys import SIZE
 from e2d.cluster.membership.members import title
@@ -239,7 +240,7 @@ def cluster_report(
         size_undecodable=keys is not None and SIZE in keys.unusable,
         member_reports=()
         if membership is None
-        else tuple(map(membership.report, membership.members)),
+        else tuple(member_report(view, membership) for view in membership.members),
         first_to_go=() if membership is None else removal_order(membership),
         outlooks=() if membership is None else tuple(outlooks(membership)),
         changes=dict(changes),

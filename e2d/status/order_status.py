@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import datetime, timedelta
 
 from e2d.advice import Advice, Command
+from e2d.cluster.diagnosis.causes import explain_by_failure
 from e2d.cluster.diagnosis.cut_off import explain_cut_off, serves_elsewhere
 from e2d.cluster.diagnosis.twins import explain_twin
 from e2d.cluster.guards import paused_anywhere, two_clusters
@@ -21,6 +22,7 @@ from e2d.cluster.restarts.rules import (
     whole_reason,
 )
 from e2d.cluster.situation import Membership, Situation
+from e2d.cluster.steps import Wait
 from e2d.cluster.wording import list_names
 from e2d.model import JobKind, MemberID, NodeStatus
 from e2d.model.codes import Code
@@ -40,6 +42,12 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
     order = view.order
     awaits = what_recovery_awaits(situation)
     awaits = awaits and explain_twin(awaits, situation)
+    if awaits is not None:
+        explained = explain_cut_off(awaits, situation)
+        remedy = None if serves_elsewhere(situation) else awaits.remedy
+        awaits = explain_by_failure(
+            Wait(code=awaits.code, reason=explained.reason, remedy=remedy), situation
+        )
     return RecoveryReport(
         generation=None if keys is None else keys.generation,
         as_of=None if keys is None else keys.restored_as_of,
@@ -55,8 +63,8 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
         order_id=None if order is None else order.order_id,
         by=None if order is None else order.by,
         problem=None if order is None else order.problem,
-        waits_for=None if awaits is None else explain_cut_off(awaits, situation).reason,
-        remedy=None if awaits is None or serves_elsewhere(situation) else awaits.remedy,
+        waits_for=None if awaits is None else awaits.reason,
+        remedy=None if awaits is None else awaits.remedy,
     )
 
 

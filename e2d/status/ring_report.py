@@ -69,7 +69,8 @@ class RingReport:
     """
     The gossip ring as this node sees it, at one moment.
 
-    :param problem: why this node does not gossip, and what to do, one line.
+    :param problem: why this node does not gossip, one line.
+    :param remedy: what to do about that, if its cause is known.
     :param for_seconds: how long it has listened; None: it does not.
     :param ranks: how many nodes are in each state, this one included; None: this node
         is not in the ring, or not yet.
@@ -94,3 +95,4 @@ class RingReport:
     queue_length: int
     traffic: RingTraffic
     tcp_only: tuple[str, ...] = ()
+    remedy: str | None = None

@@ -22,7 +22,7 @@ from e2d.model import (
 )
 from e2d.model.codes import Code
 from e2d.status.ring_report import RingClash, RingMemberReport, RingReport
-from e2d.status.warnings import StatusWarning, coded
+from e2d.status.warnings import StatusWarning
 
 MEMBERS_REPORTED = 512
 """
@@ -50,6 +50,9 @@ def ring_report(view: RingView, now: float, local: NodeName | None) -> RingRepor
     members = None if view.members is None else _sorted(view.members, local)
     return RingReport(
         problem=view.problem,
+        remedy=next(
+            (one.remedy for one in view.failures.values() if view.problem), None
+        ),
         for_seconds=None
         if view.listening_since is None
         else max(0.0, now - view.listening_since),
@@ -74,7 +77,8 @@ def ring_warnings(report: RingReport | None) -> Iterator[StatusWarning]:
     """Yield warnings if gossip fails, or another node uses this node's name."""
     if report is None:
         return
-    yield from coded(Code.GOSSIP, report.problem)
+    if report.problem is not None:
+        yield StatusWarning(Code.GOSSIP, report.problem, remedy=report.remedy)
     if report.tcp_only:
         yield StatusWarning(
             Code.UDP_BLOCKED,

@@ -11,7 +11,7 @@ from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
 from e2d.model.codes import Code
 from e2d.model.summary import Paused
-from e2d.status.document import Cluster, Snapshots, Status
+from e2d.status.document import Cluster, Member, Snapshots, Status
 from e2d.status.health import lacks_voters, voters_down
 from e2d.status.json_form import to_json
 from e2d.status.report import (
@@ -70,32 +70,24 @@ def outlook(status: Status) -> Iterator[str]:
         yield "nothing happens until the cause is removed"
 
 
-def without_e2d(cluster: Cluster) -> str:
-    """The names of the members whose etcd answers, but whose e2d does not."""
-    members = cluster.members or ()
-    return list_names(
-        member.name for member in members if member.standing == "unmanaged"
-    )
+def without_e2d(cluster: Cluster) -> list[Member]:
+    """The members whose etcd answers, but whose e2d does not."""
+    return [one for one in cluster.members or () if one.standing == "unmanaged"]
 
 
 def _member_remedies(status: Status) -> Iterator[str]:
     cluster = status.cluster
     restart = status.restart
     planned = restart.restarting if restart and restart.state == "running" else None
-    voters = [voter.name or voter.member_id for voter in voters_down(cluster)]
-    disk = Code.SLOW_DISK.value
-    slow = [warning.node for warning in status.warning_details if warning.code == disk]
-    if names := ", ".join(name for name in voters if name in slow and name != planned):
-        yield f"check the slow disk of {names}: its etcd does not answer in time"
-    stalled = [
-        voter.name for voter in voters_down(cluster) if voter.standing == "stalled"
-    ]
-    if stalled:
-        yield f"check the link to {', '.join(stalled)} and its MTU, then the disk"
-    if down := [name for name in voters if name not in (planned, *slow, *stalled)]:
+    down = [voter for voter in voters_down(cluster) if voter.name != planned]
+    unmanaged = without_e2d(cluster)
+    yield from dict.fromkeys(one.remedy for one in (*down, *unmanaged) if one.remedy)
+    # A stalled member has a warning with advice of its own.
+    unexplained = [one for one in down if not one.remedy and one.standing != "stalled"]
+    if names := [voter.name or voter.member_id for voter in unexplained]:
         yield Advice(
-            f"check {', '.join(down)}: run ",
-            Command("e2d status", where=on_nodes(down)),
+            f"check {', '.join(names)}: run ",
+            Command("e2d status", where=on_nodes(names)),
             " there, or start the machine if it is off",
         )
     if lacks_voters(cluster):
@@ -103,8 +95,8 @@ def _member_remedies(status: Status) -> Iterator[str]:
             "the cluster is below its target size; unless a node is joining already,"
             " start e2d on another machine"
         )
-    if names := without_e2d(cluster):
-        yield f"start e2d on {names}, or check that gossip reaches it"
+    if silent := list_names(one.name for one in unmanaged if not one.remedy):
+        yield f"start e2d on {silent}, or check that gossip reaches it"
 
 
 def agent_facts(status: Status, agent: AgentReport) -> Iterator[tuple[str, str]]:

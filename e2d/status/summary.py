@@ -27,6 +27,12 @@ Those texts change constantly, because they say how long ago something happened.
 new summary wakes the control loops of all other nodes.
 """
 
+STAMP_SECONDS = 600.0
+"""
+The delay before a summary is gossiped again if nothing but its time has changed. A node
+that has just started can then compare the clocks.
+"""
+
 MAX_OTHER_NODES = 32
 """
 The maximum number of other nodes that the status lists. It is more than a cluster and
@@ -100,6 +106,7 @@ def summary_of(report: Report, lasted: float = 0.0) -> NodeSummary:
         socket=report.node.socket,
         pause=Paused.of(report.pause),
         outlooks=report.cluster.outlooks if report.ready else (),
+        made_at=report.at.replace(microsecond=0),
     )
 
 
@@ -127,19 +134,22 @@ class SteadySummary:
             # It comes from two clocks, so it differs a little each time.
             drift = abs(new.serving_since - old.serving_since).total_seconds()
             new = evolve(new, serving_since=old.serving_since) if drift < 1 else new
-        is_recent = now - self._made_at < RESEND_SECONDS
-        if (
-            old is not None
-            and is_recent
-            and _without_warning_texts(old) == _without_warning_texts(new)
-        ):
+        if old is not None and _is_current(old, new, now - self._made_at):
             return old
         self._summary = new
         self._made_at = now
         return new
 
 
-def _without_warning_texts(summary: NodeSummary) -> NodeSummary:
-    return evolve(
-        summary, details=(), warnings=tuple(warning.code for warning in summary.details)
-    )
+def _is_current(old: NodeSummary, new: NodeSummary, age: float) -> bool:
+    """Whether a summary of this age need not be replaced by a new one."""
+    new = evolve(new, made_at=old.made_at)
+    if age < RESEND_SECONDS:
+        return _without_warning_texts(old) == _without_warning_texts(new)
+    return age < STAMP_SECONDS and old == new
+
+
+def _without_warning_texts(summary: NodeSummary) -> tuple[object, ...]:
+    """A summary without its warnings' texts. A remedy changes only with the cause."""
+    kinds = [(warning.code, warning.remedy) for warning in summary.details]
+    return evolve(summary, details=(), warnings=()), kinds

@@ -22,7 +22,9 @@ from attrs import evolve, frozen
 from e2d.advice import Advice, parts_of
 from e2d.cluster.wording import list_names
 from e2d.model import Alarm
-from e2d.model.codes import Code, is_setting, traits_of, urgency
+from e2d.model.codes import Code, is_setting, traits_of
+from e2d.model.summary import NodeWarning
+from e2d.status.concerns import Concern, concern_of, most_urgent
 from e2d.status.document import Status
 from e2d.status.health import (
     CHILD_WORDS,
@@ -32,7 +34,7 @@ from e2d.status.health import (
     lacks_voters,
     voters_down,
 )
-from e2d.status.sentences import TRANSIENT_STATES, remedies_of, without_e2d
+from e2d.status.sentences import TRANSIENT_STATES, remedies_of
 from e2d.status.text import format_count
 
 _NO_QUORUM = {Code.NO_QUORUM.value, Code.NOT_ENOUGH.value, Code.APART.value}
@@ -41,18 +43,6 @@ _RESTORE_JOB = "restore"  # to import JobKind would slow `e2d status` down
 _BACKUP = Code.BACKUP.value
 _DRILL_FAILED = "a restore drill failed: "
 _DRILL_QUOTATION = ": the key /.e2d/drill says "  # see `e2d.cluster.key_text`
-CONCERNS = {
-    Code.NO_SPACE.value: "the database is full",
-    Code.NEARLY_FULL.value: "the database may run out of room",
-    Code.STALLED.value: "a member does not follow the leader",
-    Code.SLOW_DISK.value: "a disk is slow",
-    Code.SLOW_LINK.value: "a link is slow",
-    Code.LEADER_CHANGES.value: "the leader changes often",
-    Code.BACKUPS_VANISHED.value: "backups have vanished from the store",
-    Code.BACKUP.value: "the backups need attention",
-    Code.DRILL.value: "the last drill of the backups did not pass",
-    Code.CERTIFICATE_FAULT.value: "a certificate needs attention",
-}
 
 
 class Tone(Enum):
@@ -89,8 +79,7 @@ class Verdict:
 
     :param state: a word such as ``healthy`` or ``degraded``, for a node that is ready;
         None if only ``concern`` is to be shown.
-    :param concern: the most urgent warning, such as a slow disk. It does not cover the
-        state of etcd's members, or what the control loop waits for.
+    :param concern: the most urgent trouble beside what the control loop waits for.
     :param reason: the explanation, as the daemon gave it.
     :param code: names a page of the runbook.
     """
@@ -98,11 +87,17 @@ class Verdict:
     tone: Tone
     sentence: str
     state: str | None = None
-    concern: str | None = None
+    concern: Concern | None = None
     backups: BackupVerdict = BackupVerdict()
     reason: str | None = None
     remedies: tuple[str, ...] = ()
     code: str | None = None
+
+    @property
+    def advice(self) -> tuple[str, ...]:
+        """The remedies, followed by that of a warning which the headline quotes."""
+        quoted = self.concern.remedy if self.concern else None
+        return (*self.remedies, quoted) if quoted else self.remedies
 
 
 @frozen
@@ -185,10 +180,20 @@ def verdict_of(status: Status) -> Verdict:
         return evolve(
             verdict, reason=_reason(status), remedies=remedies, code=plan.code
         )
-    # A node that is down and says why has better advice.
-    if status.warning_details and status.warning_details[0].is_plan:
-        return verdict
-    return evolve(verdict, remedies=remedies)
+    concern = verdict.concern
+    down = {voter.name for voter in voters_down(status.cluster)}
+    if (
+        concern
+        and concern.warning
+        and concern.remedy
+        and down == {concern.warning.node}
+    ):
+        return verdict  # a node that is down and says why has better advice
+    return evolve(
+        verdict,
+        remedies=remedies,
+        reason=concern.error if concern and not concern.warning else None,
+    )
 
 
 def _judge(status: Status, notices: Sequence[Notice]) -> Verdict:
@@ -197,14 +202,20 @@ def _judge(status: Status, notices: Sequence[Notice]) -> Verdict:
     if not status.ready:
         tone, sentence = _not_serving(status, notices)
         return Verdict(tone=tone, sentence=sentence)
-    concern = _concern(status, notices)
-    state = None if concern else "healthy"
+    concern = concern_of(status, _warnings_of(status, notices))
+    state = None if concern and concern.spoils_health else "healthy"
     if is_degraded(status.cluster):
         state = "degraded"
     elif not is_known(status.cluster) or status.cluster.denied:
         state = "health not known"
     tone, sentence = _serving(status, notices, concern)
     return Verdict(tone=tone, sentence=sentence, state=state, concern=concern)
+
+
+def _warnings_of(status: Status, notices: Sequence[Notice]) -> list[NodeWarning]:
+    """The warnings that went into these notices."""
+    kept = {(notice.code, text) for notice in notices for text in notice.texts}
+    return [one for one in status.warning_details if (one.code, one.message) in kept]
 
 
 def _reason(status: Status) -> str:
@@ -273,18 +284,22 @@ def _agent(status: Status, notices: Sequence[Notice]) -> Verdict:
         sentence=f"The backups are {state}.",
         state=state,
         # Any warning about backups is of another agent, or this one would not be ready.
-        concern=_failure([notice for notice in notices if notice.code != _BACKUP]),
+        concern=most_urgent(
+            status,
+            [one for one in _warnings_of(status, notices) if one.code != _BACKUP],
+        ),
     )
 
 
 def _serving(
-    status: Status, notices: Sequence[Notice], concern: str | None
+    status: Status, notices: Sequence[Notice], concern: Concern | None
 ) -> tuple[Tone, str]:
     if status.writable is False:
         return Tone.BAD, "The database is full, and the cluster refuses writes."
     halted = "e2d has halted on this node" if status.plan.kind == "halt" else None
     waiting = "e2d is waiting on this node" if status.plan.code else None
-    if trouble := _member_concern(status) or halted or concern or waiting:
+    brief = concern.brief if concern and concern.spoils_health else None
+    if trouble := _member_concern(status) or halted or brief or waiting:
         return Tone.CAUTION, f"The cluster serves, but {trouble}."
     if not is_known(status.cluster):
         return Tone.UNKNOWN, "The cluster serves, but its health is not known."
@@ -312,46 +327,6 @@ def _member_concern(status: Status) -> str | None:
     return "it has too few voters" if lacks_voters(cluster) else None
 
 
-def _concern(status: Status, notices: Sequence[Notice]) -> str | None:
-    if status.recovery.two_clusters and status.plan.code is None:
-        return "there are two clusters with this name"
-    if notices and urgency(notices[0].code) <= urgency(_BACKUP):
-        return _failure(notices)
-    if status.snapshots and backup_risk(status.snapshots):
-        is_new = status.snapshots.newest is None and is_known(status.cluster)
-        return "backups have not begun yet" if is_new else CONCERNS[_BACKUP]
-    if names := without_e2d(status.cluster):
-        return f"e2d does not answer on {names}"
-    is_paused = (status.pause or status.cluster.paused_nodes) and not status.plan.code
-    return _failure(notices) or ("e2d is paused" if is_paused else _unchecked(status))
-
-
-def _unchecked(status: Status) -> str | None:
-    """
-    Describe a health check that could not be made, unless another problem explains it.
-    """
-    if status.plan.code or is_degraded(status.cluster) or not is_known(status.cluster):
-        return None
-    if status.snapshots and status.snapshots.loss_seconds is None:
-        return "the age of the backups is not known"
-    if status.snapshots and status.snapshots.users_unknown:
-        return "the backups may lack changes of users"
-    silent = [node.name for node in status.other_nodes if node.summary is None]
-    return f"the state of e2d on {list_names(silent)} is not known" if silent else None
-
-
-def _failure(notices: Sequence[Notice]) -> str | None:
-    """The most urgent warning that is not about a setting, in a few words."""
-    notice = next(
-        (notice for notice in notices if traits_of(notice.code).spoils_health), None
-    )
-    if notice is None:
-        return None
-    names = sorted({name for nodes in notice.texts.values() for name in nodes})
-    what = "a hook fails" if notice.code == Code.HOOK.value else "e2d needs attention"
-    return CONCERNS.get(notice.code, f"{what} on {list_names(names)}")
-
-
 def _not_serving(status: Status, notices: Sequence[Notice]) -> tuple[Tone, str]:
     if any(raised.alarm == Alarm.CORRUPT for raised in status.cluster.alarms or ()):
         return Tone.BAD, "The members' data differs, and the cluster refuses writes."
@@ -377,8 +352,9 @@ def _spare(
     if not serving:
         return Tone.UNKNOWN, f"{spare}, and no node says that the cluster serves."
     where = f"{spare}, and the cluster serves on {list_names(serving)}"
-    if failure := _failure(notices):
-        return Tone.CAUTION, f"{where}, but {failure}."
+    concern = most_urgent(status, _warnings_of(status, notices))
+    if concern and concern.spoils_health:
+        return Tone.CAUTION, f"{where}, but {concern.brief}."
     ring = (status.gossip and status.gossip.members) or ()
     holders = {
         member.name for member in ring if member.own_cluster and member.member_id

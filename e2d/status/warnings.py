@@ -47,6 +47,13 @@ def coded(code: Code, *texts: str | None) -> list[StatusWarning]:
     return [StatusWarning(code, text) for text in texts if text is not None]
 
 
+def advised(
+    code: Code, problems: Iterable[tuple[str, str | None]]
+) -> list[StatusWarning]:
+    """Create a status warning with this code for each text and its remedy."""
+    return [StatusWarning(code, text, remedy=remedy) for text, remedy in problems]
+
+
 def choices(code: Code, *texts: str) -> list[StatusWarning]:
     """
     A warning for each text, of the kind that the setting ``acknowledged`` can hide.

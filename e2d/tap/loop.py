@@ -211,6 +211,9 @@ def _make_observer(
         certificates=etcd.certificates.findings,
         ignores_new_clients=etcd.new_connections.fails,
         password_error=lambda: etcd.client.password_error,
+        failures=lambda: evolve(
+            etcd.reachability.failures, login=etcd.client.login_failure
+        ),
         refuses_plaintext=etcd.server.refuses_plaintext,
         ca_file=(lambda: None) if rotation is None else rotation.ca_file,
         store=_no_store if backups is None else backups.store_check.current_answer,

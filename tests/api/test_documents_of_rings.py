@@ -120,6 +120,7 @@ class RingReadsTests(SynchronousTestCase):
                 "health_score": 0,
                 "queue_length": 0,
                 "tcp_only": [],
+                "remedy": None,
                 "traffic": {
                     "packets_in": 120,
                     "packets_out": 130,

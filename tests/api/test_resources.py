@@ -189,6 +189,8 @@ class ReadsTests(ReadsCase):
                 "lag_entries": 0,
                 "leaving": False,
                 "outlook": None,
+                "problem": None,
+                "remedy": None,
             },
         )
         self.assertIsNone(self.sample("e2d_cluster_size"))

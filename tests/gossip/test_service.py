@@ -104,9 +104,11 @@ class ListeningTests(RingTestCase):
         node.service.announce(announcement("n1"))
         self.assertEqual(
             self.problem(node),
-            "gossip cannot listen on 10.0.0.1:7980: Address already in use. Free the"
-            " port, or change gossipAddr",
+            "cannot listen for gossip on 10.0.0.1:7980: the port is already in use"
+            ' ("Address already in use")',
         )
+        (failure,) = node.service.view().failures.values()
+        self.assertIn("change gossipAddr", failure.remedy)
         self.network.advance(60.0)
         self.assertEqual(node.said("cannot listen"), ["error"])
         self.assertEqual(changes, [self.problem(node)])

@@ -104,7 +104,9 @@ def processes_of(directory: Path) -> list[int]:
     return found
 
 
-def get(port: int, path: str, seconds: float = scaled(5)) -> tuple[int, str]:
+def get(
+    port: int, path: str, seconds: float = scaled(5), **headers: str
+) -> tuple[int, str]:
     """
     GET from a port of loopback; status 0 while nobody listens there.
 
@@ -112,7 +114,7 @@ def get(port: int, path: str, seconds: float = scaled(5)) -> tuple[int, str]:
     """
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=seconds)
     try:
-        connection.request("GET", path)
+        connection.request("GET", path, headers=headers)
         response = connection.getresponse()
         return response.status, response.read().decode(errors="replace")
     except (OSError, http.client.HTTPException):

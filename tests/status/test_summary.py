@@ -33,7 +33,9 @@ class SummaryTests(SynchronousTestCase):
 
     def test_plans(self):
         """Only a plan that needs an operator is sent."""
-        starting = NodeSummary(ready=False, socket="/run/e2d/e2d.sock")
+        starting = NodeSummary(
+            ready=False, socket="/run/e2d/e2d.sock", made_at=starting_report().at
+        )
         self.assertEqual(summary_of(starting_report()), starting)
         (text,) = summary_of(failed_report()).warnings
         self.assertRegex(text, "^E2D-W03: .* in use .* What to do: stop that process")
@@ -84,6 +86,21 @@ class SummaryTests(SynchronousTestCase):
         restarted = evolve(report, child=evolve(report.child, for_seconds=0))
         self.assertEqual(steady.update(restarted, 100).serving_since, report.at)
 
+    def test_new_remedy_does_not(self):
+        """It means that the cause has changed."""
+        steady, report = SteadySummary(), failed_report()
+        steady.update(report, 0)
+        report = evolve(report, plan=evolve(report.plan, remedy="add memory"))
+        self.assertEqual(steady.update(report, 1).details[0].remedy, "add memory")
+
+    def test_time_is_renewed(self):
+        """But only every ten minutes."""
+        steady, report = SteadySummary(), starting_report()
+        first = steady.update(report, 0)
+        later = evolve(report, at=report.at + timedelta(minutes=10))
+        self.assertIs(steady.update(later, 599), first)
+        self.assertEqual(steady.update(later, 600).made_at, later.at)
+
     def test_new_code_does_not(self):
         """Nor does the end of a warning."""
         steady = SteadySummary()
@@ -108,7 +125,7 @@ class ValuesTests(SynchronousTestCase):
         values = [True, ["E2D-W38: late"], [["drill", "s", None]], 1893456000]
         self.assertEqual(NodeSummary.from_values(values), summary)  # from e2d 1.0
         values.append([["E2D-W38", 4, 13, None, False]])
-        values += [None, False, None, None, [], None]
+        values += [None, False, None, None, [], None, None, None]
         self.assertEqual(summary.values(), values)
         self.assertEqual(NodeSummary.from_values([*values, "new"]), summary)
 

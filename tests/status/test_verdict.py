@@ -20,10 +20,10 @@ from e2d.status.json_form import from_json, to_json
 from e2d.status.report import AgentReport, ChangeLogReport, RecoveryReport
 from e2d.status.summary import summary_of
 from e2d.status.timeline import Timeline
-from e2d.status.verdict import verdict_of
-from e2d.status.warnings import coded
+from e2d.status.verdict import printed_warnings, verdict_of
+from e2d.status.warnings import StatusWarning, coded
 from simulation.fake_daemon import FakeDaemon
-from tests.api.page.samples import HEALTHY
+from tests.api.page.samples import HEALTHY, three
 from tests.api.page.shown import Shown, beside
 from tests.cluster.builders import NOON
 from tests.options import slow
@@ -78,7 +78,9 @@ class VerdictTests(SynchronousTestCase):
         def told(own: DrillRecord, other: DrillRecord) -> str:
             report = evolve(HEALTHY, warnings=coded(code, *drill_warnings(own)))
             lines = tuple(f"{code.value}: {text}" for text in drill_warnings(other))
-            return printed(beside(report, n2={"warnings": lines}))
+            return " ".join(
+                printed_warnings(status_of(beside(report, n2={"warnings": lines})))
+            )
 
         code = Code.DRILL
         ran = DrillRecord(generation=1, problem=Advice("run ", Command("e2d why")))
@@ -98,8 +100,26 @@ class VerdictTests(SynchronousTestCase):
     def test_hook_elsewhere(self) -> None:
         """The node is named, and its warning is printed."""
         report = beside(HEALTHY, n3={"warnings": ("E2D-W48: hook 1 fails",)})
-        self.assertIn("a hook fails on n3", self.agreed(report))
+        self.assertIn("serving: on n3: hook 1 fails;", self.agreed(report))
         self.assertIn("E2D-W48: on n3: hook 1 fails", printed(report))
+
+    def test_own_words(self) -> None:
+        """The most urgent warning is the headline, and its remedy the advice."""
+        warnings = (
+            StatusWarning(Code.HOOK, "hook 1 fails", remedy="mend it"),
+            StatusWarning(Code.BACKUP, "cannot write", remedy="mount it"),
+        )
+        report = evolve(HEALTHY, warnings=warnings)
+        self.assertRegex(self.agreed(report), "^serving: cannot write; n2 is the")
+        self.assertIn("voters up do: mount it warning", printed(report))
+
+    def test_restore_is_not_advised_for_another_node(self) -> None:
+        """A node without quorum cannot see that the cluster serves."""
+        line = "E2D-W05: no quorum. What to do: run `e2d recover`"
+        report = beside(three("well", "unanswering"), n3={"warnings": (line,)})
+        (advice,) = verdict_of(status_of(report)).advice
+        self.assertIn("on n3: no quorum", self.agreed(report))
+        self.assertNotIn("recover", advice)
 
     def test_not_hidden(self) -> None:
         """Neither a missing voter nor a wait hides the backups."""

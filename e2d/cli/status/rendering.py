@@ -142,7 +142,7 @@ def _verdict(status: Status) -> Iterator[Line]:
     text = headline(status)
     yield from section("", [text], _TONES.get(verdict.tone.value, unknown), indent=0)
     code = verdict.code
-    remedies = verdict.remedies
+    remedies = verdict.advice
     is_well = status.ready and code is None
     yield from section("do:", remedies, Tone.CAUTION if is_well else Tone.BAD)
     if is_well or status.loop.problem is not None:

@@ -56,15 +56,6 @@ Seconds that gossip may take to show that another node has died or lost its quor
 """
 
 _WITHOUT_QUORUM = frozenset({Code.NO_QUORUM, Code.NOT_ENOUGH})
-LOOKS_LOST = _WITHOUT_QUORUM | {
-    Code.STARTING,
-    Code.LOST,
-    Code.STORE_HOLDS,
-    Code.STORE_EMPTIED,
-    Code.RESTORE_DUE,
-    Code.INSTANCES_AWAITED,
-    Code.NOT_INVITED,
-}
 
 
 def cut_off_conditions(situation: Situation) -> Sequence[Condition]:
@@ -196,7 +187,7 @@ def explain_cut_off(step: Wait | Halt, situation: Situation) -> Wait | Halt:
     """
     Reword a wait or halt if the cluster is not lost, but serves without this node.
     """
-    if step.code not in LOOKS_LOST:
+    if not step.code.traits.looks_lost:
         return step
     serves = serves_elsewhere(situation, certain=True)
     if serves is None and step.code in _WITHOUT_QUORUM:

@@ -28,7 +28,7 @@ from attrs import evolve
 
 from e2d.advice import Advice, Command
 from e2d.cluster.conditions import Condition, TwinSuspected
-from e2d.cluster.diagnosis.cut_off import LOOKS_LOST, is_beating
+from e2d.cluster.diagnosis.cut_off import is_beating
 from e2d.cluster.recovery.fencing import PROVED, fences
 from e2d.cluster.recovery.watching import long_interval
 from e2d.cluster.situation import Situation
@@ -146,7 +146,7 @@ def twin_halt(situation: Situation) -> Halt:
 
 def explain_twin(step: Wait | Halt, situation: Situation) -> Wait | Halt:
     """Replace a wait or halt for a lost cluster, if these nodes are its twin."""
-    looks_lost = step.code in LOOKS_LOST or step.code is Code.APART
+    looks_lost = step.code.traits.looks_lost or step.code is Code.APART
     is_twin = has_twin(situation) or is_stopped_for_twin(situation)
     if looks_lost and is_twin and _lacks_quorum(situation):
         return twin_halt(situation)

@@ -262,12 +262,16 @@ class MemberReport:
         failure; None if it shows none.
     :param node: the name of the live node that has the member's data; None if there is
         none.
+    :param problem: the error that this node gets from the member, or from its e2d.
+    :param remedy: what to do about that error, if its cause is known.
     """
 
     member_id: MemberID
     health: str
     since_seconds: float | None = None
     node: str | None = None
+    problem: str | None = None
+    remedy: str | None = None
 
 
 def title(member: EtcdMember) -> str:

@@ -53,6 +53,8 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
+from e2d.advice.failure import Cause, cause_of
+from e2d.advice.failure import Failure as CallFailure
 from e2d.etcd.client.errors import error_of
 from e2d.etcd.client.session import ClusterSessions, Login, Session, first_accepted
 from e2d.etcd.client.streams import SnapshotStream
@@ -152,6 +154,7 @@ class Connection:
     :param sockets: see `e2d.rpc.channel.open_channel`. Not for `open_http2`.
     :ivar tls_error: why TLS failed at the last call; empty if it did not.
     :ivar password_error: why the last login could not read its password file, or empty.
+    :ivar login_failure: etcd's refusal of the password, until a login succeeds.
     """
 
     _reactor: IDaemonReactor
@@ -166,6 +169,7 @@ class Connection:
     _sockets: str | None = None
     tls_error: str = field(default="", init=False)
     password_error: str = field(default="", init=False)
+    login_failure: CallFailure | None = field(default=None, init=False)
     _channel: GrpcChannel | None = field(default=None, init=False)
     _channel_address: Address | None = field(default=None, init=False)
     _channel_lock: DeferredLock = field(factory=DeferredLock, init=False)
@@ -187,6 +191,7 @@ class Connection:
             self._session.close()
         self._session = None
         self.password_error = ""
+        self.login_failure = None
         if login is not None:
             log_in = partial(self._log_in, login)
             self._session = Session(self._reactor, log_in, self._sessions)
@@ -430,7 +435,15 @@ class Connection:
             self.password_error = login.explain(error.__cause__ or error)
             raise
         self.password_error = ""
-        reply = await first_accepted(passwords, authenticate)
+        try:
+            reply = await first_accepted(passwords, authenticate)
+        except EtcdRefused as error:
+            if cause_of(error.message) is Cause.WRONG_PASSWORD:
+                self.login_failure = CallFailure.of(
+                    error.message, "log in as", login.user, login.source
+                )
+            raise
+        self.login_failure = None
         before = self._cluster_id
         self._cluster_id = reply.header.cluster_id
         if before not in (None, self._cluster_id):

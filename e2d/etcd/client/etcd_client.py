@@ -21,6 +21,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
+from e2d.advice.failure import Failure as CallFailure
 from e2d.cluster.quota import disk_seconds
 from e2d.etcd.client.connection import (
     PROBE_KEY,
@@ -146,6 +147,11 @@ class EtcdClient:
     def tls_error(self) -> str:
         """The reason why TLS failed at the last call; empty if it did not fail."""
         return self._connection.tls_error
+
+    @property
+    def login_failure(self) -> CallFailure | None:
+        """Etcd's refusal of the password, until a login succeeds."""
+        return self._connection.login_failure
 
     @property
     def password_error(self) -> str:

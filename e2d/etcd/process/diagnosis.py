@@ -16,6 +16,7 @@ from collections.abc import Collection, Sequence
 from attrs import evolve, frozen
 
 from e2d.advice import Advice, Command, converted
+from e2d.advice.failure import Cause, Failure, cause_of
 from e2d.etcd.process.log_lines import LogLevel, LogLine
 from e2d.etcd.process.versions import GOOD_ETCD
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
@@ -37,7 +38,20 @@ class Exit:
 
 _QUOTE_LIMIT = 300
 
-_NO_DESCRIPTORS = "too many open files"
+_MACHINE_FAULTS: dict[Cause | None, ProblemKind] = {
+    Cause.NO_MEMORY: ProblemKind.EXITED,
+    Cause.NO_DESCRIPTORS: ProblemKind.EXITED,
+    Cause.NO_THREADS: ProblemKind.EXITED,
+    Cause.FILE_TOO_LARGE: ProblemKind.EXITED,
+    Cause.NO_SPACE: ProblemKind.DISK_FULL,
+    Cause.READ_ONLY: ProblemKind.DISK_FAILED,
+    Cause.DISK_ERROR: ProblemKind.DISK_FAILED,
+    Cause.STALE_MOUNT: ProblemKind.DISK_FAILED,
+}
+"""
+The causes that outrank the words around them. etcd says "failed to open database" for a
+lack of memory, just as for damaged data.
+"""
 
 _DATA_DIR = "{data_dir}"
 """The placeholder for the data directory's path in the text of a remedy."""
@@ -132,7 +146,6 @@ The group in each pattern is the address.
 """
 
 _RULES = (
-    *LISTEN_RULES.values(),
     _Rule(
         r"flocked by another process|file already locked|cannot lock",
         ProblemKind.DATA_LOCKED,
@@ -143,7 +156,6 @@ _RULES = (
             " and stop it",
         ),
     ),
-    _REMOVED,
     _Rule(
         r"invalid downgrade|cannot be downgraded|lower than (?:the )?determined cluster"
         r"|(?:storage|cluster) version.*(?:newer|higher)"
@@ -188,30 +200,6 @@ _RULES = (
         ProblemKind.NOT_READY,
         "etcd could not join: none of the cluster's existing members answered",
         "start the other members, or check that their peer addresses can be reached",
-    ),
-    _Rule(
-        r"no space left on device|disk quota exceeded",
-        ProblemKind.DISK_FULL,
-        "the disk is full: {line}",
-        _FULL_REMEDY,
-    ),
-    _Rule(
-        _NO_DESCRIPTORS,
-        ProblemKind.EXITED,
-        "etcd ran out of file descriptors: {line}",
-        "look for a client that leaks connections, or raise LimitNOFILE",
-    ),
-    _Rule(
-        r"failed to create new OS thread",
-        ProblemKind.EXITED,
-        "etcd could not start a thread: {line}",
-        "raise TasksMax or the container's limit of PIDs",
-    ),
-    _Rule(
-        r"input/output error|read-only file system|structure needs cleaning",
-        ProblemKind.DISK_FAILED,
-        "the disk failed or is read-only: {line}",
-        "look at the kernel's log (dmesg); repair or replace the disk",
     ),
     _CERTIFICATE,
     _Rule(
@@ -273,6 +261,7 @@ def diagnose(
     *,
     disk_full: bool = False,
     no_inodes: bool = False,
+    unwritable: Failure | None = None,
     version: EtcdVersion | None = None,
 ) -> ChildProblem:
     """
@@ -284,9 +273,15 @@ def diagnose(
         the path in common.
     :param disk_full: the disk of the log is full, so the last lines may be missing.
     :param no_inodes: one of etcd's disks has free bytes, but no inodes.
+    :param unwritable: why e2d cannot write to the data directory now, if it cannot.
     :param version: the version of etcd, None if it is not known.
     """
-    problem = _diagnose(ended, lines, certificate_files, disk_full=disk_full)
+    problem = _diagnose(ended, lines, certificate_files)
+    if problem is None and disk_full:
+        problem = _disk_full_problem(ended)
+    if problem is None and unwritable is not None:
+        problem = failure_problem(unwritable, "etcd exited, and could not log why")
+    problem = problem or _unknown_problem(ended, lines)
     if no_inodes and problem.kind is ProblemKind.DISK_FULL:
         message = problem.message.replace("the disk is full", NO_INODES, 1)
         problem = evolve(problem, message=message, remedy=INODES_REMEDY)
@@ -304,9 +299,7 @@ def _diagnose(
     ended: Exit,
     lines: Sequence[LogLine],
     certificate_files: Collection[str],
-    *,
-    disk_full: bool,
-) -> ChildProblem:
+) -> ChildProblem | None:
     if ended.signal is not None:
         return _killed_problem(ended.signal)
     if ended.code == 0:
@@ -320,17 +313,45 @@ def _diagnose(
         problem = _recognise(candidates, certificate_files)
         if problem is not None:
             return problem
-    return _disk_full_problem(ended) if disk_full else _unknown_problem(ended, lines)
+    return None
 
 
 def _recognise(
     lines: Sequence[LogLine], certificate_files: Collection[str]
 ) -> ChildProblem | None:
+    if problem := _first_match((*LISTEN_RULES.values(), _REMOVED), lines):
+        return problem
     for line in lines:
-        is_about_file = any(path in line.text for path in certificate_files)
-        if is_about_file and _NO_DESCRIPTORS not in line.text:
+        if (cause := cause_of(line.text)) and cause in _MACHINE_FAULTS:
+            return _machine_problem(cause, line.text)
+    for line in lines:
+        if any(path in line.text for path in certificate_files):
             return _CERTIFICATE.problem(line=line.text)
     return _first_match(_RULES, lines)
+
+
+def _machine_problem(cause: Cause, line: str) -> ChildProblem:
+    if cause is Cause.NO_SPACE:
+        message = f"the disk is full: {_quote(line)}"
+        return ChildProblem(
+            kind=ProblemKind.DISK_FULL, message=message, remedy=_FULL_REMEDY
+        )
+    failure = Failure(action="run", target=_DATA_DIR, error=_quote(line), cause=cause)
+    return ChildProblem(
+        kind=_MACHINE_FAULTS[cause],
+        message=f"etcd exited, because {failure.reason}",
+        remedy=failure.remedy or _LOG_REMEDY,
+    )
+
+
+def failure_problem(failure: Failure, symptom: str) -> ChildProblem:
+    """Describe a failed call of e2d that keeps etcd from running."""
+    kinds = {**_MACHINE_FAULTS, Cause.NO_PERMISSION: ProblemKind.PERMISSION_DENIED}
+    return ChildProblem(
+        kind=kinds.get(failure.cause, ProblemKind.EXITED),
+        message=f"{symptom}: {failure}",
+        remedy=failure.remedy or "fix this error; etcd cannot be started until then",
+    )
 
 
 def _first_match(

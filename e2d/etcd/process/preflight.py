@@ -11,40 +11,64 @@ from __future__ import annotations
 import errno
 import os
 import socket
+import tempfile
 from collections.abc import Iterable
 from tempfile import TemporaryFile
 from urllib.parse import urlsplit
 
+from attrs import evolve, frozen
+
 from e2d.advice import Advice, Command
+from e2d.advice.failure import Failure
+from e2d.etcd.data.disk import is_disk_full
 from e2d.etcd.process.command_line import EtcdSettings
-from e2d.etcd.process.diagnosis import LISTEN_RULES
+from e2d.etcd.process.diagnosis import LISTEN_RULES, failure_problem
 from e2d.etcd.process.procfs import Processes, RunningProcess
 from e2d.interfaces import DataDirectoryError
 from e2d.model import Address, ChildProblem, ProblemKind
-from e2d.model.limits import NO_INODES
-from e2d.support.files import explain_error, lacks_inodes_for, require_room
+from e2d.model.limits import INODES_REMEDY, NO_INODES
+from e2d.support.files import (
+    etcd_directories,
+    explain_error,
+    lacks_inodes,
+    lacks_inodes_for,
+    require_room,
+)
 
-_PROBLEM_KINDS = {
-    errno.EACCES: ProblemKind.PERMISSION_DENIED,
-    errno.EPERM: ProblemKind.PERMISSION_DENIED,
-    errno.ENOSPC: ProblemKind.DISK_FULL,
-    errno.EDQUOT: ProblemKind.DISK_FULL,
-    errno.EIO: ProblemKind.DISK_FAILED,
-    errno.EROFS: ProblemKind.DISK_FAILED,
-}
+
+@frozen(kw_only=True)
+class DiskState:
+    """The state of etcd's disks after its exit; see `diagnose`."""
+
+    is_full: bool = False
+    lacks_inodes: bool = False
+    unwritable: Failure | None = None
+
+
+def disk_state(data_dir: str) -> DiskState:
+    """Find out whether etcd's disks have kept it from logging why it exited."""
+    directory = os.path.join(data_dir, "e2d")  # which has etcd's log
+    unwritable = None
+    try:
+        tempfile.TemporaryFile(dir=directory).close()
+    except OSError as error:
+        unwritable = Failure.of(error, "write to", data_dir, "dataDir")
+    return DiskState(
+        is_full=is_disk_full(directory),
+        lacks_inodes=any(map(lacks_inodes, etcd_directories(data_dir))),
+        unwritable=unwritable,
+    )
 
 
 def disk_problem(error: DataDirectoryError | OSError, what: str) -> ChildProblem:
     """Describe a failed write that keeps etcd from starting."""
     cause = error.__cause__ if isinstance(error, DataDirectoryError) else error
-    number = cause.errno if isinstance(cause, OSError) else None
-    if isinstance(error, OSError) and lacks_inodes_for(error, str(error.filename)):
-        what += f", because {NO_INODES}"
-    return ChildProblem(
-        kind=_PROBLEM_KINDS.get(number or 0, ProblemKind.EXITED),
-        message=f"{what}: {error}",
-        remedy="fix this error; etcd cannot be started until then",
-    )
+    path = str(getattr(cause, "filename", None) or "the data directory")
+    problem = failure_problem(Failure.of(error, "use", path, "dataDir"), what)
+    if isinstance(cause, OSError) and lacks_inodes_for(cause, path):
+        message = f"{what}, because {NO_INODES}: {error}"
+        return evolve(problem, message=message, remedy=INODES_REMEDY)
+    return problem
 
 
 def start_obstacle(

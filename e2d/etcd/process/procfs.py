@@ -90,6 +90,11 @@ class Processes:
         """
         return self._stat_field(pid, 19)
 
+    def is_stopped(self, pid: int) -> bool:
+        """Whether a signal or a debugger has stopped a process."""
+        content = self._read(f"{pid}/stat", 4096) or b""
+        return content.rpartition(b")")[2].split()[:1] in ([b"T"], [b"t"])
+
     def etcd_group_of(self, pid: int) -> int:
         """
         The process group of ``pid``, if e2d created it when it started etcd.

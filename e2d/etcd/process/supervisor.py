@@ -10,7 +10,6 @@ another start is worth trying.
 
 from __future__ import annotations
 
-import os
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -26,7 +25,6 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from e2d.advice import Advice, Command
-from e2d.etcd.data.disk import is_disk_full
 from e2d.etcd.process.binary import LaunchFailed
 from e2d.etcd.process.child import Child
 from e2d.etcd.process.command_line import (
@@ -52,6 +50,7 @@ from e2d.etcd.process.lifecycle import (
 )
 from e2d.etcd.process.log_file import LogFile, LogFollower
 from e2d.etcd.process.log_lines import LogLine
+from e2d.etcd.process.preflight import DiskState, disk_state
 from e2d.etcd.process.procfs import is_database_open
 from e2d.etcd.process.versions import version_warnings
 from e2d.interfaces import IDaemonReactor, IEtcdServer
@@ -71,7 +70,7 @@ from e2d.model import (
 from e2d.model.etcd import MinorVersion
 from e2d.model.trust import TrustedCAs
 from e2d.support.deadlines import finishes_within
-from e2d.support.files import RunInPool, etcd_directories, lacks_inodes
+from e2d.support.files import RunInPool
 from e2d.support.services import Backoff, shielded
 
 _LINES_KEPT = 200
@@ -449,38 +448,33 @@ class EtcdSupervisor:
     def _start_diagnosis(self, ended: Exit) -> None:
         self._cancel_comparison()
         # The timeout ends only the waiting. The reading itself goes on until it ends.
-        read: Deferred[tuple[bool, bool] | None] = Deferred()
+        read: Deferred[DiskState | None] = Deferred()
         reading = Deferred.fromCoroutine(self._read_log_to_end())
         reading.addErrback(self._on_log_unreadable).addCallback(read.callback)  # type: ignore[unused-awaitable]
         read.addTimeout(_LOG_READ_SECONDS, self._clock)  # type: ignore[unused-awaitable]
         read.addBoth(self._finish_diagnosis, ended)  # type: ignore[unused-awaitable]
 
-    async def _read_log_to_end(self) -> tuple[bool, bool]:
-        """Read the rest of etcd's log; return whether bytes, and inodes, ran out."""
+    async def _read_log_to_end(self) -> DiskState:
+        """Read the rest of etcd's log, and look at its disks."""
         await self._log_follower.stop()
-        directory = os.path.dirname(log_path(self._settings.data_dir))
-        disks = etcd_directories(self._settings.data_dir)
-        return await self._run_in_pool(
-            lambda: (is_disk_full(directory), any(map(lacks_inodes, disks)))
-        )
+        return await self._run_in_pool(lambda: disk_state(self._settings.data_dir))
 
     def _on_log_unreadable(self, failure: Failure) -> None:
         # The diagnosis then uses the lines that were read before.
         self._log.failure("etcd's log could not be read", failure=failure)
 
-    def _finish_diagnosis(
-        self, disk: tuple[bool, bool] | Failure | None, ended: Exit
-    ) -> None:
-        disk_full, no_inodes = disk if isinstance(disk, tuple) else (False, False)
+    def _finish_diagnosis(self, disk: DiskState | Failure | None, ended: Exit) -> None:
+        disk = disk if isinstance(disk, DiskState) else DiskState()
         files = [self._settings.client_tls, self._settings.peer_tls]
-        paths = [path for tls in files if tls for path in (tls.cert, tls.key)]
+        paths = [path for tls in files if tls for path in (tls.ca, tls.cert, tls.key)]
         problem = diagnose(
             ended,
             tuple(self._last_lines),
             self._settings.data_dir,
             paths,
-            disk_full=disk_full,
-            no_inodes=no_inodes,
+            disk_full=disk.is_full,
+            no_inodes=disk.lacks_inodes,
+            unwritable=disk.unwritable,
             version=self._launcher.version,
         )
         self._lifecycle.diagnosed(problem)

@@ -186,6 +186,12 @@ class SeedTracker:
             address for seed in seeds for address in self._unreached_addresses_of(seed)
         )
 
+    def unresolved(self) -> list[UnresolvedName]:
+        """The gossip seeds whose names could not be looked up."""
+        return [
+            one for one in self._resolved.values() if isinstance(one, UnresolvedName)
+        ]
+
     def unanswered(self) -> set[Address]:
         """The gossip seeds that did not answer the latest attempt to join them."""
         return {

@@ -18,7 +18,10 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from e2d.advice.failure import Cause
+from e2d.advice.failure import Failure as CallFailure
 from e2d.gossip.addresses import address_of, peer_address
+from e2d.gossip.failures import ACTION
 from e2d.gossip.rejoin.peer_cache import PeerCache, PeerCacheFile
 from e2d.gossip.rejoin.resolver import NameResolver
 from e2d.gossip.rejoin.scheduler import KnownAddresses, RejoinRound, RejoinScheduler
@@ -117,6 +120,7 @@ class RejoinService(PeriodicService):
         """
         address = address_of(to)
         before = self.unreached_seeds()
+        is_new_problem = problem not in (None, self._scheduler.seeds.problem(address))
         if problem is None:
             self._scheduler.exchange_succeeded(address, self._clock.seconds())
             if self._peer_cache is not None:
@@ -125,7 +129,7 @@ class RejoinService(PeriodicService):
         else:
             self._scheduler.exchange_failed(address, problem)
         self._log_seed_changes()
-        if self.unreached_seeds() != before:
+        if self.unreached_seeds() != before or is_new_problem:
             self._gossip.unreached_peers_changed()
 
     def unreached_addresses(self) -> tuple[Address, ...]:
@@ -153,6 +157,19 @@ class RejoinService(PeriodicService):
         See `RingView.unreached_seeds`.
         """
         return self._scheduler.seeds.unreached((*self._seeds, *self._discovered()))
+
+    def unresolved(self) -> dict[Address, CallFailure]:
+        """The error for each seed or discovered address whose name does not resolve."""
+        return {
+            name.configured: CallFailure(
+                action=ACTION,
+                target=str(name.configured),
+                error=name.reason,
+                cause=Cause.NAME_NOT_FOUND,
+                setting="discovery",
+            )
+            for name in self._scheduler.seeds.unresolved()
+        }
 
     def _members_changed(self) -> None:
         members = self._gossip.view().members

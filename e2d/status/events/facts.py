@@ -7,8 +7,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
+from e2d.cluster.diagnosis.causes import error_for, why_silent
 from e2d.cluster.etcd_keys import ClusterKeys
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import is_closed_for_auth, is_quarantined
@@ -53,6 +54,7 @@ class ClusterSummary:
     :param silent: the voters that did not answer in this turn, or serve no clients.
     :param down: the voters that have been silent for a while; filled in by the event
         log.
+    :param causes: why a voter is silent, as far as that is known.
     :param restored_here: whether this node restored the cluster from a backup or from a
         survivor's data.
     :param old_tokens_may_hang: as in `e2d.status.report.RecoveryReport`.
@@ -72,6 +74,7 @@ class ClusterSummary:
     leader: MemberID | None
     silent: frozenset[MemberID]
     down: frozenset[MemberID] = frozenset()
+    causes: Mapping[MemberID, str | None] = field(factory=dict)
     restored_here: bool = False
     old_tokens_may_hang: bool = False
     kubernetes_restored: bool = False
@@ -95,6 +98,7 @@ class Summary:
         quorum.
     :param without_quorum: the cluster in which this node's voter answers but has no
         quorum, unless a restore is the reason.
+    :param cause: the error that explains the lack of a quorum, if there is one.
     :param to_replace: the clusters that a restore would replace; None unless one is due
         or under way.
     :param failed_at: when an earlier e2d process sent a ``backup-failed`` event that it
@@ -112,6 +116,7 @@ class Summary:
     cluster: ClusterSummary | None = None
     elsewhere: ClusterID | None = None
     without_quorum: ClusterID | None = None
+    cause: str | None = None
     to_replace: frozenset[ClusterID] | None = None
     backups: BackupVerdict = BackupVerdict()
     failed_at: datetime | None = None
@@ -167,7 +172,9 @@ def summarize(
     own = observation.status
     if own is None or own.role is not EtcdRole.VOTER or situation.recovery.has_work:
         return summary
-    return evolve(summary, without_quorum=own.cluster_id)
+    error, _ = error_for(Code.NO_QUORUM, situation)
+    cause = str(error) if error else None
+    return evolve(summary, without_quorum=own.cluster_id, cause=cause)
 
 
 def _cluster(situation: Situation) -> ClusterSummary | None:
@@ -185,6 +192,11 @@ def _cluster(situation: Situation) -> ClusterSummary | None:
         and restore.cluster_id == status.cluster_id
         and restore.restorer.node_id == observation.node_id
     )
+    causes = {
+        voter.member_id: why_silent(voter, membership)
+        for voter in membership.voters
+        if (voter.asked and not voter.answer) or (voter.fault and not voter.local)
+    }
     return ClusterSummary(
         cluster_id=status.cluster_id,
         local=status.member_id,
@@ -196,11 +208,8 @@ def _cluster(situation: Situation) -> ClusterSummary | None:
         ),
         endpoints=endpoints_of(members),
         leader=status.leader,
-        silent=frozenset(
-            voter.member_id
-            for voter in membership.voters
-            if (voter.asked and not voter.answer) or (voter.fault and not voter.local)
-        ),
+        silent=frozenset(causes),
+        causes=causes,
         restored_here=restored_here,
         old_tokens_may_hang=old_tokens_may_hang(situation),
         kubernetes_restored=kubernetes_restored(situation),

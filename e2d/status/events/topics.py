@@ -132,6 +132,10 @@ def _earlier(before: Summary | None, now: ClusterSummary) -> ClusterSummary | No
     return old if old is not None and old.cluster_id == now.cluster_id else None
 
 
+def _because(symptom: str, cause: str | None) -> str:
+    return f"{symptom}; {cause}" if cause else symptom
+
+
 def _name(cluster: ClusterSummary, member_id: MemberID) -> str:
     return cluster.voters.get(member_id) or format_id(member_id)
 
@@ -196,7 +200,13 @@ def _down(before: Summary | None, now: Summary) -> Change | None:
         return None
     voters = cluster.voters.keys()
     events = [
-        _member_event(now, EventKind.MEMBER_DOWN, cluster, voter, "does not answer")
+        _member_event(
+            now,
+            EventKind.MEMBER_DOWN,
+            cluster,
+            voter,
+            _because("does not answer", cluster.causes.get(voter)),
+        )
         for voter in sorted((cluster.down - was_down) & voters)
     ]
     events += [
@@ -232,7 +242,9 @@ def _quorum(before: Summary | None, now: Summary) -> Change | None:
     old = None if before is None else before.cluster
     if old is None or old.cluster_id != now.without_quorum:
         return None
-    text = f"{now.node} has lost the quorum: it gets no answer from a majority"
+    text = _because(
+        f"{now.node} has lost the quorum: it gets no answer from a majority", now.cause
+    )
     event = _failure(now, EventKind.QUORUM_LOST, text, Code.NO_QUORUM.value)
     # Nodes that have died still claim a quorum until the ring notices their death.
     return Change((event,), settle=QUORUM_SECONDS if now.elsewhere is None else inf)

@@ -41,12 +41,13 @@ class SentenceTests(SynchronousTestCase):
 
     def test_member_too_slow(self):
         """Its machine is not off, if it warns of its disk."""
-        summary = NodeSummary(ready=False, details=(NodeWarning("E2D-W50", "slow"),))
+        slow = NodeWarning("E2D-W50", "the disk is slow", "get a faster one")
+        summary = NodeSummary(ready=False, details=(slow,))
         report = evolve(
             three("well", "silent"), other_nodes=(OtherNode("n3", summary),)
         )
         page = self.says(report, "The cluster serves, but n3 is down.")
-        self.assertIn("What to do: check the slow disk of n3", page["remedy"])
+        self.assertIn("On n3: the disk is slow; get a faster one", page["verdict"])
         self.assertNotIn("start the machine", page["verdict"])
 
     def test_member_restarts(self):

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice.failure import Failure
 from e2d.etcd.process.diagnosis import Exit, diagnose
 from e2d.etcd.process.log_lines import LogLevel, LogLine, parse_line
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
@@ -133,6 +134,20 @@ class RealWordsTests(SynchronousTestCase):
             line = parse_line(text + b": too many open files")
             problem = diagnose(Exit(code=1), [line], _DATA, ["/peer.crt"])
             self.assertIn("LimitNOFILE", problem.remedy)
+
+    def test_no_memory(self) -> None:
+        """The error outranks the words that etcd also has for damaged data."""
+        line = parse_line(b"failed to open database: cannot allocate memory")
+        problem = diagnose(Exit(code=2), [line], _DATA)
+        self.assertEqual(problem.kind, ProblemKind.EXITED)
+        self.assertRegex(problem.remedy, "^free some memory")
+
+    def test_silence_on_a_read_only_disk(self) -> None:
+        """It is not blamed on the settings."""
+        failure = Failure.of("Read-only file system", "write to", _DATA)
+        problem = diagnose(Exit(code=1), [], _DATA, unwritable=failure)
+        self.assertEqual(problem.kind, ProblemKind.DISK_FAILED)
+        self.assertIn(f"mount {_DATA} read-write", problem.remedy)
 
     def test_no_threads(self) -> None:
         """Go's failure to start a thread names the limit of tasks."""

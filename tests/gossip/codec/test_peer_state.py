@@ -118,7 +118,7 @@ class ReadingTests(SynchronousTestCase):
         before = [*values(), None, False, None, None, None, None]
         state = evolve(PEER_STATE, summary=NodeSummary(ready=True))
         older = [True, [], [], None, []]
-        summary = [*older, None, False, None, None, [], None]
+        summary = [*older, None, False, None, None, [], None, None, None]
         self.assertEqual(peer_state_values(state), [*before, summary])
         self.assertEqual(read_peer_state([*before, older]), state)
         self.assertEqual(read_peer_state(peer_state_values(state)), state)

@@ -1,0 +1,164 @@
+"""Tests of `e2d.cluster.diagnosis.causes`: an error outranks a guess."""
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.advice.failure import Cause, Failure
+from e2d.cluster.diagnosis.causes import member_report, own_problems, targets
+from e2d.cluster.observation import Failures
+from e2d.cluster.situation import Situation
+from e2d.model import Address, Lost
+from e2d.model.codes import Code
+from tests.cluster.builders import (
+    PENDING,
+    SERVING,
+    THREE,
+    cluster,
+    holder,
+    lasting,
+    member_id,
+    membership,
+    mute,
+    status,
+    step,
+    unreached,
+    voter_list,
+    without_node,
+)
+from tests.cluster.restores import POLICY, store
+
+SEED = Address("10.0.0.2", 7980)
+
+
+def failure(cause, target="n2"):
+    """A failed connection."""
+    return Failure(action="connect to", target=target, cause=cause)
+
+
+def without_quorum(*, heard, **failures):
+    """Node 1 has had no quorum for 20 s. Gossip may still show the other nodes."""
+    seen = evolve(cluster(3), members=None, keys=None, voter_list=voter_list(1, 2, 3))
+    seen = evolve(seen, status=status(1, leader=None))
+    if not heard:
+        seen = without_node(without_node(seen, 2), 3)
+    return lasting(evolve(seen, failures=Failures(**failures)), 20)
+
+
+def remedy(cause, *, heard, member=2):
+    """The advice without a quorum, if a member's port fails for this cause."""
+    seen = without_quorum(heard=heard, members={member_id(member): failure(cause)})
+    said = step(seen, THREE)
+    assert said.code is Code.NO_QUORUM
+    assert said.reason.endswith(str(failure(cause)))
+    return said.remedy
+
+
+class WaitTests(SynchronousTestCase):
+    """A node waits or halts."""
+
+    def test_machine_runs(self):
+        """If gossip hears the member's node, a timeout is a firewall, and no loss."""
+        advice = remedy(Cause.TIMED_OUT, heard=True)
+        self.assertEqual(advice, failure(Cause.TIMED_OUT).remedy)
+
+    def test_machine_may_be_gone(self):
+        """The errors that a lost machine causes never hide the way to recover."""
+        for cause in (Cause.TIMED_OUT, Cause.NO_ROUTE, Cause.NAME_NOT_FOUND):
+            self.assertRegex(remedy(cause, heard=False), "Otherwise, .*e2d recover")
+        self.assertRegex(remedy(Cause.REFUSED, heard=False), "^start the other members")
+
+    def test_own_name(self):
+        """If this node's own name does not resolve, the others may be well."""
+        advice = remedy(Cause.NAME_NOT_FOUND, heard=False, member=1)
+        self.assertNotIn("recover", advice)
+
+    def test_own_address(self):
+        """Its loss explains every other error."""
+        lost = failure(Cause.NO_SUCH_ADDRESS, "10.0.0.1")
+        others = {member_id(2): failure(Cause.NO_ROUTE)}
+        said = step(without_quorum(heard=False, address=lost, members=others), THREE)
+        self.assertEqual(said.remedy, lost.remedy)
+
+    def test_other_key(self):
+        """An empty node that cannot decrypt its peers advises no restore."""
+
+        def said(cause):
+            failures = Failures(gossip={SEED: failure(cause)})
+            seen = evolve(PENDING, store=store(2, 3, 4), failures=failures)
+            return step(lasting(seen, 60.0, POLICY), POLICY)
+
+        self.assertIn("e2d recover", said(Cause.TIMED_OUT).remedy)
+        self.assertEqual(said(Cause.CANNOT_DECRYPT).code, said(Cause.TIMED_OUT).code)
+        self.assertRegex(said(Cause.CANNOT_DECRYPT).remedy, "^give all nodes the same")
+
+    def test_before_the_first_error(self):
+        """No restore is advised until the seeds have answered or failed."""
+        seen = evolve(PENDING, data=Lost(), unreached_seeds=(SEED,))
+        seen = evolve(seen, listening_since=seen.now - 1)
+        self.assertRegex(step(seen, THREE).remedy, "^wait a few seconds")
+        failed = Failures(gossip={SEED: failure(Cause.REFUSED)})
+        self.assertIn("recover", step(evolve(seen, failures=failed), THREE).remedy)
+
+    def test_stopped(self):
+        """Only the process that runs now counts."""
+        seen = evolve(cluster(3), status=None, members=None, keys=None)
+        stopped = evolve(seen, failures=Failures(stopped=SERVING.pid))
+        self.assertIn(f"kill -CONT {SERVING.pid}", step(stopped, THREE).remedy)
+        former = evolve(seen, failures=Failures(stopped=SERVING.pid + 1))
+        self.assertNotIn("SIGSTOP", step(former, THREE).reason)
+
+    def test_password(self):
+        """The remedy names the file, and no restart."""
+        login = Failure(
+            action="log in as", target="root", cause=Cause.WRONG_PASSWORD, setting="/pw"
+        )
+        seen = evolve(cluster(3), denied="no", failures=Failures(login=login))
+        self.assertEqual(step(seen, THREE).remedy, "put the current password into /pw")
+
+
+class ServingTests(SynchronousTestCase):
+    """A node has a quorum."""
+
+    def report(self, seen, **failures):
+        """The report of member 2."""
+        members = membership(evolve(seen, failures=Failures(**failures)))
+        return member_report(members.find(member_id(2)), members)
+
+    def test_checks_only_symptoms(self):
+        """Etcd logs each connection, so a healthy cluster gets none."""
+        self.assertEqual(targets(Situation(cluster(3), THREE)), ())
+        (target,) = targets(Situation(unreached(cluster(3), 2), THREE))
+        self.assertEqual((target.name, target.is_silent), ("n2", True))
+
+    def test_member(self):
+        """An error is shown only while the member does not answer."""
+        errors = {member_id(2): failure(Cause.TIMED_OUT)}
+        self.assertIsNone(self.report(cluster(3), members=errors).problem)
+        report = self.report(unreached(cluster(3), 2), members=errors)
+        self.assertEqual(report.problem, "cannot connect to n2: the request timed out")
+        self.assertIn("firewall", report.remedy)
+
+    def test_member_without_gossip(self):
+        """The error that says most is shown for a node that gossip has never seen."""
+        errors = {
+            Address("10.0.0.9", 7980): failure(Cause.REFUSED),
+            holder(2).address: failure(Cause.CANNOT_DECRYPT),
+        }
+        report = self.report(without_node(cluster(3), 2), gossip=errors)
+        self.assertIn("cannot be decrypted", report.problem)
+
+    def test_nobody_reaches_this_node(self):
+        """It does not call itself healthy, with or without an error of its own."""
+
+        def problems(error):
+            seen = evolve(
+                mute(cluster(3), 1), failures=Failures(members={member_id(1): error})
+            )
+            return list(own_problems(Situation(seen, THREE)))
+
+        ((text, advice),) = problems(failure(Cause.NAME_NOT_FOUND))
+        self.assertRegex(text, "^this member does not answer n2, n3; .*not resolve")
+        ((_, advice),) = problems(None)
+        self.assertIn("on n2", advice)
+        self.assertEqual(list(own_problems(Situation(cluster(3), THREE))), [])

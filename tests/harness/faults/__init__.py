@@ -1,0 +1,1 @@
+"""Everyday faults, done to real nodes."""
