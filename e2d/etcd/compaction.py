@@ -25,6 +25,7 @@ from e2d.cluster.maintenance.compaction import (
 from e2d.cluster.maintenance.defrag import in_use
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import mebibytes
+from e2d.etcd.recent_writes import first_revision
 from e2d.etcd.recount import recount
 from e2d.interfaces import EtcdRefused, IEtcdClient, ILoop
 from e2d.model import Revision
@@ -56,19 +57,17 @@ async def oldest_revision(client: IEtcdClient, newest: Revision) -> Revision:
     """
     Find the oldest revision that is not compacted. etcd's status does not have it.
     """
-    low = 1
-    high = int(newest)
-    while low < high:
-        middle = (low + high) // 2
+
+    async def has_history(revision: int) -> bool:
         try:
-            await client.page(PREFIX, PREFIX + b"\0", 1, Revision(middle))
+            await client.page(PREFIX, PREFIX + b"\0", 1, Revision(revision))
         except EtcdRefused as error:
             if not is_compacted(error.message):
                 raise
-            low = middle + 1
-        else:
-            high = middle
-    return Revision(low)
+            return False
+        return True
+
+    return await first_revision(has_history, newest)
 
 
 async def compact(

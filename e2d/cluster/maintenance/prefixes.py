@@ -1,5 +1,5 @@
 """
-Counts keys and bytes by prefix, and writes keys as text that is safe to print.
+Counts keys, bytes and writes by prefix, and writes keys as text that is safe to print.
 
 Keys are counted in etcd's order, in which those of one prefix follow each other. So a
 prefix is complete when the next one begins, and only the largest have to be kept: the
@@ -10,10 +10,12 @@ from __future__ import annotations
 
 import heapq
 import re
+from collections.abc import Mapping
 from itertools import pairwise
 from operator import sub
+from typing import NamedTuple
 
-from attrs import define, field, frozen
+from attrs import astuple, define, field, frozen
 
 MAX_LISTED_PREFIXES = 20
 """The number of largest key prefixes that are listed. They fit on a screen."""
@@ -72,20 +74,61 @@ def unescape_key(text: bytes) -> bytes:
     return _ESCAPE.sub(byte, text)
 
 
+class Writes(NamedTuple):
+    """How often a key was put or deleted, and the bytes of key and values in all."""
+
+    writes: int
+    written_bytes: int
+
+
+@frozen(kw_only=True)
+class RecentWrites:
+    """
+    The writes in etcd's history, or in a sample from its newest revisions.
+
+    :param revisions: how many revisions were read.
+    :param kept_revisions: how many revisions the history has.
+    :param scale: the estimated bytes of the whole history, as a multiple of those that
+        were read.
+    """
+
+    by_key: Mapping[bytes, Writes]
+    revisions: int
+    kept_revisions: int
+    scale: float = 1.0
+
+    @property
+    def is_sample(self) -> bool:
+        """Whether a part of the history was not read."""
+        return self.revisions < self.kept_revisions
+
+    def most_written(self, count: int) -> list[tuple[bytes, Writes]]:
+        """The keys with the most written bytes, in descending order."""
+        items = self.by_key.items()
+        return heapq.nlargest(count, items, key=lambda item: item[1].written_bytes)
+
+
+NO_WRITES = RecentWrites(by_key={}, revisions=0, kept_revisions=0)
+
+
 @frozen
 class Usage:
     """
-    The number and total size of a group of keys.
+    The number and total size of a group of keys, and the recent writes to them.
 
     :param size_bytes: the total size of the keys and their current values.
     :param new_keys: how many of the keys were created recently.
     :param new_bytes: the total size of the recently created keys.
+    :param writes: the puts and deletes, also of keys that no longer exist.
+    :param written_bytes: the total size of the keys and values in these writes.
     """
 
     keys: int = 0
     size_bytes: int = 0
     new_keys: int = 0
     new_bytes: int = 0
+    writes: int = 0
+    written_bytes: int = 0
 
 
 @frozen(kw_only=True)
@@ -105,23 +148,26 @@ class Top:
     @property
     def others(self) -> Usage:
         """The combined usage of the key prefixes that are too small to be listed."""
-        named = [usage for _, usage in self.largest]
-        total = self.total
-        return Usage(
-            total.keys - sum(usage.keys for usage in named),
-            total.size_bytes - sum(usage.size_bytes for usage in named),
-            total.new_keys - sum(usage.new_keys for usage in named),
-            total.new_bytes - sum(usage.new_bytes for usage in named),
-        )
+        named = [astuple(usage) for _, usage in self.largest]
+        columns = zip(astuple(self.total), *named, strict=True)
+        return Usage(*(total - sum(parts) for total, *parts in columns))
 
 
-_Sums = tuple[int, int, int, int]
+_Sums = tuple[int, int, int, int, int, int]
 """
-Running totals over all keys counted so far, as in `Usage`: keys, bytes, new keys, and
-the bytes of new keys.
+Running totals over all keys counted so far, in the order of the fields of `Usage`.
 
 A prefix's usage is the difference between the totals after and before its keys.
 """
+
+
+def _weight(size_bytes: int, written_bytes: int, scale: float) -> float:
+    """
+    The bytes by which a prefix is ranked.
+
+    A sum would count those current values twice that were written recently.
+    """
+    return max(size_bytes, scale * written_bytes)
 
 
 @define(eq=False)
@@ -129,9 +175,10 @@ class _Level:
     """Collects the largest key prefixes at one depth. In a tie, the first is kept."""
 
     depth: int
+    _scale: float
     name: bytes = b""
-    _heap: list[tuple[int, int, bytes, _Sums, _Sums]] = field(factory=list)
-    _before: _Sums = (0, 0, 0, 0)
+    _heap: list[tuple[float, int, bytes, _Sums, _Sums]] = field(factory=list)
+    _before: _Sums = (0, 0, 0, 0, 0, 0)
     _count: int = 0
 
     def begin(self, name: bytes, sums: _Sums) -> None:
@@ -141,12 +188,13 @@ class _Level:
         """
         if self.name:
             self._count += 1
-            size_bytes = sums[1] - self._before[1]
+            before = self._before
+            weight = _weight(sums[1] - before[1], sums[5] - before[5], self._scale)
             heap = self._heap
             has_room = len(heap) < MAX_LISTED_PREFIXES
-            if has_room or size_bytes > heap[0][0]:
+            if has_room or weight > heap[0][0]:
                 keep = heapq.heappush if has_room else heapq.heappushpop
-                keep(heap, (size_bytes, -self._count, self.name, self._before, sums))
+                keep(heap, (weight, -self._count, self.name, before, sums))
         self.name = name
         self._before = sums
 
@@ -167,13 +215,18 @@ class PrefixCounter:
     :param prefix: the prefix that all the keys share.
     :param depth: how many parts after it make a prefix; None to choose that by the
         sizes. A part ends with a slash, and has at least one byte before it.
+    :param recent: the writes to keys with this prefix, which are counted too.
     """
 
-    def __init__(self, prefix: bytes, depth: int | None) -> None:
+    def __init__(
+        self, prefix: bytes, depth: int | None, recent: RecentWrites = NO_WRITES
+    ) -> None:
         self._start = len(prefix)
         depths = AUTOMATIC_DEPTHS if depth is None else (depth,)
-        self._levels = [_Level(level_depth) for level_depth in depths]
-        self._total: _Sums = (0, 0, 0, 0)
+        self._levels = [_Level(level_depth, recent.scale) for level_depth in depths]
+        self._total: _Sums = (0, 0, 0, 0, 0, 0)
+        self._recent = recent
+        self._written_keys = sorted(recent.by_key, reverse=True)
 
     def add(self, key: bytes, value_bytes: int, *, new: bool) -> None:
         """
@@ -182,12 +235,24 @@ class PrefixCounter:
         :param new: whether the key was created recently. Such keys are also totalled
             separately.
         """
+        while self._written_keys and self._written_keys[-1] <= key:
+            self._add_writes(self._written_keys.pop())
+        self._enter(key)
         size = len(key) + value_bytes
-        keys, all_bytes, new_keys, new_bytes = before = self._total
+        keys, all_bytes, new_keys, new_bytes, writes, written = self._total
         if new:
             new_keys += 1
             new_bytes += size
-        self._total = keys + 1, all_bytes + size, new_keys, new_bytes
+        self._total = keys + 1, all_bytes + size, new_keys, new_bytes, writes, written
+
+    def _add_writes(self, key: bytes) -> None:
+        self._enter(key)
+        writes, written = self._recent.by_key[key]
+        total = self._total
+        self._total = (*total[:4], total[4] + writes, total[5] + written)
+
+    def _enter(self, key: bytes) -> None:
+        """Begin each prefix of this key that the previous key did not have."""
         head = key[: self._start + MAX_NAME_BYTES]
         end = self._start
         parts = 0
@@ -196,27 +261,33 @@ class PrefixCounter:
                 end = head.find(b"/", end + 1) + 1 or len(head)
                 parts += 1
             if (name := head[:end]) != level.name:
-                level.begin(name, before)
+                level.begin(name, self._total)
 
     def top(self) -> Top:
         """The largest key prefixes. Call this after the last key has been added."""
+        while self._written_keys:
+            self._add_writes(self._written_keys.pop())
         tops = [level.top(self._total) for level in self._levels]
         for top, deeper in pairwise(tops):
-            if not _is_more_informative(deeper, top):
+            if not _is_more_informative(deeper, top, self._recent.scale):
                 return top
         return tops[-1]
 
 
-def _is_more_informative(deeper: Top, top: Top) -> bool:
+def _is_more_informative(deeper: Top, top: Top, scale: float) -> bool:
+    def weight(usage: Usage) -> float:
+        return _weight(usage.size_bytes, usage.written_bytes, scale)
+
     if not top.largest:
         return False
     name, whole = top.largest[0]
     part_name, part = deeper.largest[0]
-    total = top.total.size_bytes
+    total = weight(top.total)
+    is_group = part.keys > 1 or (part.writes > 1 and part_name.endswith(b"/"))
     return (
-        whole.size_bytes > _DOMINANT_FRACTION * total
+        weight(whole) > _DOMINANT_FRACTION * total
         and part_name.startswith(name)
-        and part.size_bytes >= _NOTABLE_FRACTION * total
-        and (part.keys > 1 or part.size_bytes > _DOMINANT_FRACTION * total)
+        and weight(part) >= _NOTABLE_FRACTION * total
+        and (is_group or part.size_bytes > _DOMINANT_FRACTION * total)
         and deeper.largest != top.largest
     )

@@ -4,23 +4,41 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from attrs import evolve
 from click.testing import CliRunner
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.keys.commands import keys
-from e2d.cli.keys.top import top_document, top_lines
-from e2d.cluster.maintenance.prefixes import PrefixCounter
+from e2d.cli.keys.top import Findings, top_document, top_lines
+from e2d.cluster.maintenance.prefixes import (
+    NO_WRITES,
+    PrefixCounter,
+    RecentWrites,
+    Writes,
+)
 from e2d.etcd.key_scan import Counted
 from e2d.model import Revision
+from tests.cluster.builders import cluster
 
 
-def counted(names: Iterable[bytes]) -> Counted:
+def counted(names: Iterable[bytes], recent: RecentWrites | None = None) -> Findings:
     """The result for new keys of 1 kB each."""
-    counter = PrefixCounter(b"", 1)
+    counter = PrefixCounter(b"", 1, recent or NO_WRITES)
     for key in sorted(names):
         counter.add(key, 1000 - len(key), new=True)
-    return Counted(top=counter.top(), revision=Revision(50), new_after=Revision(45))
+    found = Counted(top=counter.top(), revision=Revision(50), new_after=Revision(45))
+    return Findings(found, recent)
+
+
+def rewritten(revisions: int = 40) -> Findings:
+    """One of three keys was written 40 times, in a history of so many revisions."""
+    written = {b"/b/1": Writes(40, 40_000)}
+    recent = RecentWrites(by_key=written, revisions=40, kept_revisions=revisions)
+    status = cluster().status
+    assert status is not None
+    status = evolve(status, db_size_bytes=50_000, db_size_in_use_bytes=43_000)
+    return evolve(counted([b"/a/1", b"/a/2", b"/b/1"], recent), status=status)
 
 
 class TopTests(SynchronousTestCase):
@@ -44,7 +62,39 @@ class TopTests(SynchronousTestCase):
         found = counted(b"%d" % number for number in range(25))
         self.assertRegex(list(top_lines(b"", found))[21], r"5 kB +5 .*\(5 more\)")
         usage = {"keys": 5, "size_bytes": 5000, "new_keys": 5, "new_bytes": 5000}
-        self.assertEqual(top_document(b"", found)["others"], {"prefixes": 5, **usage})
+        self.assertEqual(
+            top_document(b"", found)["others"],
+            {"prefixes": 5, **usage, "writes": None, "written_bytes": None},
+        )
+
+    def test_writes(self) -> None:
+        """Prefixes and keys have their writes, and the file is divided."""
+        text = "\n".join(top_lines(b"", rewritten()))
+        self.assertRegex(text, r"PREFIX\n.* 40 kB +40  /b/\n.* 0  /a/\n")
+        self.assertRegex(text, r"KEYS\n +40 kB +40  /b/1\n")
+        self.assertRegex(text, "50 kB: 3 kB of current.* 40 kB of hist.* 7 kB of free")
+        self.assertNotIn("sample", text)
+
+    def test_writes_as_json(self) -> None:
+        """The same figures are in the JSON."""
+        document = top_document(b"", rewritten())
+        self.assertEqual(
+            document["most_written"],
+            [{"key": "/b/1", "writes": 40, "written_bytes": 40_000}],
+        )
+        self.assertEqual(list(document["file"].values()), [50_000, 3000, 40_000, 7000])
+
+    def test_sample(self) -> None:
+        """Both forms say if a part of the history was not read."""
+        self.assertIn("sample", "".join(top_lines(b"", rewritten(900))))
+        self.assertEqual(
+            top_document(b"", rewritten(900))["history"],
+            {"revisions": 900, "revisions_read": 40, "sampled": True},
+        )
+
+    def test_file_needs_all_keys(self) -> None:
+        """With a prefix, the size of all current values is not known."""
+        self.assertIsNone(top_document(b"/", rewritten())["file"])
 
     def test_no_keys(self) -> None:
         """An empty result is one line."""

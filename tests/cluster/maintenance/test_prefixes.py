@@ -14,8 +14,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cluster.maintenance.prefixes import (
     MAX_LISTED_PREFIXES,
     PrefixCounter,
+    RecentWrites,
     Top,
     Usage,
+    Writes,
     escape_key,
     unescape_key,
 )
@@ -40,6 +42,44 @@ def names(top: Top) -> list[bytes]:
 def many(pattern: bytes, count: int) -> dict[bytes, int]:
     """Numbered keys with values of 100 bytes."""
     return {pattern % number: 100 for number in range(count)}
+
+
+class WritesTests(SynchronousTestCase):
+    """`PrefixCounter` with recent writes."""
+
+    def top(self, written: dict[bytes, Writes], scale: float = 1) -> Top:
+        """The result for 1,000 bytes below ``/b/`` and 100 below ``/c/``."""
+        recent = RecentWrites(
+            by_key=written, revisions=1, kept_revisions=1, scale=scale
+        )
+        counter = PrefixCounter(b"", None, recent)
+        counter.add(b"/b/1", 496, new=False)
+        counter.add(b"/b/2", 496, new=False)
+        counter.add(b"/c/1", 96, new=False)
+        return counter.top()
+
+    def test_rewritten(self) -> None:
+        """A small key that is written often comes first."""
+        top = self.top({b"/c/1": Writes(50, 5000)})
+        self.assertEqual(top.largest[0], (b"/c/", Usage(1, 100, 0, 0, 50, 5000)))
+
+    def test_deleted(self) -> None:
+        """Keys that no longer exist count, before and after the others."""
+        top = self.top({b"/a/1": Writes(2, 900), b"/d/1": Writes(2, 800)})
+        self.assertEqual(names(top), [b"/b/", b"/a/", b"/d/", b"/c/"])
+        self.assertEqual(top.total, Usage(3, 1100, 0, 0, 4, 1700))
+
+    def test_sample(self) -> None:
+        """A sample stands for the whole history in the order, but not in the sums."""
+        written = {b"/c/1": Writes(5, 500)}
+        self.assertEqual(names(self.top(written)), [b"/b/", b"/c/"])
+        name, usage = self.top(written, scale=10).largest[0]
+        self.assertEqual((name, usage.written_bytes), (b"/c/", 500))
+
+    def test_depth(self) -> None:
+        """A prefix with most of the writes is split."""
+        top = self.top({b"/d/x/1": Writes(9, 9000), b"/d/y/1": Writes(1, 10)})
+        self.assertEqual(names(top)[0], b"/d/x/")
 
 
 class CountingTests(SynchronousTestCase):
