@@ -14,6 +14,8 @@ from e2d.config.configuration import Configuration
 from e2d.etcd.client.access import own_etcd_address
 from e2d.etcd.client.certificate_monitor import CertificateMonitor
 from e2d.etcd.client.new_connections import NewConnectionCheck
+from e2d.etcd.growth_cause import GrowthCause
+from e2d.etcd.growth_watch import GrowthWatch
 from e2d.etcd.performance_watch import PerformanceWatch
 from e2d.etcd.role_check import RoleCheck
 from e2d.interfaces import ILoop
@@ -28,17 +30,21 @@ from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.tree import Feature
 
+_COMPACTION_SECONDS = 300.0
+"""The assumed seconds between two compactions of etcd: the default of Kubernetes."""
+
 
 @define(eq=False, repr=False, kw_only=True)
 class Checks(Feature):
     """
     Adds early warnings to a backup agent's status: about its certificates, its keys for
-    backups, and etcd's disk, roles and connections.
+    backups, and etcd's disk, database, roles and connections.
     """
 
     _certificates: CertificateMonitor
     _keys: KeyCheck
     disk: AgentPerformance
+    _filling: GrowthCause
     _roles: RoleCheck
     _connections: NewConnectionCheck
 
@@ -56,6 +62,7 @@ class Checks(Feature):
     def warnings(self) -> Iterator[StatusWarning]:
         """The warnings of all checks."""
         yield from self.disk.warnings or ()
+        yield from self._filling.warnings()
         yield from self._roles.warnings()
         if self._connections.fails():
             yield StatusWarning(
@@ -97,6 +104,13 @@ def make_checks(
         election_seconds=lambda: 1.0,  # etcd's default; its flags are not known
         performance=disk,
     )
+    growth = GrowthWatch(
+        clock=reactor,
+        loop=loop,
+        compaction_interval=lambda: _COMPACTION_SECONDS,
+        quota_bytes=lambda _observation: _quota_bytes(configuration, disk),
+    )
+    filling = GrowthCause(clock=reactor, client=client, watch=growth)
     roles = RoleCheck(clock=reactor, loop=loop, client=client)
     connections = NewConnectionCheck(
         clock=reactor,
@@ -108,15 +122,24 @@ def make_checks(
         children={
             "keys": keys,
             "performance": watch,
+            "growth": growth,
+            "growth-cause": filling,
             "roles": roles,
             "new-connections": connections,
         },
         certificates=files,
         keys=keys,
         disk=disk,
+        filling=filling,
         roles=roles,
         connections=connections,
     )
+
+
+def _quota_bytes(configuration: Configuration, disk: AgentPerformance) -> int:
+    """The quota in etcd's metrics, or else in the configuration; 0 if not known."""
+    limits = {usage.name: usage.limit for usage in disk.usage()}
+    return limits.get("quota_bytes", configuration.etcd.quota_backend_bytes or 0)
 
 
 def _etcd_state(loop: ILoop) -> ChildState:

@@ -14,6 +14,7 @@ from e2d.etcd.building import Etcd
 from e2d.etcd.compaction import AwaitLog
 from e2d.etcd.corruption import CorruptionCheck
 from e2d.etcd.defrag import Defragmenter
+from e2d.etcd.growth_cause import GrowthCause
 from e2d.etcd.growth_watch import GrowthWatch
 from e2d.etcd.largest_prefixes import LargestPrefixes
 from e2d.etcd.performance_watch import PerformanceWatch
@@ -25,7 +26,7 @@ from e2d.model.codes import Code
 from e2d.model.maintenance import DefragMode
 from e2d.status.performance import Performance
 from e2d.status.report import Report
-from e2d.status.space_status import room_warnings, space_report, space_warning
+from e2d.status.space_status import room_warnings, space_report
 from e2d.status.warnings import StatusWarning, coded
 from e2d.support.machine.clock import wall_clock
 from e2d.support.tree import Feature
@@ -45,6 +46,7 @@ class Space(Feature):
     _repair: SpaceRepair | None
     _loop: ILoop
     _watch: GrowthWatch
+    _cause: GrowthCause
     _largest: LargestPrefixes | None
 
     def report(self, report: Report) -> Report:
@@ -65,9 +67,8 @@ class Space(Feature):
             yield from self._largest.warnings()
         if (situation := self._loop.last_situation()) is not None:
             yield from coded(Code.DEFRAG, defrag_warning(situation))
-            compacts = self._watch.compaction_interval() > 0
-            filling = space_warning(situation, self._watch.growth, compacts=compacts)
-            yield from filter(None, (filling, *room_warnings(situation)))
+            yield from self._cause.warnings()
+            yield from room_warnings(situation)
 
 
 def make_space(
@@ -94,7 +95,9 @@ def make_space(
         clock=reactor,
         loop=loop,
         compaction_interval=lambda: current().etcd.compaction_interval,
+        quota_bytes=lambda observation: observation.space.quota_bytes,
     )
+    cause = GrowthCause(clock=reactor, client=etcd.client, watch=watch)
     recounts = repair = largest = None
     if settings.defrag is not DefragMode.OFF:
         recounts = Recounts(clock=reactor, loop=loop, client=etcd.client)
@@ -119,6 +122,7 @@ def make_space(
     return Space(
         children={
             "growth": watch,
+            "growth-cause": cause,
             "recounts": recounts,
             "repair": repair,
             "prefixes": largest,
@@ -127,6 +131,7 @@ def make_space(
         repair=repair,
         loop=loop,
         watch=watch,
+        cause=cause,
         largest=largest,
     )
 

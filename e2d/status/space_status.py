@@ -108,27 +108,40 @@ def space_warning(
     situation: Situation, growth: Growth, *, compacts: bool
 ) -> StatusWarning | None:
     """
-    Warn that the database is nearly full, or soon will be, and e2d cannot prevent it.
+    Warn that the database is nearly full, or soon will be.
 
     :param compacts: False if all history is to be kept.
     """
-    status = situation.observation.status
-    quota = situation.observation.space.quota_bytes
-    full = situation.observation.alarmed(Alarm.NO_SPACE)
-    if full or not (growth.nearly_full or growth.full_soon):
+    observation = situation.observation
+    status = observation.status
+    if observation.alarmed(Alarm.NO_SPACE):
         return None
-    state = "is nearly full" if growth.nearly_full else "may be full within a day"
+    if growth.nearly_full:
+        state = "is nearly full"
+    elif growth.flooded and status is not None:
+        state = "is filling quickly"
+    elif growth.full_soon:
+        state = "may be full within a day"
+    else:
+        return None
     if status is not None:
-        state += f" ({mebibytes(defrag.in_use(status))} of {mebibytes(quota)} in use)"
+        used = mebibytes(defrag.in_use(status))
+        state += f" ({used} of {mebibytes(growth.quota_bytes)} in use)"
     history = "" if compacts else "set compactionInterval so that history is removed, "
+    room = Advice(
+        f"{history}or raise etcd.quotaBackendBytes and run ",
+        Command("e2d restart --rolling"),
+    )
+    if observation.agents is not None:
+        room = Advice("compact etcd's history, or raise its --quota-backend-bytes")
     return StatusWarning(
         Code.NEARLY_FULL,
-        f"the database {state}, and a full one refuses writes",
+        f"the database {state}",
         remedy=Advice(
             "run ",
             Command("e2d keys top"),
-            f" to see what fills it. Then delete keys, {history}or raise"
-            " etcd.quotaBackendBytes and run ",
-            Command("e2d restart --rolling"),
+            " to see what fills it. Then stop the client that writes too much, delete"
+            " keys, ",
+            room,
         ),
     )

@@ -41,6 +41,8 @@ _ALWAYS = (
     "e2d.api.page.serving",
     "cryptography.hazmat.backends.openssl",  # which cryptography 43 imports late
     "e2d.discovery.host",
+    "e2d.etcd.client.changes",
+    "e2d.etcd.client.http2",
     "e2d.etcd.client.scrape",
     "e2d.etcd.process.launch_file",
     "e2d.etcd.scratch.tools",
@@ -52,7 +54,7 @@ _NODE = (
     "e2d.snapshots.restoring.restorer",  # also without a store, for ``e2d recover``
     "e2d.tap.tree",
 )
-_TLS = ("e2d.etcd.client.certificates", "e2d.etcd.client.http2")
+_TLS = ("e2d.etcd.client.certificates",)
 _NODE_WITH_TLS = (
     "e2d.etcd.certs.building",
     "e2d.etcd.certs.gateway_user",
@@ -61,8 +63,6 @@ _NODE_WITH_TLS = (
 )
 _GOSSIP = ("e2d.etcd.data.stage_check", "e2d.gossip.building", "e2d.pki.derived_keys")
 _BACKUPS = (
-    "e2d.etcd.client.changes",
-    "e2d.etcd.client.http2",
     "e2d.snapshots.restoring.drill.trial",
     "e2d.snapshots.restoring.from_store",
     "e2d.snapshots.writing.changes.service",

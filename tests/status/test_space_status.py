@@ -156,6 +156,11 @@ class WarningTests(SynchronousTestCase):
         """Lasting growth is named before that."""
         self.assertIn("within a day", self.warning(grown(1000, 0.1)))
 
+    def test_flood(self) -> None:
+        """Writes that outrun the compactions are named at once."""
+        self.assertIn("quickly", self.warning(grown(0, 10, seconds=60)))
+        self.assertIsNone(self.warning(grown(0, 1, seconds=60)))
+
     def test_none(self) -> None:
         """There is none with room, and the alarm has its own."""
         self.assertIsNone(self.warning(grown(1000, 0)))

@@ -52,7 +52,6 @@ FOR_TLS = {
     "e2d.etcd.certs.pem_files",
     "e2d.etcd.certs.renewer",
     "e2d.etcd.client.certificates",
-    "e2d.etcd.client.endpoints",
 }
 FOR_GOSSIP = {
     "e2d.discovery.building",
@@ -60,8 +59,6 @@ FOR_GOSSIP = {
     "e2d.gossip.building",
 }
 FOR_STORES = {
-    "e2d.etcd.client.changes",
-    "e2d.etcd.client.http2",
     "e2d.snapshots.opening",
     "e2d.snapshots.reading.encryption_keys",
     "e2d.snapshots.restoring.from_store",

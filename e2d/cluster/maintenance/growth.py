@@ -13,7 +13,8 @@ raises it in at most two. A varying workload makes it fluctuate, so each rise mu
 exceed half of its largest fall.
 
 A *flood* is a rise in the last minute that is much faster than what compactions have
-been freeing. It may be only history, which e2d compacts early, so it is no warning.
+been freeing. It may be only history, which the next compactions remove. So it is a
+warning only while it would fill the database before they come.
 """
 
 from __future__ import annotations
@@ -110,11 +111,15 @@ class Growth:
         infinite if it does not grow; None if that is not known yet.
     :ivar nearly_full: whether data that compactions keep takes most of the quota.
     :ivar full_soon: whether such data will fill the quota within a day.
+    :ivar flooded: whether a flood will fill the quota before two compactions are due.
+    :ivar quota_bytes: the quota at the last sample.
     """
 
     full_in_seconds: float | None = field(default=None, init=False)
     nearly_full: bool = field(default=False, init=False)
     full_soon: bool = field(default=False, init=False)
+    flooded: bool = field(default=False, init=False)
+    quota_bytes: int = field(default=0, init=False)
     _samples: deque[Sample] = field(factory=deque, init=False)
     _floors: deque[Sample] = field(
         factory=lambda: deque(maxlen=int(3 * STEP_SECONDS[-1] / FLOOR_SECONDS) + 2),
@@ -145,9 +150,11 @@ class Growth:
         samples.append(sample)
         self._judge_level(quota_bytes)
         flood = _flood_seconds(samples, window, quota_bytes)
+        self.flooded = flood < window
+        self.quota_bytes = quota_bytes
         if now - self._since < window:
             # It may be the rise between two compactions, unless these come too late.
-            self.full_in_seconds = flood if flood < window else None
+            self.full_in_seconds = flood if self.flooded else None
             self._judge_trend(inf, sample.in_use_bytes / quota_bytes)
             return
         floor = Sample(now, min(recent.in_use_bytes for recent in samples))

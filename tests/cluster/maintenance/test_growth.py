@@ -134,7 +134,7 @@ class WarningTests(SynchronousTestCase):
         self.assertEqual(warnings(use, HOUR), [False, True, False])
 
     def test_history(self) -> None:
-        """A flood that is compacted early is none of the operator's business."""
+        """A flood that is compacted early is no lasting growth."""
 
         def use(now):
             return 100 if now < HOUR else 1000 + 8 * (now % 90)
