@@ -214,6 +214,7 @@ class StoreAnswer:
         volume is not mounted.
     :param left_for: the store that the cluster has moved its backups to, if this store
         is marked as left. That is also a ``doubt``.
+    :param left_for_endpoint: that store's ``snapshot.s3.endpoint``, if it has one.
     """
 
     state: StoreState
@@ -232,9 +233,18 @@ class StoreAnswer:
     elsewhere: Elsewhere = field(default=Elsewhere(), kw_only=True)
     unmounted: str | None = field(default=None, kw_only=True)
     left_for: str | None = field(default=None, kw_only=True)
+    left_for_endpoint: str | None = field(default=None, kw_only=True)
     is_partial: bool = field(default=False, kw_only=True)
     asked_at: float = field(default=0.0, kw_only=True, eq=False)
     watched_for: float = field(default=0.0, kw_only=True, eq=False)
+
+    @property
+    def left_remedy(self) -> str:
+        """How to switch to the store that the cluster has moved its backups to."""
+        keys = f"snapshot.file to {self.left_for}"
+        if self.left_for_endpoint:
+            keys += f" and snapshot.s3.endpoint to {self.left_for_endpoint}"
+        return f"set {keys} on all nodes, and restart e2d"
 
     def heartbeat_name(self, lineage: str | None) -> str | None:
         """The ``cluster.name`` in the last heartbeat of a lineage."""

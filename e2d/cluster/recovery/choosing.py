@@ -242,7 +242,7 @@ def _was_left(situation: Situation) -> Halt | None:
     store = situation.recovery.store
     if store.left_for is None:
         return None
-    remedy = f"set snapshot.file to {store.left_for} on all nodes, and restart e2d"
+    remedy = store.left_remedy
     if offers := store_advice(situation):
         remedy = Advice(remedy, "; only if that store is lost: ", offers)
     return Halt(

@@ -428,8 +428,8 @@ def _order_from_newest_backup(
         f" {KEEP_LATER_WRITES}, or give a file in place of VERSION",
     )
     ways = view.store.elsewhere.ways
-    if left_for := view.store.left_for:
-        ways = (f"set snapshot.file to {left_for} on all nodes, and restart e2d",)
+    if view.store.left_for:
+        ways = (view.store.left_remedy,)
     advice = joined("; or ", (*ways, advice))
     return Refusal(
         Advice(

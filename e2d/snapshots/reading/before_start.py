@@ -157,11 +157,13 @@ class StoreSurvey:
         if newest := summary.newest:
             offer = RestoreOffer("for the outdated backup", newest.source.arguments)
             summary = evolve(summary, choices=(offer,))
+        place = " at ".join(filter(None, (mark.destination, mark.endpoint)))
         return evolve(
             summary,
             newest=None,
             left_for=mark.destination,
-            doubt=f"the cluster has moved its backups to {mark.destination}, so those"
+            left_for_endpoint=mark.endpoint,
+            doubt=f"the cluster has moved its backups to {place}, so those"
             f" in {self._store.url} are outdated",
             unlisted=None,
             has_lost=False,

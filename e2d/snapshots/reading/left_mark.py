@@ -2,8 +2,9 @@
 The mark that a cluster writes into a snapshot store that it has left.
 
 The mark notes the ``beat`` of each heartbeat in that store. Any other beat was written
-later, and cancels the mark. So no clocks are compared, and nobody has to remove the
-mark when the cluster moves back, or when only a copy of the cluster has left.
+later, and cancels the mark. So no clocks are compared when the cluster moves back, or
+when only a copy of the cluster has left. The cluster that uses the store then removes
+the cancelled mark, which would count again if the heartbeats were lost.
 """
 
 from __future__ import annotations
@@ -40,10 +41,8 @@ class LeftMark:
 
     @property
     def destination(self) -> str:
-        """The new store, for a message."""
-        if self.file is None:
-            return f"the new store (see {LEFT_MARK} in the old one)"
-        return f"{self.file} at {self.endpoint}" if self.endpoint else self.file
+        """The new ``snapshot.file``, for a message."""
+        return self.file or f"the new store (see {LEFT_MARK} in the old one)"
 
     def stands(self, beats: Mapping[str, str]) -> bool:
         """Whether no heartbeat came after the mark, given the store's present beats."""
