@@ -22,7 +22,7 @@ from e2d.config.keys import (
 )
 from e2d.config.kinds import PATH, Written
 from e2d.config.secret import MASK, Secret
-from e2d.config.sections.snapshot import Copy, StoreUrl
+from e2d.config.sections.snapshot import Copy, StoreUrl, without_query
 from e2d.model.peer_state import MAX_SETTING_TEXT, NOT_SET, Setting
 
 _SECRET_DIGITS = 4
@@ -207,7 +207,7 @@ def _shared_text(key: Key[object], value: object) -> str:
         written = " ".join(sorted(map(str, written)))
     text = written.reveal() if isinstance(written, Secret) else str(written)
     digest = sha256(text.encode(errors="replace")).hexdigest()
-    has_query = isinstance(key.kind, StoreUrl) and ("?" in text or "#" in text)
+    has_query = isinstance(key.kind, StoreUrl) and text != without_query(text)
     if key.shared is Shared.SECRET or has_query:  # a plugin's URL may carry a token
         return f"a secret ({digest[:_SECRET_DIGITS]})"
     if len(text) > MAX_SETTING_TEXT or not (text.isascii() and text.isprintable()):

@@ -175,10 +175,10 @@ class BackupBuilder:
             changes=changes,
             copy=copy,
             lag=lag,
-            former_warnings=former.warnings,
             tick=tick,
-            store_warnings=partial(
-                store_warnings, settings, duties, taker, scheduler, upkeep
+            store_warnings=lambda: (
+                *store_warnings(settings, duties, taker, scheduler, upkeep),
+                *former.warnings(),
             ),
             can_merge=lambda: not (upkeep.denied and duties.takes_snapshots()),
         )

@@ -158,7 +158,6 @@ class Backups(Feature):
     _tick: float = 1.0
     _lag: WriterLag | None = None
     _store_warnings: Callable[[], Iterable[StatusWarning]] = tuple
-    _former_warnings: Callable[[], Iterable[StatusWarning]] = tuple
     _can_merge: Callable[[], bool] = lambda: True
     _copy: CopyService | None = None
 
@@ -284,7 +283,6 @@ class Backups(Feature):
             yield StatusWarning(Code.BACKUP, lost, remedy=_SAVE)
         yield from (warning for warning in self._failures() if warning.text != lost)
         yield from self._store_warnings()
-        yield from self._former_warnings()
         if self._copy is not None and (problem := self._copy.report().problem):
             text = Advice("snapshot.copy: ", problem)
             if not (situation and situation.observation.agents):

@@ -332,6 +332,11 @@ class CopyS3Options(S3Options):
     """The S3 settings of the second store, which backups are copied to."""
 
 
+def without_query(url: str) -> str:
+    """A store's URL without its query, where a plugin may expect a secret."""
+    return url if url.startswith("file://") else re.split("[?#]", url)[0]
+
+
 def store_id(url: str | None, s3: S3Options) -> str:
     """A digest of a store's address, as the inventory of backups has it."""
     return sha256(json.dumps((url, s3.endpoint)).encode()).hexdigest()[:16]

@@ -8,6 +8,7 @@ may be a copy of a cluster that still uses the former store. So a node compares 
 stores twice. It writes the mark only if the cluster's heartbeat has moved in the new
 store, names a snapshot that is there, and no heartbeat has moved in the former store.
 A former store that is ahead is never marked: this cluster may be an old disk image.
+The node records that, because its own revision may overtake the store's later.
 
 If both keep moving, the node forgets the former store. Otherwise a staging cluster
 would mark production's store months later, just when production is lost. For the same
@@ -18,7 +19,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
@@ -35,7 +35,12 @@ from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import LEFT_MARK, ClusterFolder, SnapshotName
 from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
-from e2d.config.sections.snapshot import S3Options, ServerEncryption, store_id
+from e2d.config.sections.snapshot import (
+    S3Options,
+    ServerEncryption,
+    store_id,
+    without_query,
+)
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.model.codes import Code
 from e2d.snapshots.reading.backup_store import BackupStore
@@ -57,10 +62,21 @@ _IDLE_SECONDS = 3600.0
 
 _MAX_RECORD_BYTES = 64 * 1024
 
-_UNKNOWN = "this node has no record of its address"
+_NOT_MARKED = (
+    "cannot mark the former snapshot store as left: {}; nodes with the old"
+    " configuration might restore outdated data from it"
+)
 
 _Addresses = dict[str, object]
 """The address of each store as JSON, by `store_id`; None for an unknown address."""
+
+
+class _Unknown(StoreError):
+    """The address of a former store is not on record."""
+
+
+class _Ahead(StoreError):
+    """A former store has newer data than this cluster. The argument is its URL."""
 
 
 class _Look(NamedTuple):
@@ -99,21 +115,32 @@ class FormerStores(InterruptibleService):
     _run_in_pool: RunInPool
     _log: Logger = field(factory=Logger)
     _looks: dict[str, _Look] = field(factory=dict, init=False)
-    _problems: list[str] = field(factory=list, init=False)
+    _problems: list[StatusWarning] = field(factory=list, init=False)
     _stalls: StallWatch | None = field(default=None, init=False)
 
     def warnings(self) -> Iterator[StatusWarning]:
-        """Yield a warning for each former store that cannot be marked."""
+        """Yield a warning for each mark that cannot be written or removed."""
         hangs = self._stalls and self._stalls.problem
-        for problem in [hangs] if hangs else self._problems:
-            yield StatusWarning(
-                Code.NOT_MARKED,
-                "cannot mark the former snapshot store as left, so nodes with the old"
-                f" configuration might restore outdated data from it: {problem}",
-                remedy=f"delete {self._path} if this cluster is a copy whose original"
-                " uses that store, or if the store is gone for good; otherwise make"
-                " the store writable",
+        yield from [self._not_marked(hangs)] if hangs else self._problems
+
+    def _not_marked(self, problem: object) -> StatusWarning:
+        text = _NOT_MARKED.format(problem)
+        remedy = (
+            f"delete {self._path} if this cluster is a copy whose original uses that"
+            " store, or if the store is gone for good; otherwise "
+        )
+        if isinstance(problem, _Ahead):
+            text = f"the former snapshot store {problem} has newer data than this"
+            text += " cluster had when it left, so it is not marked as left"
+            remedy = (
+                "check whether this cluster was started from outdated disks, and keep"
+                f" that store if you need its data; then delete {self._path}"
             )
+        elif isinstance(problem, _Unknown):
+            remedy += f"first write {LEFT_MARK} into that store by hand"
+        else:
+            remedy += "make the store writable"
+        return StatusWarning(Code.NOT_MARKED, text, remedy=remedy)
 
     def stopService(self) -> Deferred[None]:
         """Stop. A call in progress is cancelled, not awaited: the store may hang."""
@@ -124,25 +151,36 @@ class FormerStores(InterruptibleService):
         if (inventory := self._inventory()) is None:
             return self._repeater.rest(POLL_SECONDS)
         own = store_id(self._store.url, self._s3)
-        problems: list[str] = []
         try:
             stores = await self._run_in_pool(partial(self._remember, inventory, own))
             formers = stores.keys() - {own} if inventory.store == own else set()
-            for former in sorted(formers):
-                try:
-                    if await self._settle(former, stores[former], inventory.folder):
-                        del stores[former]
-                        await self._run_in_pool(partial(self._save, inventory, stores))
-                except (StoreError, ArchiveError) as error:
-                    problems.append(str(error))
+            problems = await self._settle_all(sorted(formers), stores, inventory)
         except (OSError, ValueError) as error:
-            self._problems = [f"{self._path}: {error}"]
+            self._problems = [self._not_marked(f"{self._path}: {error}")]
             return WATCH_SECONDS
-        self._problems = problems
         if inventory.store == own:
-            await self._remove_own_mark()
-        is_settled = inventory.store == own and len(stores) == 1
+            problems += await self._remove_own_mark()
+        self._problems = problems
+        is_settled = inventory.store == own and len(stores) == 1 and not problems
         return _IDLE_SECONDS if is_settled else WATCH_SECONDS
+
+    async def _settle_all(
+        self, formers: list[str], stores: _Addresses, inventory: Inventory
+    ) -> list[StatusWarning]:
+        """Settle each former store, update the record, and return the warnings."""
+        problems = []
+        for former in formers:
+            before, address = dict(stores), stores[former]
+            try:
+                if await self._settle(former, address, inventory.folder):
+                    del stores[former]
+            except (StoreError, ArchiveError) as error:
+                problems.append(self._not_marked(error))
+                if isinstance(error, _Ahead) and isinstance(address, dict):
+                    stores[former] = address | {"ahead": True}
+            if stores != before:
+                await self._run_in_pool(partial(self._save, inventory, stores))
+        return problems
 
     def _remember(self, inventory: Inventory, own: str) -> _Addresses:
         """Read the record, and add the store that the cluster uses. Blocks."""
@@ -154,9 +192,7 @@ class FormerStores(InterruptibleService):
         if inventory.store == own:
             s3 = asdict(self._s3) | {"sse": self._s3.sse and self._s3.sse.value}
             url = self._store.url  # without its query, it may name another place
-            stores[own] = (
-                {"file": url, "s3": s3} if url == _without_query(url) else None
-            )
+            stores[own] = {"file": url, "s3": s3} if url == without_query(url) else None
         if stores != known:
             self._save(inventory, stores)
         return stores
@@ -187,21 +223,28 @@ class FormerStores(InterruptibleService):
                 self._log.info("Not marking {url}: it is still in use", url=former.url)
             return before.is_shared
         if _is_ahead(heartbeats, own):
-            self._log.warn("Not marking {url}: it has newer data", url=former.url)
-            return True
-        url = _without_query(self._store.url)
+            raise _Ahead(former.url)
+        url = without_query(self._store.url)
         mark = LeftMark(file=url, endpoint=self._s3.endpoint, beats=beats)
         self._looks[key] = before  # so that a failure is retried, and keeps its warning
         await self._stalls.wait(former.write(LEFT_MARK, mark.encode()))
         self._log.info("Marked the former snapshot store {url} as left", url=former.url)
         return True
 
-    async def _remove_own_mark(self) -> None:
+    async def _remove_own_mark(self) -> list[StatusWarning]:
         """Remove a mark that heartbeats have cancelled, in case they are ever lost."""
-        with suppress(StoreError):  # usually there is none
+        try:
             mark = LeftMark.decode(await read_document(self._store, LEFT_MARK))
+        except StoreError:  # usually there is none; other warnings are about this store
+            return []
+        try:
             if mark.beats is not None:
                 await self._store.remove(LEFT_MARK)
+        except StoreError as error:
+            text = f"cannot remove {LEFT_MARK} from the store that is in use: {error}"
+            remedy = f"delete {LEFT_MARK} in {without_query(self._store.url)} by hand"
+            return [StatusWarning(Code.NOT_MARKED, text, remedy=remedy)]
+        return []
 
     async def _own_heartbeat(self, folder: ClusterFolder) -> ClusterHeartbeat | None:
         """The heartbeat in the configured store; None unless that has a backup."""
@@ -214,7 +257,7 @@ class FormerStores(InterruptibleService):
     async def _unmarked_heartbeats(
         self, former: ISnapshotStore, folder: ClusterFolder
     ) -> Heartbeats | None:
-        """Those of a former store; None if it is marked, or another cluster's now."""
+        """A former store's heartbeats; None if it is marked, or another cluster's."""
         if problem := await self._run_in_pool(partial(self._unmounted, former.url)):
             raise StoreError(problem)
         answer, heartbeats = await StoreSurvey(former, SnapshotKeys()).run()
@@ -232,22 +275,20 @@ def _is_ahead(heartbeats: Heartbeats, own: ClusterHeartbeat) -> bool:
     return generation > own.folder.generation or revision > own.revision
 
 
-def _without_query(url: str) -> str:
-    """A store's URL without its query, where a plugin may expect a secret."""
-    return url if url.startswith("file://") else re.split("[?#]", url)[0]
-
-
 def _settings_in(address: object) -> tuple[str, S3Options]:
     """
     Decode a store's URL and settings.
 
-    :raises StoreError: they are not known.
+    :raises StoreError: they are not known, or the store was found to be ahead.
     :raises ValueError: they are damaged.
     """
     if address is None:
-        raise StoreError(_UNKNOWN)
+        raise _Unknown("this node has no record of its address")
     fields = check.Fields(address)
+    url = fields.required("file", check.string)
+    if fields.document.get("ahead"):
+        raise _Ahead(url)
     given = fields.required("s3", check.typed(dict, "a JSON object"))
     s3 = {name: given.get(name) for name in fields_dict(S3Options)}
     s3["sse"] = s3["sse"] and ServerEncryption(s3["sse"])
-    return fields.required("file", check.string), S3Options(**s3)
+    return url, S3Options(**s3)

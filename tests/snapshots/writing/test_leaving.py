@@ -11,7 +11,7 @@ from e2d.archive.names import LEFT_MARK
 from e2d.cluster.backups.inventory import Inventory, Rules
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.config.sections.snapshot import S3Options, ServerEncryption, store_id
-from e2d.interfaces import StoreError
+from e2d.interfaces import RemovalDenied, StoreError
 from e2d.model import StoreState
 from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
@@ -165,11 +165,19 @@ class MarkingTests(MovingCase):
         self.assert_unmarked()
 
     def test_old_image(self):
-        """An old copy of a cluster that is lost leaves its newer backups alone."""
+        """An old copy of a cluster that is lost warns, and never marks its store."""
         self.old.put(b"written", b"since the image was made")
         self.old.put(b"written", b"and again")
         self.old.pass_seconds(WATCH_SECONDS)
         self.move()
+        self.assertIn("s3://old/ has newer data", self.warnings())
+        for number in range(10):
+            self.new.put(b"overtaking", b"%d" % number)
+        self.start(self.new.store)
+        self.old.pass_seconds(SETTLED)
+        self.assertIn("s3://old/ has newer data", self.warnings())
+        self.record.unlink()
+        self.old.pass_seconds(WATCH_SECONDS)
         self.assert_unmarked()
 
     def test_query(self):
@@ -256,7 +264,18 @@ class WarningTests(MovingCase):
         """A node that never ran with the old store knows of it from the inventory."""
         self.record.unlink()
         self.move()
-        self.assertIn("no record of its address", self.warnings())
+        self.assertRegex(self.warnings(), "no record of its address.* left.json ")
+        self.assertNotIn("writable", self.warnings())
+
+    def test_removal_denied(self):
+        """A cancelled mark that cannot be removed is reported until it is gone."""
+        self.old.store.content[LEFT_MARK] = LeftMark(beats={}).encode()
+        self.old.store.refused["remove"] = RemovalDenied("denied")
+        self.start(self.old.store, OLD_S3)
+        self.assertRegex(self.warnings(), "cannot remove left.json.*denied")
+        del self.old.store.content[LEFT_MARK]
+        self.old.pass_seconds(WATCH_SECONDS)
+        self.assert_unmarked()
 
     def test_damaged_record(self):
         """A damaged record is reported, and not overwritten."""
@@ -299,8 +318,11 @@ class ReadingTests(MovingCase):
         self.old.pass_seconds(SETTLED)
         self.assertIsNotNone(self.survey().newest)
         self.assertNotIn(LEFT_MARK, self.old.store.content)
-        left_for = self.survey(self.new).left_for
-        self.assertEqual(left_for, "s3://old/ at https://old.example.org")
+        self.assertEqual(
+            self.survey(self.new).left_remedy,
+            "set snapshot.file to s3://old/ and snapshot.s3.endpoint to"
+            " https://old.example.org on all nodes, and restart e2d",
+        )
 
     def test_later_generation(self):
         """So does the heartbeat of a cluster that was restored since."""
@@ -325,6 +347,7 @@ class ReadingTests(MovingCase):
         """The format of the first release that wrote a mark stays."""
         content = (RELEASED / "left-1.json").read_bytes()
         mark = LeftMark.decode(content)
-        self.assertEqual(mark.destination, "s3://new/etcd/ at https://s3.example.org")
+        self.assertEqual(mark.file, "s3://new/etcd/")
+        self.assertEqual(mark.endpoint, "https://s3.example.org")
         self.assertTrue(mark.stands({f"{OURS}/000001-{0xC1:016x}": "0badf00d"}))
         self.assertEqual(mark.encode(), content)
