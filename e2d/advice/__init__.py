@@ -10,6 +10,9 @@ the log, the page or the API completes it with `e2d.advice.target.Target`.
 `Advice` is a string, so it passes through exceptions and through every field that holds
 a message. ``+`` and ``str()`` keep its commands. An f-string, ``join``, ``format``
 and a slice lose them: use `Advice`, `joined`, `filled` and `cut` instead.
+
+In the same way, a message made by `with_remedy` remembers where its remedy begins. The
+log and the commands show it whole, and the status takes it `apart`.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ import re
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
+from itertools import groupby
 from string import Formatter
 from typing import Self
 
@@ -158,6 +162,36 @@ def parts_of(message: object) -> tuple[str | Command, ...]:
     return text.parts if isinstance(text, Advice) else (text,)
 
 
+class _BeforeRemedy(str):
+    """The part of a message that separates a problem from its remedy."""
+
+    __slots__ = ()
+
+    def __str__(self) -> str:
+        return self
+
+
+def with_remedy(problem: str, remedy: str | None) -> str:
+    """One message of a problem and its remedy, if there is one. See Note [Advice]."""
+    if not remedy:
+        return problem
+    parts: list[str | Command] = []
+    # A filled template is in pieces, and `converted` must see its words together.
+    for kind, run in groupby(parts_of(remedy), type):
+        pieces = list(run)
+        parts += ["".join(map(str, pieces))] if kind is str else pieces
+    return Advice(problem, _BeforeRemedy("; "), *parts)
+
+
+def apart(message: str) -> tuple[str, str | None]:
+    """The problem and the remedy of a message; None unless `with_remedy` added one."""
+    parts = parts_of(message)
+    for index, part in enumerate(parts):
+        if isinstance(part, _BeforeRemedy):
+            return Advice(*parts[:index]), Advice(*parts[index + 1 :])
+    return message, None
+
+
 def commands_of(message: object) -> list[Command]:
     """The commands that a message advises."""
     return [part for part in parts_of(message) if isinstance(part, Command)]
@@ -173,7 +207,7 @@ def filled(template: str, values: Mapping[str, object]) -> Advice:
     """Put values in place of the ``{names}`` in the texts of a message."""
     parts: list[object] = []
     for part in parts_of(template):
-        if isinstance(part, Command):
+        if isinstance(part, Command | _BeforeRemedy):
             parts.append(part)
             continue
         for text, name, _spec, _conversion in Formatter().parse(part):
@@ -210,7 +244,7 @@ def converted(message: str, convert: Callable[[str], str]) -> str:
 
     def converted_part(part: str | Command) -> str | Command:
         if isinstance(part, str):
-            return convert(part)
+            return part if isinstance(part, _BeforeRemedy) else convert(part)
         selector = tuple(map(convert, part.selector))
         return Command(
             "", *map(convert, part.argv), where=part.where, selector=selector
