@@ -35,6 +35,7 @@ class _Row:
     :param numbers: its values of ``errno``.
     :param classes: the names of its exceptions, which a pure module cannot import.
     :param pattern: its words in errors that arrive as text, from Go, gRPC or Rust.
+    :param codes: its HTTP statuses, and its error codes at AWS and Azure.
     """
 
     words: str
@@ -42,6 +43,7 @@ class _Row:
     numbers: tuple[int, ...] = ()
     classes: tuple[str, ...] = ()
     pattern: str | None = None
+    codes: tuple[str, ...] = ()
 
 
 class Cause(Enum):
@@ -170,6 +172,54 @@ class Cause(Enum):
         (errno.ENOENT,),
         pattern="no such file or directory",
     )
+    # https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html
+    # https://learn.microsoft.com/rest/api/storageservices/blob-service-error-codes
+    WRONG_CREDENTIALS = _Row(
+        "the credentials are refused",
+        "check that the secret in {setting} is correct and has not expired",
+        codes=(
+            "401",
+            "AuthenticationFailed",
+            "AuthFailure",
+            "ExpiredToken",
+            "ExpiredTokenException",
+            "InvalidAccessKeyId",
+            "InvalidClientTokenId",
+            "InvalidToken",
+            "SignatureDoesNotMatch",
+        ),
+    )
+    ACCESS_DENIED = _Row(
+        "access is denied",
+        "check the credentials in {setting}, their rights, and the firewall of"
+        " {target}",
+        codes=(
+            "403",
+            "AccessDenied",
+            "AccessDeniedException",
+            "AuthorizationPermissionMismatch",
+            "UnauthorizedOperation",
+        ),
+    )
+    WRONG_TIME = _Row(
+        "the server's clock differs too much from this host's",
+        "correct this host's clock",
+        codes=("RequestExpired", "RequestTimeTooSkewed"),
+    )
+    NO_BUCKET = _Row(
+        "the bucket or container does not exist",
+        "correct its name in {setting}, or else undelete or create it",
+        codes=("NoSuchBucket", "ContainerNotFound"),
+    )
+    SERVER_TROUBLE = _Row(
+        "the server is busy or has a problem",
+        "this is usually temporary; if it continues, check the status and the rate"
+        " limits of {target}",
+        codes=(
+            *("429", "500", "502", "503", "504"),
+            *("InternalError", "ServiceUnavailable", "SlowDown"),
+        ),
+    )
     WRONG_PASSWORD = _Row(
         "the user name or password is wrong",
         "put the current password into {setting}",
@@ -188,6 +238,10 @@ class Cause(Enum):
     def words(self) -> str:
         """A clause that names the cause."""
         return self.value.words
+
+    def remedy(self, target: str, setting: str = "the configuration") -> str:
+        """What to do about it. The parameters are those of a `Failure`."""
+        return filled(self.value.remedy, {"target": target, "setting": setting})
 
 
 def cause_of(error: BaseException | str) -> Cause | None:
@@ -218,6 +272,14 @@ def cause_of(error: BaseException | str) -> Cause | None:
         if row.pattern and re.search(row.pattern, text, re.IGNORECASE)
     )
     return next(by_number, None) or next(by_class, None) or next(by_words, None)
+
+
+def cause_of_code(*codes: object) -> Cause | None:
+    """The cause of a server's first known error code or HTTP status; else None."""
+    known = (
+        cause for code in codes for cause in Cause if str(code) in cause.value.codes
+    )
+    return next(known, None)
 
 
 def _error_number(error: BaseException) -> int | None:
@@ -305,10 +367,7 @@ class Failure:
     @property
     def remedy(self) -> str | None:
         """What to do about the cause; None if that is not recognized."""
-        if self.cause is None:
-            return None
-        values = {"target": self.target, "setting": self.setting}
-        return filled(self.cause.value.remedy, values)
+        return self.cause and self.cause.remedy(self.target, self.setting)
 
     def __str__(self) -> str:
         """The failure in one line, without its remedy."""
