@@ -129,7 +129,7 @@ class Cause(Enum):
         " the connection",
         (errno.ECONNREFUSED,),
         ("ConnectionRefusedError",),
-        "connection refused",
+        "connection ?refused",
     )
     NO_ROUTE = _Row(
         "the host is unreachable",
@@ -158,7 +158,7 @@ class Cause(Enum):
         "check that {target} is up, and that no firewall drops the packets to it",
         (errno.ETIMEDOUT,),
         ("TimeoutError", "TimedOut", "TCPTimedOutError"),
-        "timed out|i/o timeout|deadline exceeded",
+        "timed ?out|i/o timeout|deadline exceeded",
     )
     NO_PERMISSION = _Row(
         "permission is denied",
@@ -176,7 +176,7 @@ class Cause(Enum):
     # https://learn.microsoft.com/rest/api/storageservices/blob-service-error-codes
     WRONG_CREDENTIALS = _Row(
         "the credentials are refused",
-        "check that the secret in {setting} is correct and has not expired",
+        "check the credentials in {setting}: the secret is wrong, or has expired",
         codes=(
             "401",
             "AuthenticationFailed",
@@ -208,7 +208,7 @@ class Cause(Enum):
     )
     NO_BUCKET = _Row(
         "the bucket or container does not exist",
-        "correct its name in {setting}, or else undelete or create it",
+        "correct the name in {setting}, or else undelete or create the bucket",
         codes=("NoSuchBucket", "ContainerNotFound"),
     )
     SERVER_TROUBLE = _Row(
