@@ -42,7 +42,7 @@ from e2d.snapshots.writing.scheduler import SnapshotService
 from e2d.snapshots.writing.taking import SnapshotTaker
 from e2d.snapshots.writing.waiting import BackupChecks
 from e2d.status.report import ChangeLogReport, PlanReport, Report, SnapshotReport
-from e2d.status.warnings import StatusWarning, choices, coded
+from e2d.status.warnings import StatusWarning, choices
 from e2d.support.services import start_logged
 from e2d.support.tree import Feature, OrderedServices
 
@@ -97,6 +97,12 @@ def _loss_remedies(settings: Snapshots, inventory: Inventory) -> Iterator[str]:
     yield Advice("only if the backups are gone for good, run ", accept)
 
 
+def _warning(code: Code, *parts: str) -> StatusWarning:
+    """A warning whose remedy is that of the error at its end."""
+    text, remedy = advice.apart(Advice(*parts))
+    return StatusWarning(code, text, remedy=remedy)
+
+
 def store_warnings(
     settings: Snapshots,
     duties: SnapshotDuties,
@@ -110,10 +116,8 @@ def store_warnings(
         yield StatusWarning(Code.BACKUPS_VANISHED, inventory.loss, remedy=remedy)
     denied = snapshots.removal_denied or upkeep.denied
     if denied and duties.takes_snapshots():
-        text = (
-            f"the snapshot store denies removals, so it grows without limit: {denied}"
-        )
-        yield from choices(Code.APPEND_ONLY, text)
+        text = "the snapshot store denies removals, so it grows without limit: "
+        yield evolve(_warning(Code.APPEND_ONLY, text, denied), is_choice=True)
 
 
 def own_lag(
@@ -281,39 +285,43 @@ class Backups(Feature):
         lost = None if situation is None else lost_backup(situation)
         if lost is not None:
             yield StatusWarning(Code.BACKUP, lost, remedy=_SAVE)
-        yield from (warning for warning in self._failures() if warning.text != lost)
+        known = lost and advice.apart(lost)[0]
+        yield from (warning for warning in self._failures() if warning.text != known)
         yield from self._store_warnings()
         if self._copy is not None and (problem := self._copy.report().problem):
-            text = Advice("snapshot.copy: ", problem)
+            warning = _warning(Code.COPY, "snapshot.copy: ", problem)
             if not (situation and situation.observation.agents):
-                text += "; if the copy is unreadable, a total loss needs an operator"
-            yield StatusWarning(Code.COPY, text)
+                risk = "; if the copy is unreadable, a total loss needs an operator"
+                warning = evolve(warning, text=warning.text + risk)
+            yield warning
         if self.snapshots.report().blind:
             yield from choices(Code.PUBLIC_KEYS, _CANNOT_RESTORE)
 
     def _failures(self) -> Iterator[StatusWarning]:
         own = self.snapshots.report()
         drill = self._drills.report() if self._drills else None
-        yield from coded(Code.BACKUP, *self._backup_problems(own))
+        for failure in filter(None, self._backup_problems(own)):
+            yield _warning(Code.BACKUP, failure)
         if (problem := own.prune_problem) is not None:
-            text = f"old snapshots were not removed: {problem}"
-            yield StatusWarning(Code.RETENTION, text)
+            yield _warning(Code.RETENTION, "old snapshots were not removed: ", problem)
         changes = ChangeLogReport() if self._changes is None else self._changes.report()
         if (problem := changes.problem) is not None:
-            yield StatusWarning(Code.BACKUP, f"the change log is behind: {problem}")
+            yield _warning(Code.BACKUP, "the change log is behind: ", problem)
         if (problem := changes.merge_problem) is not None:
-            text = f"the objects of the change log were not merged: {problem}"
-            yield StatusWarning(Code.RETENTION, text)
+            text = "the objects of the change log were not merged: "
+            yield _warning(Code.RETENTION, text, problem)
         if (gaps := changes.gaps or 0) > 1:
             stop = "stop that job, or let it compact an older revision"
             yield StatusWarning(Code.RETENTION, _GAPS.format(gaps), remedy=stop)
-        if drill is not None:
-            yield from coded(Code.DRILL, *drill_warnings(drill.record))
+        for text in drill_warnings(drill.record if drill else None):
+            yield _warning(Code.DRILL, text)
 
     def problem(self) -> str | None:
         """The reason why backups fail or are late; None if this node knows of none."""
         problems = (
-            warning.text for warning in self._failures() if warning.code is Code.BACKUP
+            advice.with_remedy(warning.text, warning.remedy)
+            for warning in self._failures()
+            if warning.code is Code.BACKUP
         )
         return next(problems, None)
 
@@ -323,14 +331,15 @@ class Backups(Feature):
         if own.problem is not None:
             yield Advice("no snapshot was taken: ", own.problem)
             return
-        if (situation := self._loop.last_situation()) is not None:
+        situation = self._loop.last_situation()
+        if (problem := self._heartbeats.problem) is not None:
+            yield "no heartbeat was written to the snapshot store: " + problem
+        elif situation is not None:  # a symptom, which that error would explain
             yield snapshots_are_late(
                 situation.observation, snapshot_interval(situation)
             )
         if situation is not None and not own.blind:
             yield lasting_doubt(situation.observation)
-        if (problem := self._heartbeats.problem) is not None:
-            yield f"no heartbeat was written to the snapshot store: {problem}"
 
 
 @define(eq=False, repr=False)

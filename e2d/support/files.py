@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import BinaryIO, Protocol, TypeVar
 
+from e2d.advice import with_remedy
 from e2d.model.limits import INODES_REMEDY, NO_INODES
 
 _T = TypeVar("_T")
@@ -94,8 +95,7 @@ def explain_error(error: OSError, path: str, action: str) -> str:
         remedy = "this symbolic link leads to nothing: mount its disk, or remove it"
     if lacks_inodes_for(error, filename):
         remedy = f"{NO_INODES}: {INODES_REMEDY}"
-    line = f"{filename}: could not {action}: {reason}"
-    return f"{line}; {remedy}" if remedy else line
+    return with_remedy(f"{filename}: could not {action}: {reason}", remedy)
 
 
 def lacks_inodes(path: str) -> bool:

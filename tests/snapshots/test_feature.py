@@ -7,7 +7,9 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice import with_remedy
 from e2d.api.metrics import _snapshots
+from e2d.cluster.backups.drills import DrillRecord
 from e2d.cluster.situation import Situation
 from e2d.model import ChangeLogState, StoreAnswer, StoreState
 from e2d.status.report import ChangeLogReport, CopyReport
@@ -145,3 +147,47 @@ class BackupsTests(SynchronousTestCase):
             parts(**lacks).change_log(), ChangeLogState(None, 1, "why", is_on=False)
         )
         self.assertIsNone(parts().change_log())
+
+
+class RemedyTests(SynchronousTestCase):
+    """A warning has the store's error as its text, and that error's remedy."""
+
+    ERROR = with_remedy("the disk is full", "enlarge it")
+
+    def check(self, backups) -> None:
+        """Assert that there is one warning, which has both apart."""
+        (warning,) = backups.warnings()
+        self.assertIn("the disk is full", warning.text)
+        self.assertNotIn("enlarge", warning.text)
+        self.assertEqual(warning.remedy, "enlarge it")
+
+    def test_snapshot(self) -> None:
+        """The JSON field and the event keep the whole message."""
+        backups = parts(problem=self.ERROR)
+        self.check(backups)
+        self.assertRegex(backups.problem(), "full; enlarge it$")
+
+    def test_heartbeat(self) -> None:
+        """Its error replaces the warning that snapshots are late."""
+        late = Situation(saved_before(HEALTHY, 100_000), POLICY)
+        heartbeats = SimpleNamespace(problem=self.ERROR)
+        self.assertIn("old", parts(situation=late).problem())
+        self.check(evolve(parts(situation=late), heartbeats=heartbeats))
+
+    def test_change_log(self) -> None:
+        """It holds for the change log."""
+        self.check(parts(ChangeLogReport(problem=self.ERROR)))
+
+    def test_pruning(self) -> None:
+        """It holds for the removal of old snapshots."""
+        self.check(parts(prune_problem=self.ERROR))
+
+    def test_copy(self) -> None:
+        """It holds for the second store."""
+        self.check(parts(copy=CopyReport(store="", problem=self.ERROR)))
+
+    def test_drill(self) -> None:
+        """It holds for this node's own drill."""
+        record = DrillRecord(generation=1, skipped=self.ERROR)
+        drills = SimpleNamespace(report=lambda: SimpleNamespace(record=record))
+        self.check(evolve(parts(), drills=drills))

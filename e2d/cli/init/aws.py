@@ -14,8 +14,8 @@ from botocore.session import Session
 
 from e2d.config.sections.snapshot import Snapshots
 from e2d.interfaces import StoreError
+from e2d.snapshots.stores.s3.errors import as_store_error
 from e2d.snapshots.stores.s3.session import open_session, shared_loader
-from e2d.snapshots.stores.s3.store import as_store_error
 
 _PATH_STYLES = {"path": True, "virtual": False}
 

@@ -309,7 +309,7 @@ def _store_problem(observation: Observation) -> str | None:
     store = observation.store
     if store is not None and store.state is StoreState.UNCLEAR:
         # Other nodes, and new machines, may well reach it.
-        return f"this node cannot read the snapshot store to check it: {store.words}"
+        return "this node cannot read the snapshot store to check it: " + store.words
     doubt = _backup_doubt(observation)
     return doubt and _not_restored(observation, doubt)
 

@@ -11,7 +11,7 @@ second bootstrap.
 
 from __future__ import annotations
 
-from e2d.advice import Advice, joined
+from e2d.advice import Advice, apart, joined
 from e2d.advice.recovery import restore_command
 from e2d.cluster.jobs import job_for, start_when_due
 from e2d.cluster.peers import bootstrap_records
@@ -97,18 +97,19 @@ def _store_forbids(situation: Situation) -> Halt | Wait | None:
     if answer is not None and answer.state is StoreState.EMPTY:
         if (problem := answer.unmounted or answer.elsewhere.failure) is None:
             return _claimed_by_another(situation)
-        return Halt(
-            code=Code.STORE_UNCLEAR,
-            reason="the snapshot store is empty, but e2d cannot check whether it has"
-            f" lost backups, so no new cluster is created: {problem}",
-            remedy="fix the cause of that error; e2d retries",
+        return _unclear(
+            "the snapshot store is empty, but e2d cannot check whether it has lost"
+            " backups",
+            problem,
         )
     if answer is None or _has_just_joined(situation):
-        answered = "it has not answered yet" if answer is None else answer.words
+        words = "it has not answered yet" if answer is None else answer.words
+        answered, remedy = apart(words)
         return Wait(
             code=Code.LISTENING,
             reason="waiting to check the snapshot store (snapshot.file) for backups"
             f" before creating a new cluster: {answered}",
+            remedy=remedy,
         )
     if answer.state is StoreState.HOLDS:
         return Halt(
@@ -118,11 +119,17 @@ def _store_forbids(situation: Situation) -> Halt | Wait | None:
             " empty cluster instead, point snapshot.file to an empty location and"
             " restart e2d",
         )
+    unchecked = "cannot check the snapshot store (snapshot.file) for backups"
+    return _unclear(unchecked, answer.words)
+
+
+def _unclear(unchecked: str, error: str) -> Halt:
+    """The halt for a store's error, with that error's remedy."""
+    problem, remedy = apart(error)
     return Halt(
         code=Code.STORE_UNCLEAR,
-        reason="cannot check the snapshot store (snapshot.file) for backups, so no new"
-        f" cluster is created: {answer.words}",
-        remedy="fix the cause of the snapshot store's error; e2d retries",
+        reason=f"{unchecked}, so no new cluster is created: " + problem,
+        remedy=(remedy or "fix the cause of that error") + "; e2d retries",
     )
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from attrs import define, field, frozen
 
+from e2d.advice import with_remedy
 from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import (
     BadKey,
@@ -288,9 +289,8 @@ def _may_be_passphrase(content: bytes) -> bool:
 def _first_line(path: str | None, content: bytes) -> SecretLine:
     line = SecretLine.of(content)
     if not line.text:
-        raise StoreError(
-            f"{path}: the first line is empty: put the secret for snapshots there"
-        )
+        remedy = "put the secret for snapshots there"
+        raise StoreError(with_remedy(f"{path}: the first line is empty", remedy))
     return line
 
 
@@ -355,10 +355,9 @@ def _read(path: str) -> bytes:
         with open(path, "rb") as file:
             return file.read(MAX_SECRET_BYTES)
     except OSError as error:
-        raise StoreError(
-            f"{path}: could not read this key file for snapshots: {error.strerror};"
-            " check the path and its permissions"
-        ) from None
+        problem = f"{path}: could not read this key file for snapshots"
+        remedy = "check the path and its permissions"
+        raise StoreError(with_remedy(f"{problem}: {error.strerror}", remedy)) from None
 
 
 @lru_cache(_CACHED_FILES)

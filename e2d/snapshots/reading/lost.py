@@ -21,7 +21,7 @@ from attrs import evolve
 
 from twisted.internet.interfaces import IReactorTime
 
-from e2d.advice import Advice, Command
+from e2d.advice import Advice, Command, converted
 from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import MAX_WATCHED
 from e2d.archive.history import History
@@ -39,6 +39,7 @@ from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.snapshots.stores.as_of import StoreAsOf
+from e2d.snapshots.stores.stalls import unanswered
 from e2d.snapshots.stores.versions import NotVersioned, folders_in, skim
 from e2d.support.deadlines import within
 
@@ -167,13 +168,14 @@ async def newer_in_copy(
         return f"{place} has {newer}", found
 
     try:
-        silent = StoreError(f"{copy.url} does not answer")
+        silent = StoreError(unanswered(copy.url))
         return await within(clock, _COPY_SECONDS, search(), silent)
     except (StoreError, ArchiveError) as error:
-        failure = f"snapshot.copy.file: {error}"
+        failure: str = Advice("snapshot.copy.file: ", error)
         if own:  # an empty directory would pass the comparison
-            failure = failure.removesuffix(", or create the directory")
-        doubt = f"cannot check whether the copy has newer backups: {failure}"
+            create = ", or create the directory"
+            failure = converted(failure, lambda text: text.removesuffix(create))
+        doubt = "cannot check whether the copy has newer backups: " + failure
         wait = "make the copy readable"
         return doubt, Elsewhere(ways=(wait,), failure=failure)
 

@@ -28,6 +28,8 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d.advice import with_remedy
+from e2d.advice.failure import Cause
 from e2d.interfaces import IUpload, StoreError
 from e2d.support.repeats import RepeatFilter
 
@@ -53,6 +55,14 @@ as the same hang.
 
 This is twice the wait before a failed call is retried.
 """
+
+
+def unanswered(url: str, seconds: float | None = None) -> str:
+    """The problem and the remedy of a store that hangs, perhaps for a known time."""
+    problem = f"{url} does not answer: {Cause.TIMED_OUT.words}"
+    if seconds is not None:
+        problem = f"{url} hangs: it has not answered for {seconds:.0f} s (timed out)"
+    return with_remedy(problem, Cause.TIMED_OUT.remedy("the snapshot store's server"))
 
 
 @define(eq=False, repr=False)
@@ -90,10 +100,7 @@ class StallWatch:
             return None
         since = min(self._unanswered_since, *self._stalled_since)
         seconds = self._clock.seconds() - since
-        return (
-            f"{self._url} hangs: it has not answered for {seconds:.0f} s; check the"
-            " snapshot store and the network"
-        )
+        return unanswered(self._url, seconds)
 
     async def wait(
         self,

@@ -12,6 +12,7 @@ from twisted.internet.task import deferLater
 from twisted.python.components import proxyForInterface
 from zope.interface import implementer
 
+from e2d.advice import with_remedy
 from e2d.archive.names import ClusterFolder
 from e2d.interfaces import (
     BlockingReader,
@@ -49,10 +50,11 @@ class LazyStore:
             try:
                 self._store = AdaptedStore(await self._run_in_pool(self._open_store))
             except ImportError as error:
-                raise StoreError(
+                problem = (
                     f"{self.url}: cannot load the Python library for this snapshot"
-                    f" store: {error}; install it"
-                ) from (error)
+                    f" store: {error}"
+                )
+                raise StoreError(with_remedy(problem, "install it")) from error
         return self._store
 
     async def objects(self) -> tuple[StoredObject, ...]:

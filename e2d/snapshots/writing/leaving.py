@@ -30,6 +30,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
 from e2d import fields as check
+from e2d.advice import apart
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import LEFT_MARK, ClusterFolder, SnapshotName
@@ -124,7 +125,8 @@ class FormerStores(InterruptibleService):
         yield from [self._not_marked(hangs)] if hangs else self._problems
 
     def _not_marked(self, problem: object) -> StatusWarning:
-        text = _NOT_MARKED.format(problem)
+        error, cure = apart(str(problem))
+        text = _NOT_MARKED.format(error)
         remedy = (
             f"delete {self._path} if this cluster is a copy whose original uses that"
             " store, or if the store is gone for good; otherwise "
@@ -139,7 +141,7 @@ class FormerStores(InterruptibleService):
         elif isinstance(problem, _Unknown):
             remedy += f"first write {LEFT_MARK} into that store by hand"
         else:
-            remedy += "make the store writable"
+            remedy += cure or "make the store writable"
         return StatusWarning(Code.NOT_MARKED, text, remedy=remedy)
 
     def stopService(self) -> Deferred[None]:
@@ -241,7 +243,8 @@ class FormerStores(InterruptibleService):
             if mark.beats is not None:
                 await self._store.remove(LEFT_MARK)
         except StoreError as error:
-            text = f"cannot remove {LEFT_MARK} from the store that is in use: {error}"
+            why, _ = apart(str(error))
+            text = f"cannot remove {LEFT_MARK} from the store that is in use: {why}"
             remedy = f"delete {LEFT_MARK} in {without_query(self._store.url)} by hand"
             return [StatusWarning(Code.NOT_MARKED, text, remedy=remedy)]
         return []

@@ -35,6 +35,7 @@ from e2d.cluster.backups.scheduling import (
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.interfaces import EtcdError, ILoop, ISnapshotControl, SnapshotFailed
 from e2d.snapshots.reading.cluster_state import ClusterState
+from e2d.snapshots.stores.stalls import unanswered
 from e2d.snapshots.writing.pruning_rounds import PruningRounds
 from e2d.snapshots.writing.taking import (
     NotFound,
@@ -516,10 +517,7 @@ class SnapshotService(Service):
             self._hang_timer = self._clock.callLater(HANG_SECONDS, self._report_hang)
         seconds = self._clock.seconds() - self._progress_at
         if not self._taker.hashing.locked:  # that call has a time limit of its own
-            self._failed(
-                f"the snapshot store {self._url} has not answered for {seconds:.0f}"
-                " s: check the store and the network"
-            )
+            self._failed(unanswered(self._url, seconds))
 
     async def _prune_from_last_good(self) -> None:
         """Remove old snapshots although new ones fail, since the store may be full."""

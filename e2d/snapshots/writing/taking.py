@@ -29,6 +29,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
+from e2d.advice import with_remedy
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import (
@@ -128,7 +129,8 @@ def as_failure(*errors: type[Exception], may_wait: bool = False) -> Iterator[Non
     except errors as error:
         if isinstance(error, EtcdDenied):
             remedy = "set etcd.auth to a user with the role root"
-            raise SnapshotFailed(f"{error}; {remedy} (`e2d explain E2D-W11`)") from None
+            remedy += " (`e2d explain E2D-W11`)"
+            raise SnapshotFailed(with_remedy(str(error), remedy)) from None
         is_early = may_wait and isinstance(error, EtcdUnavailable)
         raise (NotReady if is_early else SnapshotFailed)(str(error)) from None
 

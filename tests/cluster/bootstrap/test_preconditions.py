@@ -6,6 +6,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice import with_remedy
 from e2d.cluster.bootstrap.preconditions import (
     bootstrap_forbidden,
     listening_conditions,
@@ -126,6 +127,14 @@ class ConfigurationTests(PreconditionTests):
         self.assertIn("2 snapshots", self.refused(Code.LISTENING, young, policy))
         self.refused(Code.STORE_HOLDS, stored, policy)
         self.refused(Code.SNAPSHOT_REQUIRED, stored, strict)
+
+    def test_remedy_of_the_store(self) -> None:
+        """The halt for a store's error has that error's remedy."""
+        unclear = StoreAnswer(StoreState.UNCLEAR, with_remedy("403", "grant it"))
+        policy = evolve(ALONE, store="snapshot.file")
+        halt = self.asked(evolve(PENDING, store=unclear), policy)
+        self.assertRegex(halt.reason, "403$")
+        self.assertRegex(halt.remedy, "^grant it")
 
     def test_emptied_store(self) -> None:
         """An empty store is not new if its backups are elsewhere, or may be."""

@@ -15,6 +15,7 @@ from botocore.config import Config
 
 from twisted.trial.unittest import SkipTest
 
+from e2d.advice import apart
 from e2d.interfaces import StoreError
 from e2d.snapshots.stores.s3.client import S3Location, S3Timeouts, connect
 from e2d.snapshots.stores.s3.session import open_session, shared_loader
@@ -245,7 +246,7 @@ class EncryptionTests(ProxiedTestCase):
         """The advice names the setting, and not a right that the user has."""
         self.always(demand_encryption("AES256"))
         for doing in [self.store.write("a", b"x"), self.store.upload("b", 1)]:
-            advice = (await refusal(doing)).partition("(AccessDenied); ")[2]
+            _, advice = apart(await refusal(doing))
             self.assertIn("snapshot.s3.sse", advice)
             self.assertNotIn("s3:PutObject", advice)
 

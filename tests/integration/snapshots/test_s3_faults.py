@@ -198,7 +198,7 @@ class FaultTests(S3TestCase):
         for kind in ["begin", "part", "complete", "write"]:
             with self.subTest(kind=kind):
                 self.proxy.faults = {kind: repeat(hang)}
-                self.assertIn("timeout", await self.refused(self.save(hasty)))
+                self.assertIn("timed out", await self.refused(self.save(hasty)))
                 self.assertEqual(await self.saved(), [1])
 
     @driven

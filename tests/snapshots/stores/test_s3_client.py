@@ -14,8 +14,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.config.problems import ConfigurationError
 from e2d.interfaces import StoreError
 from e2d.snapshots.stores.s3.client import S3Location, S3Timeouts, connect
+from e2d.snapshots.stores.s3.errors import as_store_error
 from e2d.snapshots.stores.s3.session import shared_loader
-from e2d.snapshots.stores.s3.store import as_store_error
 from tests.config.loading import loaded
 from tests.options import slow
 

@@ -224,7 +224,7 @@ class FailureTests(SavingCase):
         self.store.held = held = Deferred()
         self.saving.pass_seconds(3600)
         (line,) = self.said(LogLevel.error)
-        self.assertIn("memory:// has not answered for 300 s", line)
+        self.assertRegex(line, "memory:// .*has not answered for 300 s")
         self.assertIn("has not answered", self.service.report().problem or "")
         self.store.held = None
         held.callback(None)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from attrs import evolve, frozen
 
-from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.advice import ELSEWHERE, Advice, Command, with_remedy
 from e2d.snapshots.restoring.work_directory import LOG_BYTES
 from e2d.support.files import ETCD_RESERVE_BYTES
 from e2d.support.machine.usage import memory_usage
@@ -54,15 +54,16 @@ class Room:
             ("memory", self.memory_bytes, needed.memory_bytes),
         ]:
             if free is not None and need is not None and free < need:
-                raise DrillSkipped(
-                    Advice(
-                        f"a restore drill needs {need // _MIB} MiB of free {resource},"
-                        f" but only {max(0, free) // _MIB} MiB are free: add"
-                        f" {resource}, or run ",
-                        Command("e2d snapshot verify --drill", where=ELSEWHERE),
-                        " on another machine",
-                    )
+                problem = (
+                    f"a restore drill needs {need // _MIB} MiB of free {resource},"
+                    f" but only {max(0, free) // _MIB} MiB are free"
                 )
+                remedy = Advice(
+                    f"add {resource}, or run ",
+                    Command("e2d snapshot verify --drill", where=ELSEWHERE),
+                    " on another machine",
+                )
+                raise DrillSkipped(with_remedy(problem, remedy))
 
 
 _RESERVED_MEMORY_BYTES = 64 * _MIB

@@ -16,7 +16,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger, LogPublisher
 
-from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.advice import ELSEWHERE, Advice, Command, with_remedy
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import SnapshotName
 from e2d.cluster.etcd_keys import LastSnapshot
@@ -122,14 +122,14 @@ class Drill:
         """Raise `DrillSkipped` if this node lacks encryption keys, room or tools."""
         try:
             if (await self._run_in_pool(self._keys)).only_seals:
-                raise DrillSkipped(
-                    Advice(
-                        "this node has no key that decrypts snapshots: run ",
-                        Command("e2d snapshot verify --drill", where=ELSEWHERE),
-                        " on a machine with the private key, and set"
-                        " snapshot.drill.enabled to false",
-                    )
+                remedy = Advice(
+                    "run ",
+                    Command("e2d snapshot verify --drill", where=ELSEWHERE),
+                    " on a machine with the private key, and set"
+                    " snapshot.drill.enabled to false",
                 )
+                problem = "this node has no key that decrypts snapshots"
+                raise DrillSkipped(with_remedy(problem, remedy))
             await self._check_tools(version)
             await self._require(room_to_restore(database_bytes))
         except (JobFailed, StoreError) as error:
@@ -153,11 +153,13 @@ class Drill:
             # Without its advice, which is for a node.
             cause = re.split("; |: install ", str(error))[0][:_MAX_CAUSE_CHARACTERS]
             found = f"no working etcd for this data with its etcdutl ({cause})"
-        raise NoEtcdToDrill(
-            f"no drill runs, since e2d finds {found}: unpack {version or 'one'} from"
-            " https://github.com/etcd-io/etcd/releases, and set etcd.binary to its etcd"
-            " (without that key, e2d's self-contained package has 3.5 and later)"
+        remedy = (
+            f"unpack {version or 'one'} from https://github.com/etcd-io/etcd/releases,"
+            " and set etcd.binary to its etcd (without that key, e2d's self-contained"
+            " package has 3.5 and later)"
         )
+        problem = f"no drill runs, since e2d finds {found}"
+        raise NoEtcdToDrill(with_remedy(problem, remedy))
 
     async def verify_newest(self, title: str) -> None:
         """
@@ -333,10 +335,13 @@ class Drill:
                 give_up(error)
             return _WATCH_SECONDS
 
+        limit = duration_text(self._timeout)
         late = JobFailed(
-            f"the restore drill did not finish within {duration_text(self._timeout)}:"
-            " check the snapshot store and the load of this node, or raise"
-            " snapshot.drill.timeout"
+            with_remedy(
+                f"the restore drill did not finish within {limit}",
+                "check the snapshot store and the load of this node, or raise"
+                " snapshot.drill.timeout",
+            )
         )
         watcher = Repeater(clock=self._clock, turn=watch)
         watcher.start()

@@ -23,6 +23,8 @@ from obstore.store import AzureStore as Client
 
 from zope.interface import implementer
 
+from e2d.advice import with_remedy
+from e2d.advice.failure import Cause, cause_of, cause_of_code
 from e2d.interfaces.snapshot_store import (
     BlockingReader,
     ISnapshotStore,
@@ -59,24 +61,29 @@ https://learn.microsoft.com/rest/api/storageservices/put-block-list
 _MAX_DOWNLOAD = timedelta(hours=6)
 _REMOVE = "remove objects"
 
-_CREDENTIALS = "check the credentials, their expiry, and this machine's clock"
+_CREDENTIALS = "the AZURE_* variables or the credentials file"
 _REMEDIES = {
-    "401": _CREDENTIALS,
-    "403": "check the credentials, their rights, and the account's firewall",
-    "500": "this is usually temporary; check Azure's status if it continues",
-    "503": "Azure is busy; check the account's limits if this continues",
-    "AuthenticationFailed": _CREDENTIALS,
+    "AuthenticationFailed": (
+        "check the credentials, their expiry, and this machine's clock"
+    ),
     "AuthorizationPermissionMismatch": (
         "grant the role Storage Blob Data Contributor, or a SAS token the rights rwdl"
     ),
     "BlobArchived": "rehydrate the blob first",
-    "ContainerNotFound": "correct the URL, or undelete or create the container",
 }
 """
-Advice for the operator, by Azure's HTTP status or error code.
+Advice that only applies to Azure, by its error code. `Cause` has the rest.
 
 https://learn.microsoft.com/rest/api/storageservices/blob-service-error-codes
 """
+
+_SETTINGS = {
+    Cause.ACCESS_DENIED: _CREDENTIALS,
+    Cause.WRONG_CREDENTIALS: _CREDENTIALS,
+    Cause.NOT_TRUSTED: "SSL_CERT_FILE, or among the system's",
+    Cause.NO_BUCKET: "snapshot.file",
+}
+"""The setting that a cause's remedy names, unless that is the account's address."""
 
 
 class _Exists(StoreError):
@@ -110,21 +117,26 @@ def _store_error(url: str, action: str, text: str) -> StoreError:
     if action == _REMOVE and is_denied:
         kind = RemovalDenied
     server = "the identity service" if "token request" in text else "the server"
+    cause = None
     if status:
         what = f"{server} answered {status} {code}".strip()
-        remedy = _REMEDIES.get(code) or _REMEDIES.get(status)
-    elif cause := find(r"InvalidCertificate\(\s*(\w+)") or find(r"(No CA cert\w+)"):
-        what = f"cannot verify the certificate of {server} ({cause})"
-        remedy = "add its CA to the system's, or name it in SSL_CERT_FILE"
+        cause = cause_of_code(code, status)
+    elif detail := find(r"InvalidCertificate\(\s*(\w+)") or find(r"(No CA cert\w+)"):
+        what = f"cannot verify the certificate of {server} ({detail})"
+        cause = Cause.EXPIRED if detail.startswith("Expired") else Cause.NOT_TRUSTED
     elif "HTTP error" in text:
-        cause = find(r"(dns error|Connection\w+|TimedOut)") or "connection failed"
-        what = f"{server} did not answer ({cause})"
-        remedy = "check the account's name and the network"
+        detail = find(r"(dns error|Connection\w+|TimedOut)") or "connection failed"
+        what = f"{server} did not answer ({detail})"
+        cause = cause_of(detail) or cause_of(text)
     else:
         what = re.sub(r"\?\S+", "", text.partition("\n")[0])[:200]
-        remedy = None
-    remedy = remedy or "check the account's settings and credentials"
-    return kind(f"{url}: could not {action}: {what}; {remedy}")
+    remedy = "check the account's settings and credentials, and the network"
+    if cause is not None:
+        what = f"{cause.words}: {what}"
+        setting = _SETTINGS.get(cause, "the account's address")
+        remedy = cause.remedy("the storage account", setting)
+    problem = f"{url}: could not {action}: {what}"
+    return kind(with_remedy(problem, _REMEDIES.get(code, remedy)))
 
 
 @implementer(ISnapshotStore)

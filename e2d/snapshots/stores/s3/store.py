@@ -1,13 +1,14 @@
-"""
-A store in a bucket of S3, or of a service with the same API.
-
-Errors of botocore become a `StoreError`, with a line that says what to do.
-"""
+"""A store in a bucket of S3, or of a service with the same API."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Callable,
+    Generator,
+    Iterator,
+    Sequence,
+)
 from contextlib import closing, contextmanager, suppress
 from datetime import datetime
 from enum import Enum, auto
@@ -18,25 +19,13 @@ from typing import Any, TypeVar
 
 from attrs import define, field
 from botocore.exceptions import (
-    BotoCoreError,
     ClientError,
-    ConnectTimeoutError,
-    EndpointConnectionError,
-    HTTPClientError,
-    NoCredentialsError,
-    NoRegionError,
-    PartialCredentialsError,
-    ProfileNotFound,
-    SSLError,
 )
-from botocore.parsers import ResponseParserError
 
 from zope.interface import implementer
 
-from e2d.advice.target import VARIABLES_ADVICE
 from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import ClusterFolder
-from e2d.archive.retention import NO_ROOM_ADVICE
 from e2d.config.sections.snapshot import Snapshots
 from e2d.interfaces import (
     ORIGINAL,
@@ -63,152 +52,12 @@ from e2d.snapshots.stores.s3.client import (
     part_bytes,
 )
 from e2d.snapshots.stores.s3.downloads import download
+from e2d.snapshots.stores.s3.errors import as_store_error
 from e2d.snapshots.stores.s3.listing import list_page, location_in_use
 from e2d.snapshots.stores.s3.notices import BucketNotices
 from e2d.snapshots.stores.s3.session import shared_loader
 from e2d.snapshots.stores.s3.versions import BucketVersions
 from e2d.support.files import RunInPool
-
-_MISSING = {"NoSuchKey", "404", "NotFound"}
-
-_MISSING_RIGHTS = {
-    "AssumeRole": (
-        "allow the user of e2d's credentials to assume the role in snapshot.s3.role"
-    ),
-    "DeleteObject": "grant s3:DeleteObject to e2d's user or role",
-    "GetObject": (
-        "grant s3:GetObject to e2d's user or role, and s3:GetObjectVersion to read old"
-        " versions"
-    ),
-    "HeadObject": "grant s3:GetObject to e2d's user or role",
-    "ListObjects": "grant s3:ListBucket on the bucket to e2d's user or role",
-    "ListObjectsV2": "grant s3:ListBucket on the bucket to e2d's user or role",
-}
-"""Advice for the operator, by the denied S3 operation. All others are writes."""
-
-_DENIED = ("403", "AccessDenied")
-_ENCRYPTION = "if the bucket requires encryption, set snapshot.s3.sse and kmsKeyId"
-_KMS_RIGHTS = (
-    "grant kms:GenerateDataKey and kms:Decrypt on the key to e2d's user or role"
-)
-_KMS_KEY = (
-    "check that the KMS key (snapshot.s3.kmsKeyId) is enabled and in the bucket's"
-    " region"
-)
-_CREDENTIALS = "check the credentials: AWS_ACCESS_KEY_ID, ~/.aws, or the host's role"
-_REGION = "the bucket is in another region: set snapshot.s3.region"
-_UNKNOWN_KEY = f"{_CREDENTIALS}; in GovCloud or China also set snapshot.s3.region"
-_SERVER_TROUBLE = (
-    "the S3 service has a problem, which is usually temporary; check its status if this"
-    " continues"
-)
-
-_REMEDIES = {
-    "301": _REGION,
-    "307": _REGION,
-    "500": _SERVER_TROUBLE,
-    "502": _SERVER_TROUBLE,
-    "503": _SERVER_TROUBLE,
-    "504": _SERVER_TROUBLE,
-    "AuthorizationHeaderMalformed": _REGION,
-    "BadDigest": "the data was damaged in transit: try again",
-    "ExpiredToken": _CREDENTIALS,
-    "InternalError": _SERVER_TROUBLE,
-    "InvalidAccessKeyId": _UNKNOWN_KEY,
-    "InvalidBucketName": "correct the store's URL",
-    "InvalidObjectState": "the object is archived: restore it in the bucket first",
-    "InvalidToken": _UNKNOWN_KEY,
-    "NoSuchBucket": "create the bucket, or correct the store's URL",
-    "PermanentRedirect": _REGION,
-    "QuotaExceeded": NO_ROOM_ADVICE,
-    "RequestTimeTooSkewed": "correct this machine's clock",
-    "ServiceUnavailable": _SERVER_TROUBLE,
-    "SignatureDoesNotMatch": _CREDENTIALS,
-    "SlowDown": _SERVER_TROUBLE,
-}
-"""
-Advice for the operator, by S3's error code or HTTP status.
-
-https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html
-"""
-
-_NETWORK = "check snapshot.s3.endpoint and the network connection to it"
-
-_BOTO_REMEDIES: tuple[tuple[type[BotoCoreError], str], ...] = (
-    (
-        NoCredentialsError,
-        "use an IAM role or the ~/.aws/credentials of e2d's user, or set"
-        f" AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. {VARIABLES_ADVICE}",
-    ),
-    (PartialCredentialsError, _CREDENTIALS),
-    (ProfileNotFound, "put it in ~/.aws of e2d's user, and run commands as that user"),
-    (NoRegionError, "set snapshot.s3.region"),
-    (
-        SSLError,
-        "set AWS_CA_BUNDLE to the CA that signed the server's certificate or, if no"
-        " setting names other CAs, add it to the system's",
-    ),
-    (EndpointConnectionError, _NETWORK),
-    (ConnectTimeoutError, _NETWORK),
-    (HTTPClientError, "check the network and the status of the S3 service"),
-)
-
-
-@contextmanager
-def as_store_error(url: str, action: str) -> Iterator[None]:
-    """
-    Turn errors of botocore into `StoreError`, or `ObjectMissing`.
-
-    :param action: what is being done, as in "could not *write*".
-    """
-    try:
-        yield
-    except ClientError as error:
-        details = error.response.get("Error", {})
-        code = str(details.get("Code", ""))
-        what = f"{_one_line(details.get('Message', ''))} ({_one_line(code)})"
-        remedy = _remedy(code, error.operation_name, str(details.get("Message")))
-        kind = ObjectMissing if code in _MISSING else StoreError
-        if code in _DENIED and error.operation_name == "DeleteObject":
-            kind = RemovalDenied
-        raise kind(_error_line(url, action, what, remedy)) from None
-    except (
-        BotoCoreError,
-        ResponseParserError,
-        ValueError,
-        OSError,  # a token's file is missing; a credential_process is missing or hangs
-        RuntimeError,  # renewed credentials have expired already
-    ) as error:
-        remedies = [
-            remedy for kind, remedy in _BOTO_REMEDIES if isinstance(error, kind)
-        ]
-        remedy = remedies[0] if remedies else None
-        raise StoreError(_error_line(url, action, _one_line(error), remedy)) from None
-
-
-def _remedy(code: str, operation: str, message: str) -> str | None:
-    """Return advice for the operator about an S3 error; None if there is none."""
-    if code not in _DENIED:
-        return _KMS_KEY if code.startswith("KMS.") else _REMEDIES.get(code)
-    if "kms:" in message.replace("aws:kms:", ""):
-        return _KMS_RIGHTS
-    if operation in _MISSING_RIGHTS:
-        return _MISSING_RIGHTS[operation]
-    if "explicit deny" in message:  # no further right would help
-        return f"a policy forbids it: {_ENCRYPTION}"
-    return f"grant s3:PutObject to e2d's user or role; {_ENCRYPTION}"
-
-
-def _error_line(url: str, action: str, what: str, remedy: str | None) -> str:
-    line = f"{url}: could not {action}: {what}"
-    return f"{line}; {remedy}" if remedy else line
-
-
-def _one_line(words: object) -> str:
-    """Put a message into one line, and cut URLs after their host."""
-    line = " ".join(str(words).split())
-    return re.sub(r"(https?://[^/\s\"']+)/[^\s\"']*", r"\1", line)[:300].rstrip(".")
-
 
 _T = TypeVar("_T")
 

@@ -55,6 +55,7 @@ from e2d.interfaces import (
 from e2d.model import ChangeLogState
 from e2d.model.changes import MAX_BACKLOG
 from e2d.snapshots.reading.cluster_state import ClusterState
+from e2d.snapshots.stores.stalls import unanswered
 from e2d.snapshots.writing.changes.clock_watch import ClockWatch
 from e2d.snapshots.writing.changes.recording import (
     FAILURES,
@@ -116,7 +117,7 @@ _ROLLBACK_HINT = (
     ". If this node's disk was rolled back, the backups before the gap may have writes"
     " that the cluster no longer has"
 )
-_NO_ANSWER = "the snapshot store does not answer"
+_NO_ANSWER = unanswered("the snapshot store")
 
 
 @frozen

@@ -32,6 +32,7 @@ from e2d.archive.segments import HELD_BYTES, PIECE_BYTES, Header, Segment, read_
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.reading.change_log import name_of
 from e2d.snapshots.stores.objects import completing
+from e2d.snapshots.stores.stalls import unanswered
 from e2d.support.deadlines import finishes_within
 from e2d.support.files import NoRoom, RunInPool, require_room, spare_bytes
 
@@ -272,7 +273,7 @@ class Uploader:
         )
         if not await finishes_within(self._clock, seconds, self._write(segments, size)):
             self._timeouts += 1
-            raise StoreError(f"{self._store.url} does not answer")
+            raise StoreError(unanswered(self._store.url))
         self._timeouts = 0
 
     async def _write(self, segments: Sequence[Spooled], size: int) -> None:

@@ -12,7 +12,7 @@ from datetime import datetime
 
 from attrs import define, field
 
-from e2d.advice import Advice, Command, filled
+from e2d.advice import Advice, Command, filled, with_remedy
 from e2d.archive.errors import ArchiveError, LaterFormat
 from e2d.archive.manifest import (
     ClusterHeartbeat,
@@ -28,21 +28,23 @@ from e2d.snapshots.writing.copy.folder import FolderCopy, Holdings, ProgressBar
 from e2d.snapshots.writing.copy.transfers import Transfers
 from e2d.support.services import for_each
 
-_SEE_RUNBOOK = Advice("; see ", Command("e2d explain E2D-W62"))
+_SEE_RUNBOOK = Advice("see ", Command("e2d explain E2D-W62"))
 _LOG_TRUNCATED = (
     "the change log in {source} was never merged, so only its part after the newest"
     " snapshot was copied"
 )
-_SOURCE_IS_EMPTY = (
-    "{source} has no backups, so {target} was left as it is" + _SEE_RUNBOOK
+_SOURCE_IS_EMPTY = with_remedy(
+    "{source} has no backups, so {target} was left as it is", _SEE_RUNBOOK
 )
-_OTHER_CLUSTER = (
+_OTHER_CLUSTER = with_remedy(
     "{source} and {target} have the backups of different clusters, so nothing was"
-    " copied; copy to an empty location" + _SEE_RUNBOOK
+    " copied",
+    "copy to an empty location; " + _SEE_RUNBOOK,
 )
-_TARGET_IS_AHEAD = (
-    "{target} has newer backups than {source}, so nothing was copied; if a cluster uses"
-    " it as its snapshot.file, copy to another location" + _SEE_RUNBOOK
+_TARGET_IS_AHEAD = with_remedy(
+    "{target} has newer backups than {source}, so nothing was copied",
+    "if a cluster uses it as its snapshot.file, copy to another location; "
+    + _SEE_RUNBOOK,
 )
 
 

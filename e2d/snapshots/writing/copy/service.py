@@ -19,7 +19,7 @@ from attrs import define, field
 from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.logger import Logger
 
-from e2d.advice import Command
+from e2d.advice import Command, with_remedy
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.wording import duration_text
 from e2d.interfaces import ISnapshotStore, StoreError
@@ -45,9 +45,9 @@ _LAST_RUN_SECONDS = 30.0
 
 _CLEANUP_SECONDS = 2.0
 
-_LOST = (
-    "the copy has lost its backups, and is filled anew: check its mount and lifecycle"
-    " rules, then reload e2d to end this warning"
+_LOST = with_remedy(
+    "the copy has lost its backups, and is filled anew",
+    "check its mount and lifecycle rules, then reload e2d to end this warning",
 )
 
 
