@@ -363,7 +363,7 @@ def _hook_warnings(loaded: Loaded) -> Iterator[Problem]:
             elif hook.url_file is not None:
                 read_url(hook)
         except HookFailed as error:
-            yield _problem(loaded, "hooks", f"{hook.label(number)}: {error.reason}")
+            yield _problem(loaded, "hooks", f"{hook.label(number)}: {error}")
 
 
 def _etcd_version_warnings(loaded: Loaded) -> Iterator[Problem]:

@@ -11,7 +11,7 @@ from e2d.hooks.delivery import HookFailed
 from e2d.interfaces import IDaemonReactor
 from e2d.status.events import Event, event_document
 from e2d.support.files import RunInPool
-from e2d.support.programs import find_program, run_program
+from e2d.support.programs import find_program, run_program, why_not_found
 
 
 def program_of(command: Sequence[str], environment: Mapping[str, str]) -> list[str]:
@@ -22,10 +22,10 @@ def program_of(command: Sequence[str], environment: Mapping[str, str]) -> list[s
     """
     if (words := find_program(command, environment)) is not None:
         return words
-    reason = "the program does not exist or is not executable"
+    remedy = "install the program and make it executable, or correct the hook's command"
     if " " in command[0]:
-        reason += "; its name has a space, so write `[PROGRAM, ARGUMENT]` with a comma"
-    raise HookFailed(reason)
+        remedy = "its name has a space, so write `[PROGRAM, ARGUMENT]` with a comma"
+    raise HookFailed(why_not_found(command[0], environment), remedy=remedy)
 
 
 @frozen
@@ -51,4 +51,5 @@ class CommandHook:
             self._reactor, command, self._environment, line, keep_output=False
         )
         if result.failure:
-            raise HookFailed(result.failure, result.errors)
+            remedy = "fix the program's error, whose output is in e2d's log"
+            raise HookFailed(result.failure, result.errors, remedy=remedy)

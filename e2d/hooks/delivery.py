@@ -16,6 +16,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
+from e2d.advice import with_remedy
 from e2d.model.codes import Code
 from e2d.model.events import EventKind
 from e2d.status.events import Event, one_line
@@ -56,6 +57,8 @@ weeks away.
 _RETRIES = Backoff(initial=1.0, maximum=60.0)
 _IDLE_SECONDS = 86400.0
 
+_FASTER = "find out what the hook's program or server waits for, and make it faster"
+
 
 class HookFailed(Exception):
     """
@@ -63,10 +66,14 @@ class HookFailed(Exception):
 
     :ivar reason: the cause, without the hook's URL or arguments.
     :ivar output: the end of a command's error output, which may contain anything.
+    :ivar remedy: what to do about the cause, if that is known.
     """
 
-    def __init__(self, reason: str, output: str = "") -> None:
-        super().__init__(reason)
+    def __init__(
+        self, reason: str, output: str = "", *, remedy: str | None = None
+    ) -> None:
+        super().__init__(with_remedy(reason, remedy))
+        self.remedy = remedy
         self.reason = reason
         self.output = one_line(output)
 
@@ -134,7 +141,8 @@ class Delivery(InterruptibleService):
             )
             self._dropped += 1
             if not self._failures_in_a_row:
-                self._failed(HookFailed("it is too slow for the events"), event)
+                slow = HookFailed("it is too slow for the events", remedy=_FASTER)
+                self._failed(slow, event)
             else:
                 self.failures += 1
         if was_idle:
@@ -152,8 +160,9 @@ class Delivery(InterruptibleService):
             return None
         counts = f"events waiting: {len(self._queue)}, dropped: {self._dropped}"
         text = f"{self.label} fails: {error.reason} (event: {kind}; {counts})"
-        private = f"{text}: {error.output}" if error.output else None
-        return StatusWarning(Code.HOOK, text, private)
+        output = error.output.replace('"', "'")
+        private = f'{text}: "{output}"' if output else None
+        return StatusWarning(Code.HOOK, text, private, remedy=error.remedy)
 
     async def finish(self) -> None:
         """
@@ -227,7 +236,8 @@ class Delivery(InterruptibleService):
         try:
             await within(self._clock, ATTEMPT_SECONDS, self._send(event))
         except TimedOut:
-            return HookFailed(f"it did not finish in {ATTEMPT_SECONDS:g} s")
+            reason = f"it timed out: it did not finish in {ATTEMPT_SECONDS:g} s"
+            return HookFailed(reason, remedy=_FASTER)
         except HookFailed as error:
             return error
         except CancelledError:

@@ -11,8 +11,7 @@ from urllib.parse import unquote_to_bytes, urlsplit
 
 from attrs import field, frozen
 
-from twisted.internet import error as errors
-
+from e2d.advice.failure import Cause, Failure, cause_of, cause_of_code
 from e2d.config.secret import Secret
 from e2d.config.sections.hooks import MAX_URL_LENGTH, Hook, url_problem
 from e2d.hooks.delivery import HookFailed
@@ -21,6 +20,10 @@ from e2d.status.events import Event, event_document, one_line
 from e2d.support.files import RunInPool
 from e2d.support.web import RequestFailed, Servers
 from e2d.text_files import first_line
+
+_SERVER = "the hook's host"
+_URL = "the hook's URL"
+_INVALID = "the URL is not valid"
 
 
 def chat_text(event: Event) -> str:
@@ -62,9 +65,9 @@ class UrlHook:
             try:
                 reply = await session.request("POST", plain, headers, body)
             except RequestFailed as error:
-                raise HookFailed(_reason(error)) from None
+                raise _unanswered(error) from None
         if not HTTPStatus.OK <= reply.status < HTTPStatus.MULTIPLE_CHOICES:
-            raise HookFailed(f"the server answered HTTP {reply.status}")
+            raise _rejected(reply.status)
 
 
 def read_url(hook: Hook) -> str:
@@ -78,9 +81,13 @@ def read_url(hook: Hook) -> str:
         with open(hook.url_file, "rb") as file:
             url = first_line(file.read(8 * MAX_URL_LENGTH)).partition("\r")[0].strip()
     except OSError as error:
-        raise HookFailed(f"could not read its urlFile: {error.strerror}") from None
+        raise HookFailed(
+            f"could not read its urlFile: {error.strerror}",
+            remedy=Failure.of(error, "read", "that file", "urlFile").remedy,
+        ) from None
     if problem := url_problem(url):
-        raise HookFailed(f"the first line of its urlFile {problem}")
+        reason = f"the first line of its urlFile {problem}"
+        raise HookFailed(reason, remedy="correct that file")
     return url
 
 
@@ -95,22 +102,27 @@ def _without_login(url: Secret) -> tuple[str, dict[str, str]]:
     return parts._replace(netloc=host).geturl(), {"Authorization": f"Basic {token}"}
 
 
-def _reason(error: RequestFailed) -> str:
+def _unanswered(error: RequestFailed) -> HookFailed:
     """
     Describe why a webhook request failed, without naming the host.
 
     Twisted's messages may name the host, which is the secret of some services.
     """
-    match error.__cause__:
-        case errors.DNSLookupError():
-            return "the host's name was not found"
-        case errors.ConnectionRefusedError():
-            return "the connection was refused"
-        case errors.ConnectError():
-            return "the server could not be reached"
-        case ValueError():
-            return "the URL is not valid"
-        case cause if cause is None or str(error).startswith("TLS: "):
-            return str(error)  # e2d's own words, or OpenSSL's
-        case _:
-            return "the server sent no complete answer"
+    cause = cause_of(error)
+    setting = "SSL_CERT_FILE" if cause is Cause.NOT_TRUSTED else _URL
+    remedy = cause.remedy(_SERVER, setting) if cause else f"check {_URL} and its server"
+    reasons = [cause.words] if cause else []
+    if error.__cause__ is None or str(error).startswith("TLS: "):
+        reasons.append(str(error))  # e2d's own words, or OpenSSL's
+    elif cause is None:
+        is_invalid = isinstance(error.__cause__, ValueError)
+        reasons.append(_INVALID if is_invalid else "the server sent no complete answer")
+    return HookFailed(": ".join(reasons), remedy=remedy)
+
+
+def _rejected(status: int) -> HookFailed:
+    """Describe an answer whose status is not 2xx."""
+    answer = f"the server answered HTTP {status}"
+    if (cause := cause_of_code(status)) is None:
+        return HookFailed(answer, remedy=f"check {_URL}, and its server's log")
+    return HookFailed(f"{answer}: {cause.words}", remedy=cause.remedy(_SERVER, _URL))

@@ -167,6 +167,20 @@ def find_program(
     return [*filter(None, [shutil.which("setsid")]), path, *arguments]
 
 
+def why_not_found(name: str, environment: Mapping[str, str]) -> str:
+    """Why `find_program` finds no program of this name, without the name. May block."""
+    path = shutil.which(name, os.F_OK, environment.get("PATH"))
+    if path is None and os.sep not in name:
+        return "the program does not exist in e2d's PATH"
+    try:
+        os.stat(path or name)
+    except (FileNotFoundError, ValueError):
+        return "the program does not exist"
+    except OSError as error:
+        return f"the program cannot be run: {error.strerror}"
+    return "the program is not executable"
+
+
 async def run_program(
     reactor: IDaemonReactor,
     command: Sequence[str],

@@ -207,7 +207,7 @@ class ConfigTests(SynchronousTestCase):
         result = self.run_config("check", "-c", "-", text=text)
         self.assertRegex(
             result.stderr,
-            r"^.*hook 1 \(/nowhere/hook\).*not exist.*\n.*hook 2.*not executable\n"
+            r"^.*hook 1 \(/nowhere/hook\).*not exist.*\n.*hook 2.*not executable.*\n"
             r".*hook 3.*space.*\n.*hook 4.*No such file.*\n.*hook 5.*first line.*\n$",
         )
         self.assertNotIn("s3cret", result.stderr)

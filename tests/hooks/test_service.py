@@ -102,6 +102,15 @@ class DeliveryTests(HookCase):
         self.service.send(news("a"))
         self.assertEqual(self.one.attempts, 0)
 
+    def test_remedy(self) -> None:
+        """The warning has the failure's remedy, and quotes the program's output."""
+        self.one.refuses = bool
+        self.one.error = HookFailed("exit code 1", 'no "zone"', remedy="fix it")
+        self.send(news("a"))
+        (warning,) = self.service.warnings()
+        self.assertEqual(warning.remedy, "fix it")
+        self.assertIn("\"no 'zone'\"", warning.private_text)
+
     def test_failure(self) -> None:
         """It is a warning until a retry succeeds. Later events wait."""
         self.one.refuses = bool

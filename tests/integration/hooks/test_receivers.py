@@ -81,7 +81,7 @@ class CommandTests(ReceiverCase):
         error = await self.failure(self.send("sh", "-c", "echo 'a\nb' >&2; exit 3"))
         self.assertEqual((error.reason, error.output), ("exit code 3", "a b"))
         error = await self.failure(self.send(f"./missing {SECRET}"))
-        self.assertRegex(error.reason, "does not exist.*space")
+        self.assertRegex(str(error), "does not exist.*space")
 
     async def test_much_output(self) -> None:
         """That is no failure."""
