@@ -12,6 +12,7 @@ from attrs import define, evolve
 from twisted.application.service import IService
 from twisted.internet.threads import deferToThreadPool
 
+from e2d.advice import apart
 from e2d.config.configuration import Configuration
 from e2d.discovery.context import ProviderContext
 from e2d.discovery.last_answer import LastAnswerFile
@@ -64,7 +65,8 @@ class Discovery(Feature):
     def warnings(self) -> Iterator[StatusWarning]:
         """Yield a warning if the last attempt to discover peers failed."""
         if problem := self.lookups.problem:
-            yield StatusWarning(Code.DISCOVERY, f"discovery fails: {problem}")
+            text, remedy = apart("discovery fails: " + problem)
+            yield StatusWarning(Code.DISCOVERY, text, remedy=remedy)
 
     def reload(self, _configuration: Configuration, /) -> None:
         """Ask the provider at once."""

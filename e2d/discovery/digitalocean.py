@@ -24,8 +24,9 @@ from urllib.parse import urlencode
 
 from zope.interface import implementer
 
+from e2d.advice.failure import Failure
 from e2d.discovery.context import ProviderContext
-from e2d.discovery.http import Session, Web, base_url
+from e2d.discovery.http import Session, Web, base_url, http_failure
 from e2d.discovery.service import MAX_INSTANCES
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
@@ -101,8 +102,8 @@ class TaggedDroplets:
                 ]
             except _MALFORMED:
                 raise DiscoveryFailed(
-                    "the answer is not a valid response of DigitalOcean's API; check"
-                    " DIGITALOCEAN_API_URL"
+                    "the answer is not a valid response of DigitalOcean's API",
+                    remedy="check DIGITALOCEAN_API_URL",
                 ) from None
         return [*listed, *gone]
 
@@ -119,7 +120,10 @@ class TaggedDroplets:
                 content = read_file(os.path.realpath(path), 4096) or b""
             except (OSError, ValueError) as error:
                 raise DiscoveryRefused(
-                    f"discovery.tokenFile can't be read: {error}"
+                    f"discovery.tokenFile can't be read: {error}",
+                    remedy=Failure.of(
+                        error, "read", path, "discovery.tokenFile"
+                    ).remedy,
                 ) from None
             token = first_line(content).strip() or text_of(content)  # after empty lines
         if not re.fullmatch("[!-~]+", token.strip()):
@@ -128,8 +132,8 @@ class TaggedDroplets:
                 or f"{TOKEN_VARIABLES[0]}, or the file that discovery.tokenFile names"
             )
             raise DiscoveryRefused(
-                "there is no valid API token; put the token, and nothing else, into"
-                f" {where}"
+                "there is no valid API token",
+                remedy=f"put the token, and nothing else, into {where}",
             )
         return token.strip()
 
@@ -164,13 +168,13 @@ class TaggedDroplets:
             if not (page.get("links") or {}).get("pages", {}).get("next"):
                 if totals != {len(found)}:
                     raise DiscoveryFailed(
-                        "the droplets changed while they were being listed; the lookup"
-                        " has to be repeated"
+                        "the droplets changed while they were being listed",
+                        remedy="the lookup has to be repeated",
                     )
                 return list(found.values())
         raise DiscoveryFailed(
-            f"more than {MAX_INSTANCES} droplets match; give the cluster a tag of its"
-            " own"
+            f"more than {MAX_INSTANCES} droplets match",
+            remedy="give the cluster a tag of its own",
         )
 
     def _instance(self, droplet: dict[str, Any]) -> Instance:
@@ -202,7 +206,8 @@ class TaggedDroplets:
             "DIGITALOCEAN_API_URL",
         )
         limited = DiscoveryFailed(
-            "the API token has reached its rate limit; give e2d a token of its own"
+            "the API token has reached its rate limit",
+            remedy="give e2d a token of its own",
         )
         if context.reactor.seconds() < self._limited_until:
             raise limited
@@ -218,11 +223,11 @@ class TaggedDroplets:
                 return None
             case HTTPStatus.UNAUTHORIZED:
                 raise DiscoveryRefused(
-                    "the API token is wrong or has expired; create a new one"
+                    "the API token is wrong or has expired", remedy="create a new one"
                 )
             case HTTPStatus.FORBIDDEN:
                 raise DiscoveryRefused(
-                    f"the API token lacks a scope; create one with {SCOPES}"
+                    "the API token lacks a scope", remedy=f"create one with {SCOPES}"
                 )
             case HTTPStatus.TOO_MANY_REQUESTS:
                 self._limited_until = context.reactor.seconds() + self._wait_seconds(
@@ -230,7 +235,7 @@ class TaggedDroplets:
                 )
                 raise limited
             case _:
-                raise DiscoveryFailed(f"{base} returned HTTP {reply.status}")
+                raise http_failure(f"{base} returned HTTP {reply.status}", reply.status)
 
     def _wait_seconds(self, reply: Reply) -> float:
         """

@@ -40,6 +40,7 @@ from twisted.names import dns
 from twisted.protocols.basic import Int16StringReceiver
 from zope.interface import implementer
 
+from e2d.advice.failure import Failure
 from e2d.config.endpoints import is_ip, read_peer
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
@@ -255,9 +256,9 @@ class DNSRecords:
             if hosts:
                 return [Instance(Address(host, self._context.port)) for host in hosts]
         raise DiscoveryFailed(
-            f"the name server {server} has no SRV, A or AAAA record for this name; add"
-            " a record for at least this node, and check that discovery.name includes"
-            " the whole domain"
+            f"the name server {server} has no SRV, A or AAAA record for this name",
+            remedy="add a record for at least this node, and check that"
+            " discovery.name includes the whole domain",
         )
 
     def _hosts_in(self, answer: dns.Message) -> dict[bytes, str]:
@@ -287,8 +288,8 @@ class DNSRecords:
     async def _ask(self, server: Address, kind: int) -> dns.Message:
         if not is_ip(server.host.partition("%")[0]):
             raise DiscoveryFailed(
-                f"the name server {server} is not an IP address; correct"
-                " discovery.nameservers"
+                f"the name server {server} is not an IP address",
+                remedy="correct discovery.nameservers",
             )
         with self._context.call(
             f"{dns.QUERY_TYPES[kind]} {self._name} at {server}"
@@ -297,23 +298,28 @@ class DNSRecords:
                 message = await self._whole_answer(server, dns.Query(self._name, kind))
             except TimedOut:
                 raise DiscoveryFailed(
-                    f"no answer in {QUERY_SECONDS:g} s from the name server {server};"
-                    " check that it is reachable"
+                    f"no answer in {QUERY_SECONDS:g} s from the name server {server}",
+                    remedy="check that it is reachable",
                 ) from None
             except (OSError, CannotListenError, UnicodeError) as error:
-                raise DiscoveryFailed(
-                    f"could not query the name server {server}: {error}"
-                ) from None
+                failure = Failure.of(
+                    error, "query", f"the name server {server}", "discovery.nameservers"
+                )
+                raise DiscoveryFailed(str(failure), remedy=failure.remedy) from None
             call.outcome = (
                 "a partial answer"
                 if message.trunc
                 else _ERRORS.get(message.rCode, f"error {message.rCode}")
             )
         if message.trunc or message.rCode not in {dns.OK, dns.ENAME}:
-            failure = (
+            kind_of_failure = (
                 DiscoveryRefused if message.rCode == dns.EREFUSED else DiscoveryFailed
             )
-            raise failure(f"the name server {server} returned {call.outcome}")
+            raise kind_of_failure(
+                f"the name server {server} returned {call.outcome}",
+                remedy="check that server's zone and access rules, or correct"
+                " discovery.nameservers",
+            )
         return message
 
     async def _whole_answer(self, server: Address, question: dns.Query) -> dns.Message:
@@ -378,6 +384,6 @@ def _targets(
                 yield Instance(Address(known, peer.port))
         except ValueError:
             raise DiscoveryFailed(
-                f"the SRV record for {host!a} is not a valid host and port; correct"
-                " the record"
+                f"the SRV record for {host!a} is not a valid host and port",
+                remedy="correct the record",
             ) from None

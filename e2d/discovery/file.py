@@ -17,6 +17,7 @@ from attrs import frozen
 
 from zope.interface import implementer
 
+from e2d.advice.failure import Failure
 from e2d.config.endpoints import GOSSIP_PORT, read_peer
 from e2d.config.problems import quoted
 from e2d.discovery.context import ProviderContext
@@ -70,15 +71,17 @@ def _read_peers(path: str) -> tuple[Address, ...]:
     try:
         content = read_file(os.path.realpath(path), MAX_FILE_BYTES)
     except OSError as error:
-        raise DiscoveryFailed(
-            f"{path}: could not read it: {error.strerror or type(error).__name__};"
-            " make it readable for e2d's user, or correct discovery.file"
-        ) from error
+        failure = Failure.of(error, "read", path, "discovery.file")
+        remedy = failure.remedy or "correct discovery.file"
+        raise DiscoveryFailed(str(failure), remedy=remedy) from error
     except ValueError as error:
-        raise DiscoveryFailed(f"{path}: {error}; correct discovery.file") from error
+        raise DiscoveryFailed(
+            f"{path}: {error}", remedy="correct discovery.file"
+        ) from error
     if content is None:
         raise DiscoveryFailed(
-            f"{path}: there is no such file; create it, or correct discovery.file"
+            f"{path}: there is no such file",
+            remedy="create it, or correct discovery.file",
         )
     return _parse_peers(path, content)
 
@@ -92,13 +95,14 @@ def _parse_peers(path: str, content: bytes) -> tuple[Address, ...]:
             addresses[_parse_line(f"{path}:{number}", written)] = None
     if not addresses:
         raise DiscoveryFailed(
-            f"{path}: the file has no address and may have been truncated; list at"
-            " least this node's address, one address per line"
+            f"{path}: the file has no address and may have been truncated",
+            remedy="list at least this node's address, one address per line",
         )
     if len(addresses) > MAX_ADDRESSES:
         raise DiscoveryFailed(
             f"{path}: the file has {len(addresses)} addresses, but the limit is"
-            f" {MAX_ADDRESSES}; list only some of the nodes"
+            f" {MAX_ADDRESSES}",
+            remedy="list only some of the nodes",
         )
     return tuple(addresses)
 
@@ -108,6 +112,6 @@ def _parse_line(where: str, written: str) -> Address:
         return read_peer(written, GOSSIP_PORT)
     except ValueError as error:
         raise DiscoveryFailed(
-            f"{where}: {quoted(written)} {error}; write one address per line, such as"
-            f" 10.0.0.2:{GOSSIP_PORT}"
+            f"{where}: {quoted(written)} {error}",
+            remedy=f"write one address per line, such as 10.0.0.2:{GOSSIP_PORT}",
         ) from None

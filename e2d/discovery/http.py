@@ -9,8 +9,9 @@ from urllib.parse import urlsplit
 
 from attrs import frozen
 
+from e2d.advice.failure import Cause, Failure, cause_of, cause_of_code, innermost_text
 from e2d.discovery.context import ProviderContext
-from e2d.interfaces import DiscoveryFailed
+from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
 from e2d.support.deadlines import within
 from e2d.support.web import Connections, Reply, RequestFailed, Servers
 
@@ -33,10 +34,41 @@ def base_url(url: str, name: str) -> str:
         is_usable = False
     if not is_usable or not re.fullmatch(r"https?://[!-~]+", url):
         raise DiscoveryFailed(
-            f"{name} can't be used; write it as https://HOST[:PORT], without a user,"
-            " a password or a query"
+            f"{name} can't be used",
+            remedy="write it as https://HOST[:PORT], without a user, a password or a"
+            " query",
         )
     return url.rstrip("/")
+
+
+def _unanswered(what: str, server: str, error: RequestFailed) -> DiscoveryFailed:
+    """The failure of a request that got no answer, with its cause and remedy."""
+    if (cause := cause_of(error)) is None:
+        return DiscoveryFailed(f"{what}: {error}")
+    is_tls = cause is Cause.NOT_TRUSTED
+    failure = Failure(
+        action="reach",
+        target=server,
+        error=innermost_text(str(error)),
+        cause=cause,
+        setting="SSL_CERT_FILE (at AWS, AWS_CA_BUNDLE)"
+        if is_tls
+        else "the provider's endpoint or region",
+    )
+    return DiscoveryFailed(f"{what}: {failure.reason}", remedy=failure.remedy)
+
+
+def http_failure(what: str, status: int) -> DiscoveryFailed:
+    """
+    The failure of a request that a cloud's API has answered with an error.
+
+    :param what: says which request, and what the answer was.
+    """
+    if (cause := cause_of_code(status)) is None:
+        return DiscoveryFailed(what)
+    kind = DiscoveryFailed if cause is Cause.SERVER_TROUBLE else DiscoveryRefused
+    remedy = cause.remedy("the cloud's API", "e2d's environment or this host's role")
+    return kind(f"{what}: {cause.words}", remedy=remedy)
 
 
 class Web:
@@ -86,10 +118,14 @@ class Session:
         context = self._context
         with context.call(what or f"{method} {url}") as call:
             exchange = self._connections.request(method, url, headers, body)
-            late = DiscoveryFailed(f"{call.what}: no answer in {seconds:g} s")
+            server = urlsplit(url).netloc
+            late = DiscoveryFailed(
+                f"{call.what}: {Cause.TIMED_OUT.words}: no answer in {seconds:g} s",
+                remedy=Cause.TIMED_OUT.remedy(server),
+            )
             try:
                 reply = await within(context.reactor, seconds, exchange, late)
             except RequestFailed as failed:
-                raise DiscoveryFailed(f"{call.what}: {failed}") from None
+                raise _unanswered(call.what, server, failed) from None
             call.outcome = f"HTTP {reply.status}"
             return reply

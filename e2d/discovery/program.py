@@ -20,7 +20,7 @@ from e2d.discovery.context import ProviderContext
 from e2d.discovery.documents import read_instance
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Instance
-from e2d.support.programs import find_program, run_program
+from e2d.support.programs import find_program, run_program, why_not_found
 from e2d.text_files import text_of
 
 
@@ -50,9 +50,13 @@ class PeersProgram:
             lambda: find_program(context.settings.command, context.environment)
         )
         if command is None:
+            name = context.settings.command[0]
             raise DiscoveryFailed(
-                "the program does not exist or is not executable; correct"
-                " discovery.command, which is a list of the program and its arguments"
+                await context.run_in_pool(
+                    lambda: why_not_found(name, context.environment)
+                ),
+                remedy="correct discovery.command, which is a list of the program and"
+                " its arguments",
             )
         environment = {
             **context.environment,
@@ -63,15 +67,16 @@ class PeersProgram:
             call.outcome = result.failure or "exit code 0"
         if result.failure:
             raise DiscoveryFailed(
-                ": ".join(filter(None, [result.failure, result.errors]))
+                ": ".join(filter(None, [result.failure, result.errors])),
+                remedy="run discovery.command by hand as e2d's user, and fix its error",
             )
         instances = await context.run_in_pool(
             lambda: list(_parse(result.output, context.port))
         )
         if not instances:
             raise DiscoveryFailed(
-                "the program printed nothing; it must print at least this node's"
-                " address"
+                "the program printed nothing",
+                remedy="it must print at least this node's address",
             )
         return instances
 
@@ -86,7 +91,8 @@ def _parse(output: bytes, port: int) -> Iterator[Instance]:
                 yield Instance(read_peer(written, port))
         except (json.JSONDecodeError, RecursionError):
             raise DiscoveryFailed(
-                f"output line {number} is not JSON; print each object on one line"
+                f"output line {number} is not JSON",
+                remedy="print each object on one line",
             ) from None
         except ValueError as error:
             raise DiscoveryFailed(

@@ -43,7 +43,7 @@ def make_provider(context: ProviderContext) -> IDiscovery:
     plugin = plugins().get(name)
     if plugin is None:
         raise DiscoveryFailed(
-            f"no plugin provides the discovery type {name}; install the plugin, or"
-            " correct discovery.type"
+            f"no plugin provides the discovery type {name}",
+            remedy="install the plugin, or correct discovery.type",
         )
     return IDiscovery(plugin.make(context))

@@ -26,6 +26,7 @@ from twisted.internet.defer import CancelledError
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
+from e2d.advice import Advice, Command
 from e2d.discovery.last_answer import LastAnswerFile
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
@@ -78,7 +79,10 @@ async def look_up(
 
     :raises DiscoveryFailed: it gave no usable answer.
     """
-    late = DiscoveryFailed(f"no answer in {LOOKUP_TIMEOUT_SECONDS:g} seconds")
+    late = DiscoveryFailed(
+        f"the lookup timed out: no answer in {LOOKUP_TIMEOUT_SECONDS:g} seconds",
+        remedy=Advice("run ", Command("e2d discover"), " to see which request hangs"),
+    )
     answer = await within(clock, LOOKUP_TIMEOUT_SECONDS, source.discover(watched), late)
     instances = sorted(
         set(answer),
@@ -87,7 +91,8 @@ async def look_up(
     if len(instances) > MAX_INSTANCES:
         raise DiscoveryFailed(
             f"discovery returned {len(instances)} machines, but the limit is"
-            f" {MAX_INSTANCES}; narrow it to this cluster's machines"
+            f" {MAX_INSTANCES}",
+            remedy="narrow it to this cluster's machines",
         )
     states = {
         (instance.instance_id, instance.state)
@@ -97,8 +102,8 @@ async def look_up(
     own_ids = {instance.instance_id for instance in instances if instance.is_self}
     if len(states) > len(dict(states)) or len(own_ids) > 1:
         raise DiscoveryFailed(
-            "discovery returned two states for one id, or two ids for this machine;"
-            " fix the discovery source"
+            "discovery returned two states for one id, or two ids for this machine",
+            remedy="fix the discovery source",
         )
     return instances
 
@@ -208,7 +213,9 @@ class DiscoveryService(InterruptibleService):
     @property
     def problem(self) -> str | None:
         """The error of the last discovery lookup; None if it succeeded."""
-        return None if self._failure is None else f"{self._label}: {self._failure}"
+        return (
+            None if self._failure is None else Advice(self._label, ": ", self._failure)
+        )
 
     def report(self) -> DiscoveryReport:
         """Summarize the state of discovery for the node's status."""
@@ -307,7 +314,8 @@ class DiscoveryService(InterruptibleService):
             return self._interval
         except BaseException:
             self._failure = DiscoveryFailed(
-                "a bug in e2d or in a discovery plugin; see the traceback in e2d's log"
+                "a bug in e2d or in a discovery plugin",
+                remedy="see the traceback in e2d's log",
             )
             raise
         self._listed_at = began

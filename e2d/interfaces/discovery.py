@@ -10,6 +10,7 @@ from typing import Any
 
 from zope.interface import Attribute, Interface
 
+from e2d.advice import printable, with_remedy
 from e2d.model import Instance
 
 
@@ -22,10 +23,13 @@ class DiscoveryFailed(Exception):
         and prove nothing: see "Only instances are gone" in docs/internals/safety.rst.
     """
 
-    def __init__(self, reason: str, seeds: Sequence[Instance] = ()) -> None:
+    def __init__(
+        self, reason: str, seeds: Sequence[Instance] = (), *, remedy: str | None = None
+    ) -> None:
+        """:param remedy: what to do; the status shows it apart from the reason."""
         self.seeds = tuple(seeds)
-        line = " ".join(reason.split())[:1000]
-        self.reason = "".join(char if char.isprintable() else "?" for char in line)
+        line = printable(" ".join(reason.split())[:1000])
+        self.reason = with_remedy(line, remedy and printable(remedy))
         super().__init__(self.reason)
 
 

@@ -127,7 +127,7 @@ class PeersFileTests(SynchronousTestCase):
         beneath = PeersFile(f"{self.path}/peers", at_once)
         looking = Deferred.fromCoroutine(beneath.discover())
         reason = self.failureResultOf(looking, DiscoveryFailed).value.reason
-        self.assertRegex(reason, "Not a directory.*user")
+        self.assertRegex(reason, "Not a directory.*discovery.file")
 
     def test_too_long(self) -> None:
         """A file may have 64 KiB, and not more."""

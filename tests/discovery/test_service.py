@@ -225,7 +225,7 @@ class DiscoveryServiceTests(SynchronousTestCase):
         self.source.hanging = True
         lookups = self.start([N1])
         self.assertEqual([self.next([N1]), self.next([N1])], [30, 1])
-        self.assertEqual(lookups.problem, "the cloud: no answer in 30 seconds")
+        self.assertRegex(lookups.problem, "^the cloud: .*no answer in 30 seconds")
         self.successResultOf(lookups.stopService())
         self.assertEqual(self.source.cut_off, 2)
 

@@ -15,6 +15,7 @@ from botocore.credentials import ReadOnlyCredentials
 
 from twisted.internet.task import deferLater
 
+from e2d.advice.failure import Cause, cause_of_code
 from e2d.discovery.aws.answers import (
     error_code,
     is_throttled,
@@ -25,7 +26,7 @@ from e2d.discovery.aws.answers import (
 from e2d.discovery.aws.credentials import CredentialChain, sign
 from e2d.discovery.aws.settings import find_endpoint
 from e2d.discovery.context import ProviderContext
-from e2d.discovery.http import Session
+from e2d.discovery.http import Session, http_failure
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
 from e2d.support.services import Backoff
 from e2d.support.web import Reply
@@ -61,15 +62,7 @@ MAX_ITEMS = 10_000
 """The number of items beyond which no further page of an AWS action is fetched."""
 
 # https://docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html
-_DENIED_CODES = {"AccessDenied", "AccessDeniedException", "UnauthorizedOperation"}
-_BAD_CREDENTIALS_CODES = {
-    "AuthFailure",
-    "ExpiredToken",
-    "ExpiredTokenException",
-    "InvalidClientTokenId",
-    "RequestExpired",
-    "SignatureDoesNotMatch",
-}
+_BAD_CREDENTIALS = {Cause.WRONG_CREDENTIALS, Cause.WRONG_TIME}
 
 
 class Region:
@@ -122,8 +115,8 @@ class QueryClient:
                 return read(root), next_token(root)
             except ValueError:
                 raise DiscoveryFailed(
-                    f"{action}: the answer is not a valid AWS response; check the"
-                    " endpoint"
+                    f"{action}: the answer is not a valid AWS response",
+                    remedy="check the endpoint",
                 ) from None
 
         all_items: list[_T] = []
@@ -137,8 +130,8 @@ class QueryClient:
                 break
             parameters = {**parameters, "NextToken": token}
         raise DiscoveryFailed(
-            f"{action}: the answer has too many pages; make discovery.matches more"
-            " specific"
+            f"{action}: the answer has too many pages",
+            remedy="make discovery.matches more specific",
         )
 
     async def _call(self, action: str, parameters: Mapping[str, str]) -> bytes:
@@ -153,10 +146,10 @@ class QueryClient:
             failures += 1
             is_busy = is_throttled(reply.status, code)
             has_time = is_busy or self._context.reactor.seconds() < deadline
-            if code in _BAD_CREDENTIALS_CODES | _DENIED_CODES:
+            if cause_of_code(code) in _BAD_CREDENTIALS | {Cause.ACCESS_DENIED}:
                 # The credentials have expired, or an operator is about to change them.
                 self.region.credentials.forget()
-            if code in _BAD_CREDENTIALS_CODES and not has_renewed:
+            if cause_of_code(code) in _BAD_CREDENTIALS and not has_renewed:
                 self._keys = None
                 has_renewed = True
             elif is_transient(reply.status, code) and failures < ATTEMPTS and has_time:
@@ -196,12 +189,11 @@ class QueryClient:
 
 def _explain(action: str, status: int, code: str | None) -> DiscoveryFailed:
     message = f"{action}: {code or f'HTTP {status}'}"
-    if code in _DENIED_CODES:
-        return DiscoveryRefused(f"{message}; allow {action} in the IAM policy")
-    if code in _BAD_CREDENTIALS_CODES:
-        return DiscoveryRefused(
-            f"{message}; check the credentials and this host's clock"
-        )
-    if status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
-        return DiscoveryRefused(f"{message}; check the account and the endpoint")
-    return DiscoveryFailed(message)
+    if cause_of_code(code) is Cause.ACCESS_DENIED:
+        problem = f"{message}: {Cause.ACCESS_DENIED.words}"
+        return DiscoveryRefused(problem, remedy=f"allow {action} in the IAM policy")
+    if cause_of_code(code) in _BAD_CREDENTIALS:  # a wrong clock spoils a signature
+        problem = f"{message}: {Cause.WRONG_CREDENTIALS.words}"
+        remedy = "check the credentials and this host's clock"
+        return DiscoveryRefused(problem, remedy=remedy)
+    return http_failure(message, status)

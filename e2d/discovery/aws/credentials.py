@@ -93,8 +93,8 @@ class CredentialChain:
             self._is_busy = True
         with self._context.call("credentials") as call:
             late = DiscoveryFailed(
-                f"could not get AWS credentials: no answer in {WAIT_SECONDS:g} s;"
-                " check the instance metadata service or the AWS profile"
+                f"could not get AWS credentials: no answer in {WAIT_SECONDS:g} s",
+                remedy="check the instance metadata service or the AWS profile",
             )
             result = await within(self._context.reactor, WAIT_SECONDS, waiting, late)
             if isinstance(result, DiscoveryFailed):
@@ -151,8 +151,9 @@ def _explain(error: Exception) -> DiscoveryFailed:
     """
     if isinstance(error, NoCredentialsError):
         return DiscoveryRefused(
-            "no AWS credentials were found; give the instance a role, or set"
-            " AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+            "no AWS credentials were found",
+            remedy="give the instance a role, or set AWS_ACCESS_KEY_ID and"
+            " AWS_SECRET_ACCESS_KEY",
         )
     if isinstance(error, PartialCredentialsError):
         return DiscoveryRefused(str(error))
@@ -163,10 +164,11 @@ def _explain(error: Exception) -> DiscoveryFailed:
         status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
         if ERROR_CODE.fullmatch(code) and not is_transient(status, code):
             return DiscoveryRefused(
-                f"sts:{error.operation_name}: {code}; check the role's trust policy,"
-                " and the identity that assumes it"
+                f"sts:{error.operation_name}: {code}",
+                remedy="check the role's trust policy, and the identity that assumes"
+                " it",
             )
     return DiscoveryFailed(
-        f"could not get AWS credentials ({type(error).__name__}); for details run aws"
-        " sts get-caller-identity as e2d's user"
+        f"could not get AWS credentials ({type(error).__name__})",
+        remedy="for details run aws sts get-caller-identity as e2d's user",
     )

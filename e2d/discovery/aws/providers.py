@@ -31,6 +31,7 @@ from attrs import frozen
 from twisted.internet.defer import Deferred, FirstError, gatherResults
 from zope.interface import implementer
 
+from e2d.advice import apart
 from e2d.discovery.aws import answers
 from e2d.discovery.aws.answers import EC2_ID, Described
 from e2d.discovery.aws.api import QueryClient, Region
@@ -180,9 +181,11 @@ class _Provider:
         try:
             batches = await self._batches(client)
         except DiscoveryRefused as refused:
+            problem, _ = apart(failed.reason)
+            refusal, remedy = apart(refused.reason)
             return DiscoveryFailed(
-                f"{failed.reason}; the fallback by instance id failed too:"
-                f" {refused.reason}"
+                f"{problem}; the fallback by instance id failed too: {refusal}",
+                remedy=remedy,
             )
         except DiscoveryFailed:
             return failed
@@ -206,8 +209,9 @@ class _Provider:
             return failed
         ids = {instance_id for batch in batches for instance_id in batch}
         others = ids - {self._identity and self._identity.instance_id}
+        problem, remedy = apart(failed.reason)
         return DiscoveryFailed(
-            f"{failed.reason}; {len(described)} of {len(ids)} instances could be"
+            f"{problem}; {len(described)} of {len(ids)} instances could be"
             " described by id, and e2d uses them only to find other nodes",
             [
                 Instance(self._address(described.get(instance_id)), instance_id)
@@ -215,6 +219,7 @@ class _Provider:
                 if instance_id not in described
                 or described[instance_id].state in _RUNNING_STATES
             ],
+            remedy=remedy,
         )
 
     async def _identify(self, session: Session) -> None:
@@ -225,8 +230,9 @@ class _Provider:
         except DiscoveryFailed as failed:
             if self._missing:
                 raise type(failed)(
-                    f"{failed.reason}; let e2d reach the instance metadata service, or"
-                    f" set {' and '.join(self._missing)}"
+                    apart(failed.reason)[0],
+                    remedy="let e2d reach the instance metadata service, or set"
+                    f" {' and '.join(self._missing)}",
                 ) from None
 
     async def _find_region(self) -> Region:
@@ -277,8 +283,8 @@ class AutoScalingGroup(_Provider):
         )
         if not groups:
             raise DiscoveryFailed(
-                f"{client.region.name} has no Auto Scaling group {name}; check"
-                " discovery.matches.name and AWS_REGION"
+                f"{client.region.name} has no Auto Scaling group {name}",
+                remedy="check discovery.matches.name and AWS_REGION",
             )
         listed = {}
         self._zones = {}
@@ -304,8 +310,8 @@ class AutoScalingGroup(_Provider):
         if not names:
             raise DiscoveryFailed(
                 f"this instance, {own}, is in no Auto Scaling group of"
-                f" {client.region.name}; attach it to one, or set"
-                " discovery.matches.name"
+                f" {client.region.name}",
+                remedy="attach it to one, or set discovery.matches.name",
             )
         return names[0]
 

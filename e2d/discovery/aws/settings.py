@@ -54,11 +54,13 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
         ca_file = get("ca_bundle")
     except BotoCoreError as error:
         raise DiscoveryRefused(
-            f"could not read the AWS settings: {error}; check the AWS_* variables and"
-            " ~/.aws/config"
+            f"could not read the AWS settings: {error}",
+            remedy="check the AWS_* variables and ~/.aws/config",
         ) from None
     if region is not None and not REGION.fullmatch(region):
-        raise DiscoveryRefused(f"{region!r} is not an AWS region; correct AWS_REGION")
+        raise DiscoveryRefused(
+            f"{region!r} is not an AWS region", remedy="correct AWS_REGION"
+        )
     url = url or (METADATA_BASE_URL_IPv6 if is_ipv6 else METADATA_BASE_URL)
     is_off = environment.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true"
     return Settings(
@@ -95,8 +97,8 @@ def find_endpoint(service: str, region: str) -> str:
             ).url
     except BotoCoreError as error:
         raise DiscoveryRefused(
-            f"could not determine the AWS endpoint of {service}: {error}; check"
-            " AWS_REGION and the endpoint settings"
+            f"could not determine the AWS endpoint of {service}: {error}",
+            remedy="check AWS_REGION and the endpoint settings",
         ) from None
     return _checked(url, service)
 
