@@ -7,6 +7,7 @@ from __future__ import annotations
 from e2d.agent.identity import own_lineage
 from e2d.cluster.etcd_keys import LINEAGE, read_keys
 from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.client.session import Login
 from e2d.interfaces import EtcdUnavailable, IByteSource
 from e2d.rpc import methods
 from e2d.rpc.methods import Fields, Method, Reply
@@ -44,9 +45,16 @@ class AgentClient(EtcdClient):
     and for each read of new changes.
 
     :ivar lineage: the expected lineage; None while backups must not be written.
+    :ivar login_source: the file or the key that has the password, for messages.
     """
 
     lineage: str | None = None
+    login_source: str = "etcd.auth"
+
+    def log_in_as(self, login: Login | None) -> None:
+        """Use this login from the next call on, and remember where it is from."""
+        super().log_in_as(login)
+        self.login_source = "etcd.auth" if login is None else login.source
 
     async def revision(self) -> int:
         """

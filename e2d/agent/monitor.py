@@ -69,6 +69,7 @@ class EtcdMonitor(PeriodicService):
     :param store: returns the result of the last check of the snapshot store, as
         `e2d.snapshots.reading.polling.StoreCheck.current_answer` does.
     :param fails: returns whether this agent's attempts to write backups are failing.
+    :param login: returns the file or the key that has the agent's password.
     """
 
     _wall_clock: Callable[[], datetime]
@@ -83,6 +84,7 @@ class EtcdMonitor(PeriodicService):
     _store: Callable[[float], StoreAnswer | None]
     _change_log: Callable[[], ChangeLogState | None]
     _fails: Callable[[], bool]
+    _login: Callable[[], str] = lambda: "etcd.auth"
     _started: set[MemberID] = field(factory=set, init=False)
     _joining_until: float = field(default=0.0, init=False)
 
@@ -126,7 +128,7 @@ class EtcdMonitor(PeriodicService):
         except EtcdError as error:
             if is_leader_change(str(error)):
                 return 0.0
-            obstacle = verdicts.no_answer(error, observation.status)
+            obstacle = verdicts.no_answer(error, observation.status, self._login())
         except Exception as error:
             self._state.health.failed(self._clock.seconds(), error)
             raise

@@ -6,17 +6,21 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2d.advice import Advice
+from attrs import evolve
+
+from e2d.advice import Advice, apart
+from e2d.advice.failure import Cause, Failure
 from e2d.advice.recovery import restore_command
 from e2d.cluster.describing import plan_of
 from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Plan, Wait
+from e2d.etcd.client.connection import NoCredentials
 from e2d.etcd.client.errors import HandshakeRefused
-from e2d.interfaces import EtcdDenied, EtcdError
+from e2d.interfaces import EtcdDenied, EtcdError, EtcdUnavailable
 from e2d.model import EtcdStatus, StoreAnswer
 from e2d.model.codes import Code
-from e2d.rpc.errors import KEY_CAUSE, KEY_REMEDY
+from e2d.rpc.errors import KEY_CAUSE, KEY_REMEDY, is_from_etcd, tls_error_in
 
 _NEW_FOLDER = "set snapshot.file to a new, empty folder, and restart its agents"
 
@@ -38,16 +42,21 @@ def plan_for(situation: Situation, obstacle: Wait | Halt | None, poll: float) ->
     return Plan(steps=(), reason=reason, look_again=poll)
 
 
-def no_answer(error: EtcdError, status: EtcdStatus | None) -> Wait:
+def no_answer(
+    error: EtcdError, status: EtcdStatus | None, login: str = "etcd.auth"
+) -> Wait:
     """
     Return the status of a backup agent that waits after a failed query to etcd, with
     the reason and a remedy.
 
     :param status: what the member answered before that error, if anything.
+    :param login: the file or the key that has the agent's password.
     """
     reason = str(error)
     remedy = "check that etcd runs, and check clientAddr, caCert and certs.client"
-    if isinstance(error, EtcdDenied):
+    if (failure := _failure(error, status, login)) and failure.remedy:
+        reason, remedy = str(failure), failure.remedy
+    elif isinstance(error, EtcdDenied):
         remedy = "set etcd.auth to a user with the role root"
     elif isinstance(error, HandshakeRefused):
         reason = f"cannot use etcd at {error.endpoint}: {KEY_CAUSE}"
@@ -63,19 +72,41 @@ def no_answer(error: EtcdError, status: EtcdStatus | None) -> Wait:
     return Wait(code=Code.AGENT_WAITS, reason=reason, remedy=remedy)
 
 
+def _failure(error: EtcdError, status: EtcdStatus | None, login: str) -> Failure | None:
+    """The failure behind an error, if that is about a login or the connection."""
+    if isinstance(error, EtcdDenied):
+        failure = Failure.of(error.message, "log in to", "etcd", login)
+        return failure if failure.cause is Cause.WRONG_PASSWORD else None
+    if isinstance(error, NoCredentials):
+        if path := getattr(error.__cause__, "filename", None):
+            return Failure.of(error, "read", path, "etcd.auth, caCert or certs.client")
+        return None
+    if not isinstance(error, EtcdUnavailable):
+        return None
+    if status is not None or is_from_etcd(error.reason):  # so the network works
+        return None
+    reason = tls_error_in(error.reason) or error.reason
+    failure = Failure.of(reason, "reach etcd at", error.endpoint, "clientAddr")
+    is_untrusted = failure.cause is Cause.NOT_TRUSTED
+    return evolve(failure, setting="caCert") if is_untrusted else failure
+
+
 def unread_store(store: StoreAnswer | None) -> Wait:
     """
     Return the status of a backup agent that waits until it can read the snapshot store.
     """
     if store is None or store.is_partial:
-        reason = "the snapshot store has not answered yet"
-        remedy = "if this lasts, check the network or the mount of snapshot.file"
-        return Wait(code=Code.CHECKING_STORE, reason=reason, remedy=remedy)
-    problem = store.unmounted or store.elsewhere.failure or store.words
+        return Wait(
+            code=Code.CHECKING_STORE,
+            reason="the snapshot store has not answered yet",
+            remedy="if this lasts, check the network or the mount of snapshot.file",
+        )
+    problem, remedy = apart(store.unmounted or store.elsewhere.failure or store.words)
     return Wait(
         code=Code.AGENT_WAITS,
-        reason=f"cannot read the snapshot store: {problem}",
-        remedy="check snapshot.file, its credentials and the keys for backups",
+        reason="cannot read the snapshot store: " + problem,
+        remedy=remedy
+        or "check snapshot.file, its credentials and the keys for backups",
     )
 
 

@@ -83,13 +83,14 @@ class _Etcd(Feature):
 
 def _connect(process: Process, pool: SnapshotThreads) -> AgentClient:
     configuration = process.configuration
-    return AgentClient(
+    client = AgentClient(
         process.reactor,
         pool.threads,
         own_etcd_address(configuration),
         tls=own_etcd_tls(configuration),
-        login=etcd_login(configuration),
     )
+    client.log_in_as(etcd_login(configuration))
+    return client
 
 
 def _monitor(
@@ -113,6 +114,7 @@ def _monitor(
         store=backups.store_check.current_answer,
         change_log=backups.change_log,
         fails=backups.fails,
+        login=lambda: client.login_source,
     )
 
 

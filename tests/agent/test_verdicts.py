@@ -1,11 +1,16 @@
 """Tests of `e2d.agent.verdicts`."""
 
+from errno import ENOENT
+
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.agent.verdicts import no_answer
-from e2d.interfaces import EtcdUnavailable
+from e2d.advice import with_remedy
+from e2d.agent.verdicts import no_answer, unread_store
+from e2d.etcd.client.connection import NoCredentials
+from e2d.interfaces import EtcdDenied, EtcdUnavailable
+from e2d.model import StoreAnswer, StoreState
 from tests.cluster.restores import HEALTHY
 
 
@@ -18,3 +23,51 @@ class NoAnswerTests(SynchronousTestCase):
         wait = no_answer(error, evolve(HEALTHY.status, leader=None))
         self.assertEqual(wait.reason, "this agent's etcd member has no leader")
         self.assertIn("if they are serving", wait.remedy)
+
+    def test_refused(self) -> None:
+        """A refused connection names the address, and the setting that has it."""
+        wait = no_answer(EtcdUnavailable("db1:2379", "Connection refused"), None)
+        self.assertRegex(wait.reason, "db1:2379: the connection is refused")
+        self.assertIn("clientAddr", wait.remedy)
+
+    def test_other_ca(self) -> None:
+        """A certificate that is not trusted points to ``caCert`` alone."""
+        reason = "Tls handshake failed: CERTIFICATE_VERIFY_FAILED"
+        wait = no_answer(EtcdUnavailable("db1:2379", reason), None)
+        self.assertIn("not trusted", wait.reason)
+        self.assertRegex(wait.remedy, "caCert$")
+
+    def test_wrong_password(self) -> None:
+        """The remedy names the password's file."""
+        said = "etcdserver: authentication failed, invalid user ID or password"
+        wait = no_answer(EtcdDenied("INVALID_ARGUMENT", said), None, "/etc/secret")
+        self.assertIn("/etc/secret", wait.remedy)
+
+    def test_missing_role(self) -> None:
+        """Etcd's "permission denied" is not about a file."""
+        error = EtcdDenied("PERMISSION_DENIED", "etcdserver: permission denied")
+        self.assertIn("role root", no_answer(error, None).remedy)
+
+    def test_missing_file(self) -> None:
+        """A file that cannot be read is not blamed on etcd."""
+        error = NoCredentials("db1:2379", "credentials")
+        error.__cause__ = FileNotFoundError(ENOENT, "No such file", "/etc/secret")
+        wait = no_answer(error, None)
+        self.assertIn("/etc/secret: it does not exist", wait.reason)
+        self.assertNotIn("db1", wait.remedy)
+
+    def test_timeout_in_etcd(self) -> None:
+        """A timeout that etcd itself reports is not blamed on a firewall."""
+        error = EtcdUnavailable("db1:2379", "etcdserver: request timed out")
+        self.assertNotIn("firewall", no_answer(error, None).remedy)
+
+
+class UnreadStoreTests(SynchronousTestCase):
+    """`unread_store`."""
+
+    def test_remedy(self) -> None:
+        """The remedy is that of the store's error."""
+        error = with_remedy("no bucket", "create it")
+        wait = unread_store(StoreAnswer(StoreState.UNCLEAR, error))
+        self.assertRegex(wait.reason, "no bucket$")
+        self.assertEqual(wait.remedy, "create it")
