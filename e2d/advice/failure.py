@@ -151,7 +151,8 @@ class Cause(Enum):
         " {setting}",
         classes=("SSLCertVerificationError", "VerificationError"),
         pattern="certificate[ _]verify[ _]failed|signed by unknown authority"
-        "|invalid peer certificate",
+        "|invalid peer certificate|certificate signature failure"
+        "|hostname verification check failed",
     )
     TIMED_OUT = _Row(
         "the request timed out",

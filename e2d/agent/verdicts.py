@@ -85,8 +85,8 @@ def _failure(error: EtcdError, status: EtcdStatus | None, login: str) -> Failure
         return None
     if status is not None or is_from_etcd(error.reason):  # so the network works
         return None
-    reason = tls_error_in(error.reason) or error.reason
-    failure = Failure.of(reason, "reach etcd at", error.endpoint, "clientAddr")
+    failure = Failure.of(error.reason, "reach etcd at", error.endpoint, "clientAddr")
+    failure = evolve(failure, error=tls_error_in(failure.error) or failure.error)
     is_untrusted = failure.cause is Cause.NOT_TRUSTED
     return evolve(failure, setting="caCert") if is_untrusted else failure
 

@@ -37,6 +37,12 @@ class NoAnswerTests(SynchronousTestCase):
         self.assertIn("not trusted", wait.reason)
         self.assertRegex(wait.remedy, "caCert$")
 
+    def test_other_ca_of_the_same_name(self) -> None:
+        """Then gRPC reports a bad signature."""
+        reason = "Tls handshake failed: BAD_SIGNATURE: certificate signature failure"
+        wait = no_answer(EtcdUnavailable("db1:2379", reason), None)
+        self.assertIn("not trusted", wait.reason)
+
     def test_wrong_password(self) -> None:
         """The remedy names the password's file."""
         said = "etcdserver: authentication failed, invalid user ID or password"
