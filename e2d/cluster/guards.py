@@ -425,8 +425,8 @@ def _claims_unread(situation: Situation) -> Wait | None:
         return None
     return Wait(
         code=Code.CHECKING_STORE,
-        reason="checking in the snapshot store whether a restore has replaced this"
-        f" cluster; etcd starts within {CLAIMS_SECONDS:.0f} s",
+        reason="checking in the snapshot store whether this cluster has been"
+        f" replaced; etcd starts within {CLAIMS_SECONDS:.0f} s",
         due=left,
     )
 
