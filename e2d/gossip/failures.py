@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Iterable
 
 from attrs import define, evolve, field
 
 from e2d.advice.failure import Cause, Failure
-from e2d.model import Address
+from e2d.model import Address, GossipMember, GossipState
 from e2d.swim.errors import Fault
 
 KEEP_SECONDS = 120.0
@@ -45,8 +45,13 @@ class GossipFailures:
         """Forget the error of an address that has answered."""
         self._last.pop(to, None)
 
-    def current(self, alive: Collection[Address], now: float) -> dict[Address, Failure]:
+    def current(
+        self, ring: Iterable[GossipMember], now: float
+    ) -> dict[Address, Failure]:
         """The recent errors, except those of addresses where a member is alive."""
+        if not self._last:
+            return {}
+        alive = {one.address for one in ring if one.gossip_state is GossipState.ALIVE}
         self._last = {
             address: (failure, at)
             for address, (failure, at) in self._last.items()

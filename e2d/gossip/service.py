@@ -48,7 +48,7 @@ from e2d.gossip.streams import StreamOptions
 from e2d.gossip.traffic import Traffic
 from e2d.gossip.udp import UDPProtocol
 from e2d.interfaces import IDaemonReactor, IGossipRing, MessageUndelivered
-from e2d.model import Address, Announcement, GossipState, NodeName, RingView
+from e2d.model import Address, Announcement, NodeName, RingView
 from e2d.support.deadlines import cancel_timer
 from e2d.support.files import RunInPool
 from e2d.support.services import Backoff, start_logged
@@ -276,13 +276,11 @@ class GossipService(Service):
             own = self._cannot_listen
             return evolve(view, failures={self._settings.listen: own}) if own else view
         view = session.complete(view)
-        alive = {
-            member.address
-            for member in view.members or ()
-            if member.gossip_state is GossipState.ALIVE
-        }
-        failures = self._traffic.failures.current(alive, self._reactor.seconds())
-        return evolve(view, failures={**unreached.unresolved, **failures})
+        failures = self._traffic.failures.current(
+            view.members or (), self._reactor.seconds()
+        )
+        failures.update(unreached.unresolved)
+        return evolve(view, failures=failures) if failures else view
 
     def subscribe(self, listener: Callable[[], None]) -> None:
         """

@@ -12,6 +12,7 @@ from datetime import datetime
 
 from attrs import evolve, frozen
 
+from e2d.advice import apart
 from e2d.model.codes import Code, Rank, urgency
 from e2d.model.summary import NodeWarning
 
@@ -44,7 +45,7 @@ class StatusWarning:
 
 def coded(code: Code, *texts: str | None) -> list[StatusWarning]:
     """Create a status warning with this code for each text that is not None."""
-    return [StatusWarning(code, text) for text in texts if text is not None]
+    return advised(code, (apart(text) for text in texts if text is not None))
 
 
 def advised(

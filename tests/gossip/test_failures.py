@@ -7,6 +7,7 @@ from e2d.advice.failure import Cause
 from e2d.gossip.failures import MAX_ADDRESSES, GossipFailures
 from e2d.model import Address
 from e2d.swim.errors import Fault
+from tests.cluster.builders import node
 
 PEER = Address("10.0.0.2", 7980)
 
@@ -19,9 +20,9 @@ class FailureTests(SynchronousTestCase):
         self.failures = GossipFailures()
         self.failures.failed(PEER, "unreachable", Refused(), 0.0)
 
-    def causes(self, alive=(), now=1.0):
+    def causes(self, ring=(), now=1.0):
         """The causes that are current."""
-        return [one.cause for one in self.failures.current(alive, now).values()]
+        return [one.cause for one in self.failures.current(ring, now).values()]
 
     def test_ends_with_an_answer(self):
         """Until then it is kept."""
@@ -31,7 +32,7 @@ class FailureTests(SynchronousTestCase):
 
     def test_ends_with_the_peer(self):
         """It does not come back when the peer fails for another reason."""
-        self.assertEqual(self.causes(alive={PEER}), [])
+        self.assertEqual(self.causes(ring=[node(2)]), [])
         self.assertEqual(self.causes(), [])
 
     def test_expires(self):

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from e2d.advice import Advice, Command, on_nodes
+from e2d.advice import Advice, Command, apart, on_nodes
 from e2d.cluster.bootstrap.rivals import (
     cluster_exists,
     rival_proposal,
@@ -313,10 +313,11 @@ def _wait_for_discovery(situation: Situation) -> Wait | None:
     if observation.failed_discovery and not has_waited_enough(
         situation, DiscoveryFails()
     ):
+        error, remedy = apart(observation.failed_discovery[0])
         return Wait(
             code=Code.LISTENING,
-            reason=f"{waiting}; discovery failed: {observation.failed_discovery[0]}",
-            remedy="fix the cause of the discovery error; e2d retries",
+            reason=f"{waiting}; discovery failed: {error}",
+            remedy=(remedy or "fix the cause of the discovery error") + "; e2d retries",
         )
     silent = [
         seed
@@ -340,7 +341,7 @@ def _wait_for_seeds(
     reason = f"{waiting}; no answer from: {list_names(map(str, silent))}"
     remedy = (
         "start those nodes, or remove them from the configuration or from DNS if they"
-        " are permanently gone; e2d's log gives the reason for each address"
+        " are permanently gone"
     )
     if unlisted_address is not None:
         reason += f"; this node's address {unlisted_address} is not listed"

@@ -36,6 +36,7 @@ class Client(FakeChangeSource, SnapshottingClient):
 
     snapshot_open = False
     tls_error = password_error = ""
+    login_failure = None
     call = None  # only declared authentication uses it
 
     def follow(self, _redirect) -> None:

@@ -212,7 +212,9 @@ class RingTests(RingTestCase):
             node.serve()
             node.wait_status(
                 "it is told",
-                lambda status: "gossip cannot listen" in " ".join(status["warnings"]),
+                lambda status: (
+                    "cannot listen for gossip" in " ".join(status["warnings"])
+                ),
             )
         self.await_ranks((node,), n1="alive")
 

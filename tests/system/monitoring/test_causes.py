@@ -8,15 +8,15 @@ from attrs import field, frozen
 from tests.harness.faults import cluster, node, store
 from tests.harness.faults.scene import Scene, first_lines
 from tests.harness.watching import get, until
-from tests.options import scaled
+from tests.options import long, scaled
 
 SECONDS = scaled(90)
 
-DESTRUCTIVE = (
-    r"e2d recover|\bretire|member remove|members? (remove|forget)"
+REMOVAL = (
+    r"\bretire|member remove|members? (remove|forget)"
     r"|(remove|delete|wipe) (the|this|that|its|their) (member|node|data)|damaged"
 )
-HARM = rf"{DESTRUCTIVE}|(?<!do not )\brestor(e|ing)\b"
+HARM = rf"{REMOVAL}|e2d recover|(?<!do not )\brestor(e|ing)\b"
 """Advice that cures none of these faults, and loses data or members."""
 
 SECRETS = r"s3cret|AAECAwQF|EBESExQV"
@@ -93,7 +93,8 @@ ROWS = (
     beside(store.store_read_only, "read-only", "do:"),
     beside(store.store_disk_full, NO_SPACE, "do:"),
     beside(store.store_without_permission, "permission", "do:"),
-    alone(store.wrong_backup_key, "decrypt", "passphrase", never=DESTRUCTIVE),
+    # Here the data is lost, so a restore is the right advice until it has failed.
+    alone(store.wrong_backup_key, "decrypt", "passphrase", never=REMOVAL),
     beside(store.store_name_unknown, UNRESOLVED, "s3.example.test"),
     alone(store.store_name_unknown_at_first, UNRESOLVED, "s3.example.test"),
     beside(store.store_wrong_secret, "secret", "do:"),
@@ -126,6 +127,15 @@ ROWS = (
     ),
     Row(cluster.machine_off, {"n1": ("n3", "10.77.0.3", SILENT)}),
 )
+
+
+IN_CI = (
+    node.little_memory,
+    node.password_changed,
+    cluster.advertise_typo,
+    store.store_read_only,
+)
+"""The faults of the short run. The others are long tests."""
 
 
 class Case(Scene):
@@ -172,7 +182,7 @@ class SameCauseTests(Case):
         only = self.nodes["n1"]
         self.assertIn("SIGSTOP", page_of(only))
         self.assertIn("SIGSTOP", only.get("/readyz")[1])
-        self.assertIn("SIGSTOP", only.e2d("wait", "serving", "--timeout=10s").err)
+        self.assertIn("SIGSTOP", only.e2d("wait", "--for=serving", "--timeout=10s").err)
         until("the log has it", lambda: "SIGSTOP" in only.log())
 
     def test_other_node(self) -> None:
@@ -181,10 +191,7 @@ class SameCauseTests(Case):
         first = self.nodes["n1"]
         self.assertIn("not enough memory", page_of(first))
         event = r"n3 does not answer; .*not enough memory"
-        until(
-            "the event has it",
-            lambda: re.search(event, first.e2d("events").out, re.DOTALL),
-        )
+        until("the event has it", lambda: re.search(event, first.get("/events")[1]))
 
 
 class CauseTests(Case):
@@ -197,7 +204,7 @@ def _add_test(row: Row) -> None:
 
     test.__name__ = f"test_{row.fault.__name__}"
     test.__doc__ = f"The status names the cause. {row.fault.__doc__}"
-    setattr(CauseTests, test.__name__, test)
+    setattr(CauseTests, test.__name__, test if row.fault in IN_CI else long(test))
 
 
 for _row in ROWS:
