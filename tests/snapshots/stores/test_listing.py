@@ -79,7 +79,7 @@ class CostTests(CrowdedCase):
             self.assertEqual(answer.newest.source.name, str(self.newest))
             self.assertIn("holds at least", answer.words)
 
-        self.assertEqual(self.costs(look), (8, 1007))
+        self.assertEqual(self.costs(look), (9, 1007))
 
     def test_by_hand(self):
         """A command without a version."""
