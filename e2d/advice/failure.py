@@ -63,7 +63,8 @@ class Cause(Enum):
     )
     NO_DESCRIPTORS = _Row(
         "there are not enough file descriptors",
-        "look for a client that leaks connections, or raise LimitNOFILE",
+        "look for a client that leaks connections, or raise LimitNOFILE (for the whole"
+        " machine: fs.file-max)",
         (errno.EMFILE, errno.ENFILE),
         pattern="too many open files|file descriptor limit",
     )
@@ -86,8 +87,8 @@ class Cause(Enum):
     )
     READ_ONLY = _Row(
         "the file system is read-only",
-        "check the kernel's log (dmesg) for disk errors, then mount {target} read-write"
-        " again",
+        "check the kernel's log (dmesg) for disk errors, then mount the file system of"
+        " {target} read-write again",
         (errno.EROFS,),
         pattern="read-only file system",
     )
@@ -231,7 +232,7 @@ class Cause(Enum):
         "give all nodes the same {setting}",
     )
     HANGS_UP = _Row(
-        "it hangs up without a reply",
+        "the peer closes the connection without a reply",
         "check that {target} runs e2d with the same cluster.name and gossip.label",
     )
 
@@ -293,6 +294,8 @@ def wrapped_errors(error: BaseException) -> Iterator[BaseException]:
     """Yield an error and the errors that it wraps, the outermost first."""
     for _ in range(_MAX_DEPTH):
         yield error
+        if _error_number(error) is not None:
+            return  # what it wraps was being handled, and is not its cause
         reasons = getattr(error, "reasons", None)  # Twisted's HTTP client
         candidates = (
             reasons[0].value if reasons else None,
@@ -352,6 +355,21 @@ class Failure:
             cause=cause_of(error),
             setting=setting,
         )
+
+    @classmethod
+    def of_connection(
+        cls, error: BaseException, action: str, target: str, setting: str
+    ) -> Failure:
+        """The failure of a connection. The remedies for files do not apply to it."""
+        failure = cls.of(error, action, target, setting)
+        if failure.cause in {
+            Cause.REFUSED,
+            Cause.TIMED_OUT,
+            Cause.NO_ROUTE,
+            Cause.NAME_NOT_FOUND,
+        }:
+            return evolve(failure, error="")  # Twisted's text only repeats the cause
+        return evolve(failure, cause=None)
 
     def following(self, last: Failure | None, now: float) -> Failure:
         """This failure, dated from the last one of the same call, or else from now."""

@@ -150,6 +150,11 @@ class LeaderUnreached:
 
 
 @frozen
+class NotReached:
+    """No other serving node gets an answer from the local member."""
+
+
+@frozen
 class NoQuorum:
     """etcd runs here, and there is no quorum."""
 
@@ -234,6 +239,7 @@ Condition = (
     | NoTCPGossip
     | PeersUnheard
     | LeaderUnreached
+    | NotReached
     | NoQuorum
     | QuorumUnheard
     | SeemsLost

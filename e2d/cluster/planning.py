@@ -26,7 +26,7 @@ from e2d.cluster.bootstrap.proposal import (
 )
 from e2d.cluster.conditions import Condition
 from e2d.cluster.describing import plan_of
-from e2d.cluster.diagnosis.causes import explain_by_failure
+from e2d.cluster.diagnosis.causes import explain_by_failure, reach_conditions
 from e2d.cluster.diagnosis.cut_off import cut_off_conditions, explain_cut_off
 from e2d.cluster.diagnosis.leader import leader_conditions
 from e2d.cluster.diagnosis.lost_majority import explain_lost_majority
@@ -215,6 +215,7 @@ def conditions(situation: Situation) -> Sequence[Condition]:
         *moved_conditions(situation),
         *joining_conditions(situation),
         *leader_conditions(situation),
+        *reach_conditions(situation),
         *quorum_conditions(observation),
         *cut_off_conditions(situation),
         *twin_conditions(situation),

@@ -144,7 +144,7 @@ class Reporter(BaseReporter):
         if (situation := self._loop.last_situation()) is not None:
             if (members := situation.membership) is not None:
                 yield from advised(Code.STALLED, stalled_warnings(members))
-                yield from advised(Code.UNREACHABLE, own_problems(situation))
+                yield from advised(Code.UNREACHABLE, own_problems(members))
                 sizes = size_warning(members), spares_warning(members)
                 ignored = unconfirmed_warnings(members)
                 yield from coded(Code.SIZE, *ignored, *sizes)

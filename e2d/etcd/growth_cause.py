@@ -64,7 +64,6 @@ class GrowthCause(InterruptibleService):
     async def _turn(self) -> float:
         if self._watch.warning() is None:
             self._cause = None
-            self._next_scan = -inf
             return SAMPLE_SECONDS
         try:
             is_flood = self._watch.growth.flooded
@@ -84,10 +83,16 @@ class GrowthCause(InterruptibleService):
             return self._scanned
         scan = KeyScan(self._clock, self._client, b"")
         unseen = nullcontext(lambda _done: None)
-        counted = await count_keys(scan, await self._count_writes(), lambda _: unseen)
+        try:
+            counted = await count_keys(
+                scan, await self._count_writes(), lambda _: unseen
+            )
+        finally:  # a scan that fails has loaded etcd too
+            now = self._clock.seconds()
+            self._next_scan = now + max(
+                SCAN_REST_SECONDS, SCAN_REST_FACTOR * (now - began)
+            )
         self._scanned = _describe(counted.top.largest)
-        now = self._clock.seconds()
-        self._next_scan = now + max(SCAN_REST_SECONDS, SCAN_REST_FACTOR * (now - began))
         return self._scanned
 
     async def _count_writes(self) -> PrefixCounter:

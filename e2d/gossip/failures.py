@@ -29,13 +29,11 @@ class GossipFailures:
 
     def failed(self, to: Address, kind: str, error: Exception, now: float) -> None:
         """Record a failed connection. ``kind`` is its label in the metrics."""
-        failure = Failure.of(error, ACTION, str(to), _ADDRESSES)
+        failure = Failure.of_connection(error, ACTION, str(to), _ADDRESSES)
         if kind == Fault.SEALED:
             failure = evolve(failure, cause=Cause.CANNOT_DECRYPT, setting=_KEYS)
         elif kind == "no-reply":  # as a node of another ring does
             failure = evolve(failure, cause=Cause.HANGS_UP, error="")
-        elif failure.cause is not None:
-            failure = evolve(failure, error="")  # Twisted only repeats the cause
         last, _ = self._last.pop(to, (None, now))
         self._last[to] = failure.following(last, now), now
         if len(self._last) > MAX_ADDRESSES:

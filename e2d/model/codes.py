@@ -40,6 +40,8 @@ class Traits:
     :param usual_seconds: for how long a bootstrap, a join or a restore may wait so.
     :param looks_lost: whether the cluster may look lost to the node, which may then
         advise a restore.
+    :param needs_members: whether an error at a member's ports can explain it.
+    :param needs_gossip: whether an error of gossip can, even if nothing looks lost.
     :param spoils_health: whether the cluster is not called healthy while it stands.
     :param in_headline: whether the first line of the status may quote it.
     :param is_gossiped: whether the node tells the other nodes of it.
@@ -53,6 +55,8 @@ class Traits:
     is_plan: bool = False
     usual_seconds: float = 0
     looks_lost: bool = False
+    needs_members: bool = False
+    needs_gossip: bool = False
     spoils_health: bool = True
     in_headline: bool = True
     is_gossiped: bool = True
@@ -155,7 +159,7 @@ class Code(Enum):
 
     # -- waits and halts ------------------------------------------------------------
 
-    STARTING = "E2D-W01", _wait(looks_lost=True)
+    STARTING = "E2D-W01", _wait(looks_lost=True, needs_members=True)
     """etcd runs and does not serve yet."""
 
     STOPPING = "E2D-W02", _wait()
@@ -164,10 +168,12 @@ class Code(Enum):
     BACKING_OFF = "E2D-W03", _wait()
     """etcd has exited, and is started again after a delay."""
 
-    NOT_ANSWERING = "E2D-W04", _wait(usual_seconds=2)  # a removed member exits
+    # A member that was removed exits meanwhile.
+    NOT_ANSWERING = "E2D-W04", _wait(usual_seconds=2, needs_members=True)
     """etcd runs and its health checks fail."""
 
-    NO_QUORUM = "E2D-W05", _wait(usual_seconds=10, looks_lost=True)  # an election
+    # An election, or a restart, is usual.
+    NO_QUORUM = "E2D-W05", _wait(usual_seconds=10, looks_lost=True, needs_members=True)
     """This member answers, a majority of the voters does not."""
 
     NOT_MOUNTED = "E2D-W06", _wait()
@@ -191,10 +197,11 @@ class Code(Enum):
     LEARNER = "E2D-W13", _wait(usual_seconds=60)
     """This member is a learner, and serves no clients until it is promoted."""
 
-    LISTENING = "E2D-W14", _wait(usual_seconds=15)  # nodes that start together
+    # Nodes that start together wait so.
+    LISTENING = "E2D-W14", _wait(usual_seconds=15, needs_gossip=True)
     """Other nodes may already run this cluster, and not all have been reached yet."""
 
-    OTHERS = "E2D-W15", _wait()
+    OTHERS = "E2D-W15", _wait(needs_gossip=True)
     """Other nodes of this cluster are in the gossip ring."""
 
     NAME_TAKEN = "E2D-W16", _wait()
@@ -203,7 +210,7 @@ class Code(Enum):
     ORIGINALS = "E2D-W17", _wait()
     """Nodes that run Go e2d are in the gossip ring, or may be."""
 
-    AGREEING = "E2D-W18", _wait(usual_seconds=15)
+    AGREEING = "E2D-W18", _wait(usual_seconds=15, needs_gossip=True)
     """The nodes are agreeing to bootstrap a cluster, and some are still missing."""
 
     NOT_INVITED = "E2D-W19", _wait(usual_seconds=60, looks_lost=True)  # one by one
@@ -215,7 +222,7 @@ class Code(Enum):
     NO_SEAT = "E2D-W21", _wait()
     """The cluster already has all its members, so this node is a spare."""
 
-    LEADER_UNREACHED = "E2D-W22", _wait()
+    LEADER_UNREACHED = "E2D-W22", _wait(needs_members=True)
     """The leader cannot be asked which members it reaches, so none counts as dead."""
 
     RESTORE_DUE = "E2D-W23", _wait(looks_lost=True)
@@ -304,7 +311,7 @@ class Code(Enum):
     CORRUPT = "E2D-H11", _halt()
     """etcd takes no writes: the data of its members differs."""
 
-    NOT_ENOUGH = "E2D-H13", _halt(looks_lost=True)
+    NOT_ENOUGH = "E2D-H13", _halt(looks_lost=True, needs_members=True)
     """For ten minutes, too few members have had data to form a quorum."""
 
     TWO_LINEAGES = "E2D-H14", _halt()
@@ -362,7 +369,7 @@ class Code(Enum):
     STORE_LEFT = "E2D-H31", _halt()
     """The cluster has moved its backups from this node's store to another one."""
 
-    APART = "E2D-H21", _halt()
+    APART = "E2D-H21", _halt(needs_members=True)
     """Enough members have data, but they have reached no quorum for ten minutes."""
 
 

@@ -54,9 +54,13 @@ def concern_of(status: Status, warnings: Sequence[NodeWarning]) -> Concern | Non
     is_grave = warned and warned.warning and _is_grave(warned.warning)
     is_paused = (status.pause or status.cluster.paused_nodes) and not status.plan.code
     brief = "e2d is paused" if is_paused else _unchecked(status)
+    why_down = _why_down(status, warnings)
+    has_remedy = any(voter.remedy for voter in voters_down(status.cluster))
+    is_explained = why_down and (why_down.warning or has_remedy)
     candidates = (
-        _why_down(status, warnings),
+        why_down if is_explained else None,
         warned if is_grave else _doubt_of_backups(status),
+        why_down,
         _why_without_e2d(status),
         warned if warned and warned.spoils_health else None,
         Concern(brief) if brief else warned,
@@ -81,9 +85,9 @@ def most_urgent(status: Status, warnings: Sequence[NodeWarning]) -> Concern | No
     if first.node == own:
         return Concern(brief, first.text, first, first.remedy)
     where = f"on {first.node}: "
-    # That node cannot see what this one knows: the cluster serves.
-    is_blind = traits_of(first.code).looks_lost or first.code == Code.APART.value
-    remedy = None if is_blind or not first.remedy else Advice(where, first.remedy)
+    # That node may advise a restore, because it cannot see that the cluster serves.
+    is_cut_off = traits_of(first.code).looks_lost or first.code == Code.APART.value
+    remedy = None if is_cut_off or not first.remedy else Advice(where, first.remedy)
     return Concern(brief, Advice(where, first.text), first, remedy)
 
 
@@ -97,7 +101,9 @@ def _doubt_of_backups(status: Status) -> Concern | None:
         return None
     if status.snapshots.newest is None and is_known(status.cluster):
         return Concern("backups have not begun yet")
-    return Concern(Code.BACKUP.traits.topic, Advice("the backups are in doubt: ", risk))
+    return Concern(
+        Code.BACKUP.traits.topic, Advice("the backups may be unreliable: ", risk)
+    )
 
 
 def _why_down(status: Status, warnings: Sequence[NodeWarning]) -> Concern | None:
@@ -128,8 +134,10 @@ def _why_without_e2d(status: Status) -> Concern | None:
     if not members:
         return None
     brief = f"e2d does not answer on {list_names(one.name for one in members)}"
-    error = next((one.problem for one in members if one.problem), None)
-    return Concern(brief, error)
+    seen = next((one for one in members if one.problem), None)
+    if seen is None:
+        return Concern(brief)
+    return Concern(brief, seen.problem if seen.remedy else f"{brief}; {seen.problem}")
 
 
 def _unchecked(status: Status) -> str | None:

@@ -82,6 +82,7 @@ class Member:
     :param outlook: when a failed voter will be replaced, or why it will not.
     :param problem: the error that this node gets from a member that does not serve, or
         from its e2d.
+    :param problem_seconds: for how long that call has failed.
     :param remedy: what to do about that error, if its cause is known.
     """
 
@@ -99,6 +100,7 @@ class Member:
     leaving: bool = False
     outlook: str | None = None
     problem: str | None = None
+    problem_seconds: float | None = None
     remedy: str | None = None
 
 
@@ -418,6 +420,7 @@ def _members(report: Report) -> Iterator[Member]:
             since_seconds=None if judged is None else judged.since_seconds,
             node=None if judged is None else judged.node,
             problem=None if judged is None else judged.problem,
+            problem_seconds=None if judged is None else judged.problem_seconds,
             remedy=None if judged is None else judged.remedy,
             version=None if answer is None else answer.version,
             lag_entries=None if answer is None else _lag(answer, leader),

@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import BinaryIO, Protocol, TypeVar
 
 from e2d.advice import with_remedy
+from e2d.advice.failure import Cause, cause_of
 from e2d.model.limits import INODES_REMEDY, NO_INODES
 
 _T = TypeVar("_T")
@@ -24,20 +25,11 @@ _REMEDIES = {
     errno.EACCES: "run e2d as the owner of this path, or chown it to e2d's user",
     errno.EPERM: "check that e2d's user owns this path, and that it is not immutable"
     " (lsattr -d shows it, chattr -i clears it)",
-    errno.EROFS: "the file system is read-only: mount it read-write "
-    "(after an I/O error: check the disk first)",
-    errno.ENOSPC: "the disk is full: free some space or enlarge it",
-    errno.EDQUOT: "the disk quota is used up: free some space or raise it",
-    errno.EIO: "the disk failed: check the kernel's log, and replace the disk",
     errno.ENOTDIR: _NOT_A_DIRECTORY,
     errno.EEXIST: _NOT_A_DIRECTORY,
     errno.ELOOP: "a symbolic link is not allowed here: remove it",
     errno.ENAMETOOLONG: "the path is too long: configure another dataDir",
     errno.ENOLCK: "the file system cannot lock files: put dataDir on a local disk",
-    errno.ESTALE: "the network file system has lost the file: mount the file system"
-    " again",
-    errno.EMFILE: "too many open files: raise LimitNOFILE",
-    errno.ENFILE: "the whole machine is out of file descriptors: raise fs.file-max",
 }
 
 
@@ -91,6 +83,8 @@ def explain_error(error: OSError, path: str, action: str) -> str:
     filename = error.filename if isinstance(error.filename, str) else path
     reason = error.strerror or type(error).__name__
     remedy = _REMEDIES.get(error.errno or 0)
+    if remedy is None and (cause := cause_of(error)) and cause is not Cause.NOT_FOUND:
+        remedy = cause.remedy(filename)
     if error.errno in (errno.ENOENT, errno.EEXIST) and _is_dangling(filename):
         remedy = "this symbolic link leads to nothing: mount its disk, or remove it"
     if lacks_inodes_for(error, filename):

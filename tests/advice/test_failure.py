@@ -24,6 +24,12 @@ class CauseTests(SynchronousTestCase):
         inner = OSError(errno.EROFS, "?", "/connection refused")
         self.assertIs(cause_of(wrapping(inner, "timed out")), Cause.READ_ONLY)
 
+    def test_handled_error(self):
+        """The error that was being handled is not the cause of the next one."""
+        error = OSError(errno.EROFS, "?")
+        error.__context__ = OSError(errno.ENOENT, "?")
+        self.assertIs(cause_of(error), Cause.READ_ONLY)
+
     def test_class(self):
         """The resolver's numbers are not those of the system."""
         inner = socket.gaierror(errno.ENOENT, "?")

@@ -190,6 +190,7 @@ class ReadsTests(ReadsCase):
                 "leaving": False,
                 "outlook": None,
                 "problem": None,
+                "problem_seconds": None,
                 "remedy": None,
             },
         )

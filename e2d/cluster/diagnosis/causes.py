@@ -6,10 +6,15 @@ wait or a halt change here, never a decision.
 
 Note [Errors that prove nothing]
 
-A machine that is gone for good refuses connections, lets them time out, loses its name
-in DNS, or leaves a proxy behind that hangs up. So these errors are shown, but the
-advice for a lost member stays. They replace that advice only if gossip shows that the
-machine runs, or if this node cannot reach its own address either.
+A machine that is gone for good can cause almost any error: connections are refused or
+time out, its name leaves DNS, or a proxy hangs up for it. So an error is shown, but the
+advice for a lost member stays. The error's remedy replaces that advice only if
+
+- gossip shows that the member's node runs,
+- gossip cannot be decrypted, so a node of e2d runs there, or
+- this host has lost its own address, or cannot listen for gossip.
+
+A node does not connect to itself without a quorum. Behind NAT that always fails.
 """
 
 from __future__ import annotations
@@ -20,6 +25,7 @@ from attrs import evolve, frozen
 
 from e2d.advice import Advice, Command
 from e2d.advice.failure import Cause, Failure
+from e2d.cluster.conditions import Condition, NotReached
 from e2d.cluster.diagnosis.quorum import (
     REPORTED_AFTER,
     local_member_id,
@@ -28,10 +34,11 @@ from e2d.cluster.diagnosis.quorum import (
     seconds_without_quorum,
 )
 from e2d.cluster.membership.members import MemberReport, MemberView
+from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names
-from e2d.model import MemberID, NodeName, NodeStatus, Serving, Starting, format_id
+from e2d.model import MemberID, NodeStatus, Serving, Starting, format_id
 from e2d.model.codes import Code
 
 MAX_TARGETS = 9
@@ -40,31 +47,13 @@ MAX_TARGETS = 9
 _FIRST_CONTACT_SECONDS = 12.0
 """Seconds after which gossip's first connections have timed out, on a LAN."""
 
-_STILL_CHECKING = "wait a few seconds: e2d is still checking whether other nodes answer"
-_ADVISES_RESTORE = frozenset(
-    {Code.LOST, Code.STORE_HOLDS, Code.STORE_EMPTIED, Code.RESTORE_DUE}
-)
-_OF_A_LOST_MACHINE = (
-    Cause.REFUSED,
-    None,
-    Cause.TIMED_OUT,
-    Cause.NO_ROUTE,
-    Cause.HANGS_UP,
-    Cause.NAME_NOT_FOUND,
-)
-"""See Note [Errors that prove nothing]. Each says more than the one before it."""
+NOT_REACHED_SECONDS = 10.0
+"""Seconds after which other nodes must have noticed that a restarted member is back."""
 
-_NEEDS_MEMBERS = frozenset(
-    {
-        Code.STARTING,
-        Code.NOT_ANSWERING,
-        Code.NO_QUORUM,
-        Code.NOT_ENOUGH,
-        Code.APART,
-        Code.LEADER_UNREACHED,
-    }
-)
-_NEEDS_GOSSIP = frozenset({Code.LISTENING, Code.AGREEING, Code.OTHERS})
+_STILL_CHECKING = "wait a few seconds: e2d is still checking whether other nodes answer"
+
+_VAGUE = (Cause.REFUSED, None, Cause.TIMED_OUT, Cause.NO_ROUTE, Cause.HANGS_UP)
+"""The causes that say least, in rising order."""
 
 
 @frozen(kw_only=True)
@@ -99,7 +88,7 @@ def targets(situation: Situation) -> Sequence[Target]:
                 is_silent=view.answer is None,
             )
             for view in membership.members
-            if _is_amiss(view, membership)
+            if _shows_symptom(view, membership)
         ]
     elif seconds_without_quorum(situation.observation) >= REPORTED_AFTER:
         known = newest_voter_list(situation)
@@ -122,18 +111,18 @@ def _own(target: Target, situation: Situation) -> Target:
     return evolve(
         target,
         name="this node",
-        peer_urls=(own_peer_url(situation),),  # the list may have a former address
+        # The member list may have a former address.
+        peer_urls=(own_peer_url(situation),) if observation.quorum else (),
         is_local=True,
         is_silent=isinstance(observation.child, Serving) and not observation.status,
     )
 
 
-def _is_amiss(view: MemberView, membership: Membership) -> bool:
+def _shows_symptom(view: MemberView, membership: Membership) -> bool:
     if view.local:
         return bool(_not_reached_by(membership))
-    return view.asked and (
-        view.answer is None or view.answer.leader is None or view.stalled
-    )
+    answer = view.answer
+    return view.asked and (answer is None or answer.leader is None or view.stalled)
 
 
 def _not_reached_by(membership: Membership) -> list[str]:
@@ -147,6 +136,12 @@ def _not_reached_by(membership: Membership) -> list[str]:
     return [name for name, _ in serving] if is_unreached else []
 
 
+def reach_conditions(situation: Situation) -> Sequence[Condition]:
+    """Return `NotReached` if no other serving node gets an answer from this member."""
+    membership = situation.membership
+    return (NotReached(),) if membership and _not_reached_by(membership) else ()
+
+
 # -- a node that serves -----------------------------------------------------------
 
 
@@ -154,45 +149,59 @@ def member_report(view: MemberView, membership: Membership) -> MemberReport:
     """A member's health, with the error that this node gets from it or its e2d."""
     report = membership.report(view)
     observation = membership.observation
-    failure = observation.failures.members.get(view.member_id)
     if report.health == "unmanaged":
-        known = {one.name: one.address for one in observation.gossip or ()}
-        errors = observation.failures.gossip
-        address = known.get(NodeName(view.member.name))
-        failure = errors.get(address) if address else _most_telling(errors.values())
-        if failure and address:
-            failure = evolve(failure, target=f"{view.member.name} at {address}")
+        failure = _gossip_error(view.member.name, observation)
+    else:
+        failure = observation.failures.members.get(view.member_id)
     if failure is None or report.health == "well":
         return report
-    # If nothing listens, that node's own status says why.
-    remedy = None if failure.cause is Cause.REFUSED else failure.remedy
-    return evolve(report, problem=str(failure), remedy=remedy)
+    # Where nothing listens, that node's own status says why. A pod that is down has no
+    # name in DNS.
+    may_be_down = failure.cause is Cause.REFUSED or (
+        failure.cause is Cause.NAME_NOT_FOUND and view.peer is None
+    )
+    return evolve(
+        report,
+        problem=str(failure),
+        problem_seconds=max(0.0, observation.now - failure.since),
+        remedy=None if may_be_down else failure.remedy,
+    )
+
+
+def _gossip_error(name: str, observation: Observation) -> Failure | None:
+    """The error at a node's gossip address or, if that is not known, at any address."""
+    errors = observation.failures.gossip
+    address = next(
+        (one.address for one in observation.gossip or () if one.name == name), None
+    )
+    if address is None:
+        # Other errors may be those of a seed that has nothing to do with this node.
+        likely = (Cause.CANNOT_DECRYPT, Cause.HANGS_UP, Cause.NAME_NOT_FOUND)
+        return _most_specific(
+            error for error in errors.values() if error.cause in likely
+        )
+    error = errors.get(address)
+    return error and evolve(error, target=f"{name} at {address}")
 
 
 def why_silent(view: MemberView, membership: Membership) -> str | None:
     """Why a member does not serve, by this node's error or in its own node's words."""
     report = member_report(view, membership)
     summary = view.state.summary if view.state else None
-    said = (
-        warning.text
-        for warning in (summary.details if summary else ())
-        if warning.is_plan
-    )
+    warnings = summary.details if summary else ()
+    said = (warning.text for warning in warnings if warning.is_plan)
     return report.problem if report.remedy else next(said, report.problem)
 
 
-def own_problems(situation: Situation) -> Iterator[tuple[str, str | None]]:
+def own_problems(membership: Membership) -> Iterator[tuple[str, str | None]]:
     """Yield why others cannot reach this node although it serves, with the remedy."""
-    failures = situation.observation.failures
-    membership = situation.membership
-    if membership is None:
-        return
+    observation = membership.observation
+    failures = observation.failures
+    names = _not_reached_by(membership)
     if failures.address is not None:
         yield str(failures.address), failures.address.remedy
-    elif (
-        names := _not_reached_by(membership)
-    ) and membership.local_id in failures.members:
-        symptom = f"this member does not answer {list_names(names)}"
+    elif names and (observation.lasted(NotReached()) or 0) >= NOT_REACHED_SECONDS:
+        symptom = f"this member does not answer {list_names(sorted(names))}"
         if failure := failures.members.get(membership.local_id):
             yield f"{symptom}; {failure}", failure.remedy
         else:
@@ -205,13 +214,10 @@ def own_problems(situation: Situation) -> Iterator[tuple[str, str | None]]:
 
 def explain_by_failure(step: Wait | Halt, situation: Situation) -> Wait | Halt:
     """Add to a symptom the error that explains it, and advise that error's remedy."""
-    child = situation.observation.child
+    observation = situation.observation
+    child = observation.child
     pid = child.pid if isinstance(child, Starting | Serving) else None
-    if (
-        pid
-        and pid == situation.observation.failures.stopped
-        and step.code in _NEEDS_MEMBERS
-    ):
+    if pid and pid == observation.failures.stopped and step.code.traits.needs_members:
         return evolve(
             step,
             reason="etcd does not answer, because its process was stopped by SIGSTOP or"
@@ -219,7 +225,8 @@ def explain_by_failure(step: Wait | Halt, situation: Situation) -> Wait | Halt:
             remedy=Advice("let it continue: ", Command("kill -CONT", str(pid))),
         )
     error, is_proof = error_for(step.code, situation)
-    if not is_proof and step.code in _ADVISES_RESTORE and _has_just_begun(situation):
+    advises_restore = isinstance(step, Halt) and step.code.traits.looks_lost
+    if advises_restore and not is_proof and _has_just_begun(observation):
         return evolve(step, remedy=_STILL_CHECKING)
     if error is None:
         return step
@@ -227,65 +234,74 @@ def explain_by_failure(step: Wait | Halt, situation: Situation) -> Wait | Halt:
     if error.remedy is None or (step.remedy and error.cause is Cause.REFUSED):
         return step
     if is_proof or not step.remedy:
-        return evolve(step, remedy=error.remedy)
+        return evolve(step, remedy=error.remedy + _beside_the_remedy(step))
     return evolve(step, remedy=Advice(error.remedy, ". Otherwise, ", step.remedy))
 
 
-def _has_just_begun(situation: Situation) -> bool:
+def _beside_the_remedy(step: Wait | Halt) -> str:
+    """What remains of the advice for a lost cluster, once an error has replaced it."""
+    if step.code is Code.RESTORE_DUE:  # e2d may go on by itself
+        return Advice(
+            "; to hold e2d back meanwhile, run ", Command("e2d recover --stop")
+        )
+    if step.code.traits.looks_lost and isinstance(step, Halt):
+        code = step.code.value
+        return f"; if that is not the cause, see `e2d explain {code}`"
+    return ""
+
+
+def _has_just_begun(observation: Observation) -> bool:
     """Whether gossip has yet to get an answer or an error from each of its seeds."""
-    observation = situation.observation
     since = observation.listening_since
     if since is None or observation.now - since >= _FIRST_CONTACT_SECONDS:
         return False
-    tried = len(observation.failures.gossip)
-    return bool(observation.failed_discovery) or tried < len(
-        observation.unreached_seeds
-    )
+    untried = len(observation.unreached_seeds) - len(observation.failures.gossip)
+    return untried > 0 or bool(observation.failed_discovery)
 
 
 def error_for(code: Code, situation: Situation) -> tuple[Failure | None, bool]:
-    """The error that explains a code best, and whether it rules out a lost member."""
-    errors = list(_errors_for(code, situation))
-    proof = _most_telling(error for error, is_proof in errors if is_proof)
-    return proof or _most_telling(error for error, _ in errors), proof is not None
+    """
+    The error that explains a code best, and whether it rules out a lost member.
 
-
-def _errors_for(code: Code, situation: Situation) -> Iterator[tuple[Failure, bool]]:
-    failures = situation.observation.failures
-    needs_gossip = code in _NEEDS_GOSSIP or code.traits.looks_lost
-    if failures.address and (needs_gossip or code in _NEEDS_MEMBERS):
-        yield failures.address, True
-        return
-    if code in _NEEDS_MEMBERS:
-        running = {peer.member_id for peer in situation.peers if peer.alive}
-        running.add(local_member_id(situation.observation))
-        for member, error in failures.members.items():
-            if error is not None:
-                is_up = member in running and error.cause is not Cause.REFUSED
-                yield error, is_up or error.cause not in _OF_A_LOST_MACHINE
+    See Note [Errors that prove nothing].
+    """
+    observation = situation.observation
+    traits = code.traits
+    needs_gossip = traits.needs_gossip or traits.looks_lost
+    if observation.failures.address and (needs_gossip or traits.needs_members):
+        return observation.failures.address, True
+    errors = list(_member_errors(situation)) if traits.needs_members else []
     # A member that has data gets its quorum without gossip, and soon.
-    is_early = code in _NEEDS_MEMBERS and (
-        seconds_without_quorum(situation.observation) < REPORTED_AFTER
+    is_early = (
+        traits.needs_members and seconds_without_quorum(observation) < REPORTED_AFTER
     )
     if needs_gossip and not is_early:
-        yield from _gossip_errors(code, failures.gossip.values())
+        errors += _gossip_errors(code, observation)
+    proof = _most_specific(error for error, is_proof in errors if is_proof)
+    return proof or _most_specific(error for error, _ in errors), proof is not None
+
+
+def _member_errors(situation: Situation) -> Iterator[tuple[Failure, bool]]:
+    running = {peer.member_id for peer in situation.peers if peer.alive}
+    for member, error in situation.observation.failures.members.items():
+        if error is not None:
+            yield error, member in running and error.cause is not Cause.REFUSED
 
 
 def _gossip_errors(
-    code: Code, errors: Iterable[Failure]
+    code: Code, observation: Observation
 ) -> Iterator[tuple[Failure, bool]]:
-    for error in errors:
-        is_proof = error.cause not in _OF_A_LOST_MACHINE
+    for error in observation.failures.gossip.values():
+        is_proof = error.cause is Cause.CANNOT_DECRYPT or bool(observation.ring_problem)
         if is_proof or code is Code.LISTENING or error.cause is Cause.NAME_NOT_FOUND:
             yield error, is_proof
 
 
-def _most_telling(errors: Iterable[Failure]) -> Failure | None:
+def _most_specific(errors: Iterable[Failure]) -> Failure | None:
     """The error that says most; the oldest of equal ones."""
-    order = _OF_A_LOST_MACHINE
 
     def weight(error: Failure) -> tuple[int, float]:
-        rank = order.index(error.cause) if error.cause in order else len(order)
+        rank = _VAGUE.index(error.cause) if error.cause in _VAGUE else len(_VAGUE)
         return rank, -error.since
 
     return max(errors, key=weight, default=None)

@@ -263,6 +263,7 @@ class MemberReport:
     :param node: the name of the live node that has the member's data; None if there is
         none.
     :param problem: the error that this node gets from the member, or from its e2d.
+    :param problem_seconds: for how long that call has failed.
     :param remedy: what to do about that error, if its cause is known.
     """
 
@@ -271,6 +272,7 @@ class MemberReport:
     since_seconds: float | None = None
     node: str | None = None
     problem: str | None = None
+    problem_seconds: float | None = None
     remedy: str | None = None
 
 

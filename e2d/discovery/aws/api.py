@@ -192,8 +192,9 @@ def _explain(action: str, status: int, code: str | None) -> DiscoveryFailed:
     if cause_of_code(code) is Cause.ACCESS_DENIED:
         problem = f"{message}: {Cause.ACCESS_DENIED.words}"
         return DiscoveryRefused(problem, remedy=f"allow {action} in the IAM policy")
-    if cause_of_code(code) in _BAD_CREDENTIALS:  # a wrong clock spoils a signature
-        problem = f"{message}: {Cause.WRONG_CREDENTIALS.words}"
+    cause = cause_of_code(code)
+    if cause and cause in _BAD_CREDENTIALS:  # a wrong clock spoils a signature
+        problem = f"{message}: {cause.words}"
         remedy = "check the credentials and this host's clock"
         return DiscoveryRefused(problem, remedy=remedy)
     return http_failure(message, status)

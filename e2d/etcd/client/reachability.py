@@ -9,8 +9,7 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any
+from collections.abc import Awaitable, Callable, Sequence
 
 from attrs import define, evolve, field
 
@@ -19,7 +18,7 @@ from twisted.internet.error import ConnectError, DNSLookupError
 from twisted.internet.interfaces import ITransport
 from twisted.internet.protocol import Factory, Protocol
 
-from e2d.advice.failure import Cause, Failure, cause_of, innermost_text
+from e2d.advice.failure import Cause, Failure
 from e2d.cluster.diagnosis.causes import Target, targets
 from e2d.cluster.observation import Failures
 from e2d.cluster.situation import Situation
@@ -34,7 +33,6 @@ from e2d.interfaces import (
     ILoop,
 )
 from e2d.model import Address, MemberID, Serving, Starting
-from e2d.support.deadlines import TimedOut, within
 from e2d.support.services import InterruptibleService
 
 CHECK_SECONDS = 5.0
@@ -44,9 +42,6 @@ CONNECT_SECONDS = 4.0
 """The limit for a connection. Linux gives up on a neighbour after three seconds."""
 
 _OWN_ADDRESS = "`advertise`, peerAddr or gossipAddr"
-
-_LOOKUP_SECONDS = 4.0
-"""The further seconds after which it must be the lookup of the name that hangs."""
 
 
 class _HangUp(Protocol):
@@ -84,7 +79,7 @@ class Reachability(InterruptibleService):
     _client: IEtcdClient
     _peers: IEtcdPeers
     _hosts: Sequence[str]
-    _connect: Callable[[Address], Coroutine[Any, Any, None]]
+    _connect: Callable[[Address], Awaitable[None]]
     _is_stopped: Callable[[int], Awaitable[bool]]
     _bind: Callable[[str], None] = bind
     _had: set[str] = field(factory=set, init=False)
@@ -150,20 +145,14 @@ class Reachability(InterruptibleService):
     async def _try_to_connect(self, name: str, url: str) -> Failure | None:
         if (address := usable_address([url], secure=url.startswith("https:"))) is None:
             return None
-        tried = Failure(
-            action="connect to",
-            target=f"{name} at {address}",
-            setting=f"`advertise`, peerAddr or clientAddr of {name}",
-        )
-        seconds = CONNECT_SECONDS + _LOOKUP_SECONDS
         try:
-            await within(self._clock, seconds, self._connect(address))
-        except TimedOut:
-            return evolve(tried, cause=Cause.NAME_NOT_FOUND, error="no answer from DNS")
+            # The resolver has its own limit. One of ours would leave its thread behind.
+            await self._connect(address)
         except (ConnectError, DNSLookupError, OSError, ValueError) as error:
-            cause = cause_of(error)  # if it is known, Twisted's text only repeats it
-            text = "" if cause else innermost_text(error)
-            return evolve(tried, cause=cause, error=text)
+            setting = f"`advertise`, peerAddr or clientAddr of {name}"
+            return Failure.of_connection(
+                error, "connect to", f"{name} at {address}", setting
+            )
         return None
 
     async def _try_to_query(self, target: Target) -> Failure | None:

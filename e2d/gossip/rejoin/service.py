@@ -167,6 +167,7 @@ class RejoinService(PeriodicService):
                 error=name.reason,
                 cause=Cause.NAME_NOT_FOUND,
                 setting="discovery",
+                since=self._clock.seconds(),  # the resolver keeps no history
             )
             for name in self._scheduler.seeds.unresolved()
         }

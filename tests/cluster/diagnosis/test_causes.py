@@ -5,9 +5,15 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice.failure import Cause, Failure
-from e2d.cluster.diagnosis.causes import member_report, own_problems, targets
+from e2d.cluster.diagnosis.causes import (
+    explain_by_failure,
+    member_report,
+    own_problems,
+    targets,
+)
 from e2d.cluster.observation import Failures
 from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Wait
 from e2d.model import Address, Lost
 from e2d.model.codes import Code
 from tests.cluster.builders import (
@@ -45,9 +51,9 @@ def without_quorum(*, heard, **failures):
     return lasting(evolve(seen, failures=Failures(**failures)), 20)
 
 
-def remedy(cause, *, heard, member=2):
+def remedy(cause, *, heard):
     """The advice without a quorum, if a member's port fails for this cause."""
-    seen = without_quorum(heard=heard, members={member_id(member): failure(cause)})
+    seen = without_quorum(heard=heard, members={member_id(2): failure(cause)})
     said = step(seen, THREE)
     assert said.code is Code.NO_QUORUM
     assert said.reason.endswith(str(failure(cause)))
@@ -68,10 +74,23 @@ class WaitTests(SynchronousTestCase):
             self.assertRegex(remedy(cause, heard=False), "Otherwise, .*e2d recover")
         self.assertRegex(remedy(Cause.REFUSED, heard=False), "^start the other members")
 
-    def test_own_name(self):
-        """If this node's own name does not resolve, the others may be well."""
-        advice = remedy(Cause.NAME_NOT_FOUND, heard=False, member=1)
-        self.assertNotIn("recover", advice)
+    def test_behind_nat(self):
+        """Without a quorum, the node does not try its own advertised address."""
+        *_, own = targets(Situation(without_quorum(heard=False), THREE))
+        self.assertEqual((own.is_local, own.peer_urls, own.client_urls), (True, (), ()))
+
+    def test_unrelated_seed(self):
+        """Its error does not hide the way to recover."""
+        errors = {SEED: failure(Cause.NO_PERMISSION)}
+        said = step(without_quorum(heard=False, gossip=errors), THREE)
+        self.assertIn("e2d recover", said.remedy)
+
+    def test_countdown(self):
+        """The command that stops an automatic restore is never dropped."""
+        seen = without_quorum(heard=False, gossip={SEED: failure(Cause.CANNOT_DECRYPT)})
+        due = Wait(code=Code.RESTORE_DUE, reason="in 10 s", remedy="run it now")
+        said = explain_by_failure(due, Situation(seen, THREE))
+        self.assertRegex(said.remedy, "^give all nodes .*`e2d recover --stop`$")
 
     def test_own_address(self):
         """Its loss explains every other error."""
@@ -139,6 +158,13 @@ class ServingTests(SynchronousTestCase):
         self.assertEqual(report.problem, "cannot connect to n2: the request timed out")
         self.assertIn("firewall", report.remedy)
 
+    def test_pod_is_down(self):
+        """Its name leaves DNS, which is no reason to correct it."""
+        errors = {member_id(2): failure(Cause.NAME_NOT_FOUND)}
+        seen = unreached(cluster(3), 2)
+        self.assertIn("correct the name", self.report(seen, members=errors).remedy)
+        self.assertIsNone(self.report(without_node(seen, 2), members=errors).remedy)
+
     def test_member_without_gossip(self):
         """The error that says most is shown for a node that gossip has never seen."""
         errors = {
@@ -151,14 +177,14 @@ class ServingTests(SynchronousTestCase):
     def test_nobody_reaches_this_node(self):
         """It does not call itself healthy, with or without an error of its own."""
 
-        def problems(error):
+        def problems(error, seconds=10):
             seen = evolve(
                 mute(cluster(3), 1), failures=Failures(members={member_id(1): error})
             )
-            return list(own_problems(Situation(seen, THREE)))
+            return list(own_problems(membership(lasting(seen, seconds))))
 
         ((text, advice),) = problems(failure(Cause.NAME_NOT_FOUND))
         self.assertRegex(text, "^this member does not answer n2, n3; .*not resolve")
         ((_, advice),) = problems(None)
         self.assertIn("on n2", advice)
-        self.assertEqual(list(own_problems(Situation(cluster(3), THREE))), [])
+        self.assertEqual(problems(None, seconds=9), [])

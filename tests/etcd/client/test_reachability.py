@@ -77,10 +77,13 @@ class CheckTests(SynchronousTestCase):
         )
         self.assertIsNone(failure.remedy)
 
-    def test_lookup_hangs(self):
-        """A connection would have timed out earlier."""
-        self.errors[2380] = Deferred()
-        self.assertIn("DNS", self.failure().remedy)
+    def test_other_error(self):
+        """The remedy for a file without permission is not given for a connection."""
+        self.errors[2380] = OSError(errno.EPERM, "Operation not permitted")
+        failure = self.failure()
+        self.assertEqual(
+            (failure.error, failure.remedy), ("Operation not permitted", None)
+        )
 
     def test_ends(self):
         """The loop is woken only by a change."""

@@ -34,12 +34,12 @@ class ExplainTests(SynchronousTestCase):
         self.assertEqual(
             message(errno.ENOSPC),
             "/d/e2d/node.json: could not write the record: No space left on device; "
-            "the disk is full: free some space or enlarge it",
+            "free some space for /d/e2d/node.json, or enlarge its disk or disk quota",
         )
 
     def test_read_only(self) -> None:
         """A disk that went read-only."""
-        self.assertIn("mount it read-write", message(errno.EROFS))
+        self.assertIn("read-write again", message(errno.EROFS))
 
     def test_permission(self) -> None:
         """A directory of another user."""

@@ -147,7 +147,7 @@ class RealWordsTests(SynchronousTestCase):
         failure = Failure.of("Read-only file system", "write to", _DATA)
         problem = diagnose(Exit(code=1), [], _DATA, unwritable=failure)
         self.assertEqual(problem.kind, ProblemKind.DISK_FAILED)
-        self.assertIn(f"mount {_DATA} read-write", problem.remedy)
+        self.assertIn(f"of {_DATA} read-write", problem.remedy)
 
     def test_no_threads(self) -> None:
         """Go's failure to start a thread names the limit of tasks."""
