@@ -86,10 +86,11 @@ class Reachability(InterruptibleService):
     failures: Failures = field(factory=Failures, init=False)
 
     async def _turn(self) -> float:
+        address = self._lost_address()  # at once, to learn which ones the host has
         if (situation := self._loop.last_situation()) is None:
             return CHECK_SECONDS
         found = Failures(
-            address=self._lost_address(),
+            address=address,
             stopped=await self._stopped(situation),
             members=await self._check_all(targets(situation)),
         )

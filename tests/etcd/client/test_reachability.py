@@ -20,14 +20,14 @@ class CheckTests(SynchronousTestCase):
     def setUp(self):
         """All ports are open."""
         self.clock = Clock()
-        self.seen = unreached(cluster(3), 2)
+        self.seen = None
         self.addresses = {"10.0.0.1"}
         self.errors = {}
         self.wakes = []
         self.check = Reachability(
             clock=self.clock,
             loop=SimpleNamespace(
-                last_situation=lambda: Situation(self.seen, THREE),
+                last_situation=lambda: self.seen and Situation(self.seen, THREE),
                 wake=lambda: self.wakes.append(self.clock.seconds()),
             ),
             client=self,
@@ -39,6 +39,8 @@ class CheckTests(SynchronousTestCase):
         )
         self.check.startService()
         self.addCleanup(self.check.stopService)
+        self.clock.advance(0)
+        self.seen = unreached(cluster(3), 2)
 
     async def connect(self, address):
         """Fail or hang as `errors` says for the port."""
@@ -97,6 +99,12 @@ class CheckTests(SynchronousTestCase):
         """Only an address that the host had can be lost."""
         self.clock.advance(5)
         self.assertIsNone(self.check.failures.address)
+        self.addresses.clear()
+        self.clock.advance(5)
+        self.assertEqual(self.check.failures.address.target, "10.0.0.1")
+
+    def test_address_lost_after_the_start(self):
+        """The addresses are noted before the first observation."""
         self.addresses.clear()
         self.clock.advance(5)
         self.assertEqual(self.check.failures.address.target, "10.0.0.1")
