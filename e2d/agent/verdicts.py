@@ -64,7 +64,7 @@ def no_answer(
     elif status is not None and status.leader is None:
         reason = "this agent's etcd member has no leader"
         remedy = (
-            "start the other members or, if they are serving, check this member's"
+            "start the other members or, if they are running, check this member's"
             " network link to them"
         )
     elif status is not None:

@@ -116,8 +116,8 @@ def data_vanished(situation: Situation) -> Halt | None:
         return None
     return Halt(
         code=Code.VANISHED,
-        reason="etcd is running but its data directory is gone: new writes will be"
-        " lost when etcd stops",
+        reason="etcd is running but its data directory is gone, or the write-ahead log"
+        " in it: new writes will be lost when etcd stops",
         # Not `e2d etcdctl`: the control socket may have vanished with the directory.
         remedy="first save its data (`NO_PROXY='*' etcdctl snapshot save FILE`), then"
         " put the directory back or mount it again",
@@ -295,7 +295,8 @@ def requests_denied(situation: Situation) -> Wait | None:
         code=Code.DENIED,
         reason=f"etcd is serving but refuses e2d's requests: {denied}",
         remedy=Advice(
-            "set etcd.auth to a user with the role root, then run ",
+            "etcd's authentication is on: set etcd.auth to a user with the role root,"
+            " then run ",
             Command("e2d restart"),
         ),
     )

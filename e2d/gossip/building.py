@@ -210,6 +210,7 @@ def _subscribe(
             unreached_seeds=rejoining.unreached_seeds(),
             failed_discovery=() if lookups is None else lookups.missing(),
             unresolved=rejoining.unresolved(),
+            sought=rejoining.sought(),
         )
 
     ring.subscribe_to_exchanges(rejoining.exchange_ended, unreached_peers)

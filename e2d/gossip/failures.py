@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Sequence
 
 from attrs import define, evolve, field
 
@@ -44,15 +44,22 @@ class GossipFailures:
         self._last.pop(to, None)
 
     def current(
-        self, ring: Iterable[GossipMember], now: float
+        self, ring: Sequence[GossipMember], sought: Container[Address], now: float
     ) -> dict[Address, Failure]:
-        """The recent errors, except those of addresses where a member is alive."""
+        """
+        The recent errors, except those of addresses where a member is alive.
+
+        :param sought: the addresses outside the ring that this node still contacts.
+        """
         if not self._last:
             return {}
+        known = {one.address for one in ring}
         alive = {one.address for one in ring if one.gossip_state is GossipState.ALIVE}
         self._last = {
             address: (failure, at)
             for address, (failure, at) in self._last.items()
-            if now - at < KEEP_SECONDS and address not in alive
+            if now - at < KEEP_SECONDS
+            and address not in alive
+            and (address in known or address in sought)
         }
         return {address: failure for address, (failure, _) in self._last.items()}

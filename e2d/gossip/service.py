@@ -63,12 +63,15 @@ _BACKOFF = Backoff(initial=1.0, maximum=15.0)
 class UnreachedPeers:
     """
     The addresses and discovery sources that this node has not reached; see `RingView`.
+
+    :param sought: the IP addresses of all seeds and remembered peers.
     """
 
     unreached_addresses: tuple[Address, ...] = ()
     unreached_seeds: tuple[Address, ...] = ()
     failed_discovery: tuple[str, ...] = ()
     unresolved: Mapping[Address, CallFailure] = field(factory=dict)
+    sought: frozenset[Address] = frozenset()
 
 
 @implementer(IGossipRing)
@@ -277,7 +280,7 @@ class GossipService(Service):
             return evolve(view, failures={self._settings.listen: own}) if own else view
         view = session.complete(view)
         failures = self._traffic.failures.current(
-            view.members or (), self._reactor.seconds()
+            view.members or (), unreached.sought, self._reactor.seconds()
         )
         failures.update(unreached.unresolved)
         return evolve(view, failures=failures) if failures else view

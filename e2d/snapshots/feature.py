@@ -73,6 +73,11 @@ _SAVE = advice.Advice(
     " on the node with this warning, and check whether something else deletes files in"
     " the store",
 )
+_MOUNT = advice.Advice(
+    "if the store is a directory, check that it is mounted, and that all nodes share"
+    " it. Otherwise ",
+    _SAVE,
+)
 
 
 def _loss_remedies(settings: Snapshots, inventory: Inventory) -> Iterator[str]:
@@ -283,8 +288,10 @@ class Backups(Feature):
         """Yield the warnings about backups that are lost, failing or late."""
         situation = self._loop.last_situation()
         lost = None if situation is None else lost_backup(situation)
-        if lost is not None:
-            yield StatusWarning(Code.BACKUP, lost, remedy=_SAVE)
+        if situation is not None and lost is not None:
+            store = situation.observation.store
+            is_empty = store is not None and store.state is StoreState.EMPTY
+            yield StatusWarning(Code.BACKUP, lost, remedy=_MOUNT if is_empty else _SAVE)
         known = lost and advice.apart(lost)[0]
         yield from (warning for warning in self._failures() if warning.text != known)
         yield from self._store_warnings()

@@ -131,7 +131,8 @@ def _why_down(status: Status, warnings: Sequence[NodeWarning]) -> Concern | None
 
 def _why_without_e2d(status: Status) -> Concern | None:
     members = without_e2d(status.cluster)
-    if not members:
+    # A node that cannot gossip hears nobody, and has a warning that says why.
+    if not members or (status.gossip and status.gossip.problem):
         return None
     brief = f"e2d does not answer on {list_names(one.name for one in members)}"
     seen = next((one for one in members if one.problem), None)

@@ -22,7 +22,7 @@ class NoAnswerTests(SynchronousTestCase):
         error = EtcdUnavailable(endpoint="127.0.0.1:2379", reason="timed out")
         wait = no_answer(error, evolve(HEALTHY.status, leader=None))
         self.assertEqual(wait.reason, "this agent's etcd member has no leader")
-        self.assertIn("if they are serving", wait.remedy)
+        self.assertIn("if they are running", wait.remedy)
 
     def test_refused(self) -> None:
         """A refused connection names the address, and the setting that has it."""

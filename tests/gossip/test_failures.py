@@ -20,9 +20,13 @@ class FailureTests(SynchronousTestCase):
         self.failures = GossipFailures()
         self.failures.failed(PEER, "unreachable", Refused(), 0.0)
 
-    def causes(self, ring=(), now=1.0):
+    def causes(self, ring=(), sought=(PEER,), now=1.0):
         """The causes that are current."""
-        return [one.cause for one in self.failures.current(ring, now).values()]
+        return [one.cause for one in self.failures.current(ring, sought, now).values()]
+
+    def test_ends_with_the_seed(self):
+        """The error of a seed that was taken out explains nothing."""
+        self.assertEqual(self.causes(sought=()), [])
 
     def test_ends_with_an_answer(self):
         """Until then it is kept."""
@@ -51,6 +55,7 @@ class FailureTests(SynchronousTestCase):
 
     def test_bounded(self):
         """The oldest errors go."""
-        for port in range(1, MAX_ADDRESSES + 1):
-            self.failures.failed(Address("10.0.0.3", port), "lost", ValueError(), 1.0)
-        self.assertEqual(self.causes(), [None] * MAX_ADDRESSES)
+        others = [Address("10.0.0.3", port) for port in range(1, MAX_ADDRESSES + 1)]
+        for address in others:
+            self.failures.failed(address, "lost", ValueError(), 1.0)
+        self.assertEqual(self.causes(sought=(PEER, *others)), [None] * MAX_ADDRESSES)

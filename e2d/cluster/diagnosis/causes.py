@@ -38,7 +38,7 @@ from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names
-from e2d.model import MemberID, NodeStatus, Serving, Starting, format_id
+from e2d.model import Address, MemberID, NodeStatus, Serving, Starting, format_id
 from e2d.model.codes import Code
 
 MAX_TARGETS = 9
@@ -149,6 +149,14 @@ def member_report(view: MemberView, membership: Membership) -> MemberReport:
     """A member's health, with the error that this node gets from it or its e2d."""
     report = membership.report(view)
     observation = membership.observation
+    if view.voter and not view.member.name:  # e2d adds only learners
+        return evolve(
+            report,
+            problem=f"a voter was added for {list_names(view.member.peer_urls)}, but"
+            " has never started",
+            remedy="if that `etcdctl member add` was a mistake, wait: e2d removes the"
+            " member, unless it is paused",
+        )
     if report.health == "unmanaged":
         failure = _gossip_error(view.member.name, observation)
     else:
@@ -224,6 +232,13 @@ def explain_by_failure(step: Wait | Halt, situation: Situation) -> Wait | Halt:
             " a debugger",
             remedy=Advice("let it continue: ", Command("kill -CONT", str(pid))),
         )
+    if namesake := _namesake(step.code, observation):
+        return _explain_by_copy(step, namesake, observation)
+    return _explain_by_error(step, situation)
+
+
+def _explain_by_error(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+    observation = situation.observation
     error, is_proof = error_for(step.code, situation)
     advises_restore = isinstance(step, Halt) and step.code.traits.looks_lost
     if advises_restore and not is_proof and _has_just_begun(observation):
@@ -236,6 +251,33 @@ def explain_by_failure(step: Wait | Halt, situation: Situation) -> Wait | Halt:
     if is_proof or not step.remedy:
         return evolve(step, remedy=error.remedy + _beside_the_remedy(step))
     return evolve(step, remedy=Advice(error.remedy, ". Otherwise, ", step.remedy))
+
+
+def _namesake(code: Code, observation: Observation) -> Address | None:
+    """Where another node runs under this one's name, if this one's etcd is down."""
+    if isinstance(observation.child, Serving) or code in {Code.NAME_TAKEN, Code.CLONE}:
+        return None
+    for clash in observation.clashes:
+        if clash.ours and not clash.may_be_move(observation.gossip or ()):
+            return clash.claimed
+    return None
+
+
+def _explain_by_copy(
+    step: Wait | Halt, namesake: Address, observation: Observation
+) -> Wait | Halt:
+    """Etcd takes a copy of another member's data for damaged, and nobody invites it."""
+    reason = (
+        f"the node at {namesake} has this node's name, {observation.local_name}, so one"
+        " data directory may be a copy of the other; "
+    )
+    remedy = (
+        "if this is the copy, stop e2d and move the whole data directory away; if both"
+        " have the same overrideName, change it (see `e2d explain E2D-W16`)"
+    )
+    if step.remedy:
+        remedy = Advice(remedy, ". Otherwise, ", step.remedy)
+    return evolve(step, reason=Advice(reason, step.reason), remedy=remedy)
 
 
 def _beside_the_remedy(step: Wait | Halt) -> str:

@@ -122,6 +122,14 @@ def _is_missing(path: str) -> bool:
     return False
 
 
+def _has_no_log(directory: str) -> bool:
+    """Whether a directory certainly has no file of a write-ahead log."""
+    try:
+        return not any(name.endswith(".wal") for name in os.listdir(directory))
+    except OSError:
+        return _is_missing(directory)
+
+
 @implementer(IEtcdDataDirectory)
 class DataDirectory:
     """
@@ -213,7 +221,7 @@ class DataDirectory:
         return await self._run_in_pool(self._is_in_place)
 
     def _is_in_place(self) -> bool:
-        if _is_missing(os.path.join(self._member_directory, WAL)):
+        if _has_no_log(os.path.join(self._member_directory, WAL)):
             return False
         # The file of the lock may be missing, with all of e2d/: then it is made anew.
         self._lock.lock_current_directory()

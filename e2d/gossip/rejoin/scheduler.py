@@ -124,6 +124,7 @@ class RejoinScheduler:
 
     :param own_address: the gossip address of this node.
     :ivar seeds: which seeds and discovered addresses are reached.
+    :ivar remembered: where peers answered earlier.
     """
 
     _settings: RejoinSettings
@@ -132,7 +133,7 @@ class RejoinScheduler:
     _live_nodes: Counter[Address] = field(factory=Counter, init=False)
     _ring_addresses: frozenset[Address] = field(default=frozenset(), init=False)
     seeds: SeedTracker = field(init=False)
-    _remembered: frozenset[Address] = field(default=frozenset(), init=False)
+    remembered: frozenset[Address] = field(default=frozenset(), init=False)
     _attempts: dict[Address, JoinAttempt] = field(factory=dict, init=False)
     _short_rounds: int = field(default=0, init=False)
 
@@ -140,7 +141,7 @@ class RejoinScheduler:
         self.seeds = SeedTracker(
             self._own_address,
             lambda at: self._attempts.get(at),  # noqa: PLW0108 - each round replaces it
-            lambda at: at in self._ring_addresses or at in self._remembered,
+            lambda at: at in self._ring_addresses or at in self.remembered,
         )
 
     def plan_round(self, now: float, known: KnownAddresses) -> RejoinRound:
@@ -152,7 +153,7 @@ class RejoinScheduler:
         states = _states_by_address(known.ring)
         self._update_live_nodes(known.ring, now)
         self.seeds.update(known.discovered + known.seeds, known.interfaces)
-        self._remembered = frozenset(known.remembered)
+        self.remembered = frozenset(known.remembered)
         candidates = self._candidates(known)
         self._attempts = {
             address: self._attempts.get(address) or JoinAttempt(now)
@@ -301,7 +302,7 @@ class RejoinScheduler:
         named = self.seeds.addresses
         remembered = {
             address
-            for address in self._remembered
+            for address in self.remembered
             if address not in named and self.seeds.problem(address) is not None
         }
         return tuple(

@@ -158,6 +158,10 @@ class RejoinService(PeriodicService):
         """
         return self._scheduler.seeds.unreached((*self._seeds, *self._discovered()))
 
+    def sought(self) -> frozenset[Address]:
+        """The IP addresses of all seeds and remembered peers."""
+        return self._scheduler.seeds.addresses | self._scheduler.remembered
+
     def unresolved(self) -> dict[Address, CallFailure]:
         """The error for each seed or discovered address whose name does not resolve."""
         return {

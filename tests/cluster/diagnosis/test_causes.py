@@ -14,18 +14,20 @@ from e2d.cluster.diagnosis.causes import (
 from e2d.cluster.observation import Failures
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Wait
-from e2d.model import Address, Lost
+from e2d.model import Address, Lost, NameClash
 from e2d.model.codes import Code
 from tests.cluster.builders import (
     PENDING,
     SERVING,
     THREE,
     cluster,
+    failed,
     holder,
     lasting,
     member_id,
     membership,
     mute,
+    name,
     status,
     step,
     unreached,
@@ -116,8 +118,8 @@ class WaitTests(SynchronousTestCase):
         seen = evolve(PENDING, data=Lost(), unreached_seeds=(SEED,))
         seen = evolve(seen, listening_since=seen.now - 1)
         self.assertRegex(step(seen, THREE).remedy, "^wait a few seconds")
-        failed = Failures(gossip={SEED: failure(Cause.REFUSED)})
-        self.assertIn("recover", step(evolve(seen, failures=failed), THREE).remedy)
+        refused = Failures(gossip={SEED: failure(Cause.REFUSED)})
+        self.assertIn("recover", step(evolve(seen, failures=refused), THREE).remedy)
 
     def test_stopped(self):
         """Only the process that runs now counts."""
@@ -126,6 +128,16 @@ class WaitTests(SynchronousTestCase):
         self.assertIn(f"kill -CONT {SERVING.pid}", step(stopped, THREE).remedy)
         former = evolve(seen, failures=Failures(stopped=SERVING.pid + 1))
         self.assertNotIn("SIGSTOP", step(former, THREE).reason)
+
+    def test_copied_data(self):
+        """A node with this one's name comes before etcd's own guess."""
+        seen = evolve(cluster(3), child=failed(), status=None, members=None, keys=None)
+        clash = NameClash(
+            name=name(1), held=holder(1).address, claimed=SEED, ours=True, last=seen.now
+        )
+        said = step(evolve(seen, clashes=(clash,)), THREE)
+        self.assertRegex(said.reason, "^the node at 10.0.0.2:7980 .* a copy .*in use$")
+        self.assertRegex(said.remedy, "^if this is the copy.* Otherwise, free it$")
 
     def test_password(self):
         """The remedy names the file, and no restart."""

@@ -173,6 +173,12 @@ class VanishedTests(OnDisk):
         shutil.rmtree(self.path / "e2d")
         self.assertEqual(self.now(directory.examine(5.0)), Lost())
 
+    def test_files_of_the_log(self) -> None:
+        """A cleanup of old files leaves the directory, and etcd does not notice."""
+        for path in (self.path / "member" / "wal").glob("*.wal"):
+            path.unlink()
+        self.assertFalse(self.now(self.directory.wal_is_in_place()))
+
     def test_own_records(self) -> None:
         """
         If only ``e2d/`` disappears, the lock is taken again and the node id stays.

@@ -2,16 +2,19 @@
 
 import shutil
 import subprocess
+from contextlib import suppress
 
 from twisted.trial.unittest import SkipTest
 
 from tests.harness.children import freeze
 from tests.harness.faults.node import starve, take_port, turn_read_only
-from tests.harness.faults.scene import restart, with_mounts, with_names
+from tests.harness.faults.scene import restart, serve, with_mounts, with_names
 from tests.harness.faults.store import await_snapshot, in_directory
 from tests.harness.nodes.certificates import give_ca, start
 from tests.harness.nodes.cluster_node import Places
 from tests.harness.nodes.conditions import with_socket
+from tests.harness.ports import free_ports
+from tests.harness.watching import until
 
 # -- one machine, seen from the others ---------------------------------------------
 
@@ -31,6 +34,48 @@ def peer_data_read_only(scene) -> None:
 def peer_etcd_stopped(scene) -> None:
     """One etcd is stopped by SIGSTOP."""
     freeze(scene.three()[2].etcd_pid())
+
+
+def stray_member(scene) -> None:
+    """A colleague adds a member by hand, with a wrong address."""
+    first = scene.three()[0]
+    url = f"--peer-urls=http://127.0.0.1:{free_ports(1)[0]}"
+
+    def add() -> bool:
+        with suppress(AssertionError):  # etcd refuses for five seconds after a start
+            return bool(first.ctl("member", "add", "stray", url))
+        return False
+
+    until("the member is added", add)
+
+
+def data_copied(scene) -> None:
+    """One node starts on an old copy of another's data directory."""
+    for node in scene.prepare(Places(), Places(), Places()):
+        node.configure(overrideName=None)
+        node.start()
+    first, second, third = scene.nodes.values()
+    for node in scene.nodes.values():
+        node.wait_ready()
+    for node in (second, third):
+        node.stop()
+    shutil.rmtree(third.data)
+    shutil.copytree(second.data, third.data)
+    serve(second)
+    first.ctl("put", "key", "value")
+    third.start()
+
+
+def store_not_mounted(scene) -> None:
+    """The shared store's mount is missing on one node."""
+    nodes = scene.prepare(Places(), Places(), Places())
+    store = in_directory(nodes[0])
+    for node in nodes:
+        node.configure(snapshot={"file": f"file://{store}/", "interval": "2s"})
+        node.start(wrapper=with_mounts())
+    third = scene.formed()[2]
+    await_snapshot(third)
+    restart(third, with_mounts(f"mount -t tmpfs none {store}"))
 
 
 def gossip_port_taken(scene) -> None:

@@ -50,6 +50,12 @@ def data_read_only(scene) -> None:
     turn_read_only(serve(scene.one(), with_mounts()))
 
 
+def log_files_deleted(scene) -> None:
+    """A cleanup deletes the files of the write-ahead log."""
+    for path in (serve(scene.one()).data / "member" / "wal").glob("*.wal"):
+        path.unlink()
+
+
 def data_disk_full(scene) -> None:
     """Another program fills the data disk, and etcd starts again."""
     node = scene.one()
@@ -192,6 +198,13 @@ def password_file(node, password: str) -> str:
     path.write_text(f"{password}\n")
     path.chmod(0o600)
     return str(path)
+
+
+def auth_enabled_by_hand(scene) -> None:
+    """A colleague enables etcd's authentication."""
+    node = serve(scene.one())
+    node.ctl("user", "add", "root:s3cret")
+    node.ctl("auth", "enable")
 
 
 def password_changed(scene) -> None:
