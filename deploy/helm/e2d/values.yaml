@@ -1,4 +1,4 @@
-# See docs/guide/setup/containers.rst. The StatefulSet and the client Service have the release's name.
+# See docs/guide/setup/helm.rst. The StatefulSet and the client Service have the release's name.
 
 # 1, 3, 5, 7 or 9. Before you lower it, run `e2d scale` in a pod.
 replicas: 3
