@@ -82,6 +82,7 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
     logins: list[str] = []
     if where.config or os.path.isfile(path):
         configuration = load_for_client(where.config or path)
+        _keep_auth_on(words, configuration)
         flags |= _tls_files(configuration)
         if logins := _logins(configuration):
             flags["user"] = logins[0]
@@ -97,6 +98,14 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
     except OSError as error:
         advice = "install it beside etcd.binary or in a directory on PATH"
         raise Failed(f"could not run etcdctl: {error.strerror}; {advice}") from None
+
+
+def _keep_auth_on(words: Sequence[str], configuration: Configuration) -> None:
+    if tuple(words[:2]) == ("auth", "disable") and configuration.certs.passwords_only:
+        raise Failed(
+            "anybody could then use etcd: first set certs.clientAuth: certificate on"
+            " all nodes, and reload e2d"
+        )
 
 
 def _connection_flags(words: Sequence[str]) -> dict[str, list[str]]:

@@ -86,6 +86,7 @@ from e2d.cluster.startup import (
     wait_for_stop,
 )
 from e2d.cluster.steps import Halt, Plan, Step, Wait
+from e2d.cluster.trust.client_auth import stop_unguarded
 from e2d.cluster.trust.reloading import reload_without_lock
 from e2d.model import Absent, ChildFailed, ChildState, Serving, Starting, Stopping
 
@@ -131,6 +132,7 @@ WHILE_STARTING: tuple[Rule, ...] = (
 
 WHILE_SERVING: tuple[Rule, ...] = (
     data_vanished,
+    stop_unguarded,
     set_aside_removed,
     reload_without_lock,
     auth_blocked,

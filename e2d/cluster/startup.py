@@ -42,6 +42,10 @@ from e2d.cluster.steps import (
     Step,
     Wait,
 )
+from e2d.cluster.trust.client_auth import (
+    joins_with_passwords_only,
+    wants_passwords_only,
+)
 from e2d.model import (
     Absent,
     BootstrapProposal,
@@ -202,7 +206,11 @@ def take_seat(situation: Situation) -> JoinCluster | None:
     )
     if joining is None or _bootstraps_another(data, joining):
         return None
-    return JoinCluster(name=observation.local_name, joining=joining)
+    return JoinCluster(
+        name=observation.local_name,
+        joining=joining,
+        passwords_only=joins_with_passwords_only(joining, situation),
+    )
 
 
 def _bootstraps_another(data: DataState, joining: Joining) -> bool:
@@ -230,10 +238,12 @@ def restart_member(situation: Situation) -> RestartMember | None:
     data = situation.observation.data
     if not isinstance(data, HoldsMember):
         return None
+    quarantined = needs_quarantine(situation) or situation.observation.lacks_auth
     return RestartMember(
         name=situation.observation.local_name,
         member_id=data.member_id,
-        quarantined=needs_quarantine(situation) or situation.observation.lacks_auth,
+        quarantined=quarantined,
+        passwords_only=not quarantined and wants_passwords_only(situation.observation),
         checked=not (
             just_defragmented(situation.observation) or is_compared(situation)
         ),
@@ -260,7 +270,11 @@ def finish_join(situation: Situation) -> JoinCluster | Wait | None:
     if not isinstance(data, NeverWritten) or not isinstance(data.start, Joining):
         return None
     if not _is_removed(observation):
-        return JoinCluster(name=observation.local_name, joining=data.start)
+        return JoinCluster(
+            name=observation.local_name,
+            joining=data.start,
+            passwords_only=joins_with_passwords_only(data.start, situation),
+        )
     return Wait(
         code=Code.NOT_INVITED,
         reason="the member that was added for this node was removed before the node"

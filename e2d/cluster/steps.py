@@ -167,10 +167,13 @@ class JoinCluster:
 
     The data directory must hold no etcd data: it is ``Empty``, ``Lost`` or ``Missing``,
     or ``NeverWritten`` after an earlier attempt to join.
+
+    :param passwords_only: whether clients need no certificate.
     """
 
     name: NodeName
     joining: Joining
+    passwords_only: bool = False
 
 
 @frozen(kw_only=True)
@@ -242,12 +245,14 @@ class RestartMember:
 
     :param quarantined: whether clients are kept out.
     :param checked: whether etcd first compares its data with the other members'.
+    :param passwords_only: whether clients need no certificate.
     """
 
     name: NodeName
     member_id: MemberID
     quarantined: bool = False
     checked: bool = True
+    passwords_only: bool = False
 
 
 @frozen(kw_only=True)

@@ -266,6 +266,13 @@ def _check_auth(node: Configuration, report: _Report) -> None:
         report.findings.error(
             place, "etcd.auth.user", "`etcd.auth` has no user", "give `user`"
         )
+    if node.certs.passwords_only and not report.settings.get("etcd.auth.enable"):
+        report.error(
+            "certs.clientAuth",
+            "`certs.clientAuth: password` needs `etcd.auth.enable`, or anybody could"
+            " use etcd",
+            "set that, and give `etcd.auth.rootPasswordFile`",
+        )
     if auth is None or (root_file and auth.user == ROOT):
         return
     if auth.password is None and auth.password_file is None:

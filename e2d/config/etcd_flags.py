@@ -59,7 +59,7 @@ OWNED_FLAGS: dict[str, str] = {
     "key-file": _CERTIFICATES,
     "trusted-ca-file": _CERTIFICATES,
     "ca-file": _CERTIFICATES,
-    "client-cert-auth": "it is always on with TLS",
+    "client-cert-auth": "use `certs.clientAuth`",
     "client-cert-file": _CERTIFICATES,
     "client-key-file": _CERTIFICATES,
     "auto-tls": _CERTIFICATES,

@@ -303,6 +303,7 @@ class StepRunner:
             peers=peers,
             token=_IGNORED_BY_ETCD,
             state=InitialState.EXISTING,
+            passwords_only=step.passwords_only,
         )
         await self._start(start)
 
@@ -344,6 +345,7 @@ class StepRunner:
             state=InitialState.EXISTING,
             quarantined=step.quarantined,
             checked=step.checked,
+            passwords_only=step.passwords_only,
         )
         await self._start(start)
 

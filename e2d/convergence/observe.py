@@ -115,6 +115,7 @@ class Observer:
     :param boot_id: identifies this boot of the machine; None: not known.
     :param ring: None where this node does not gossip.
     :param certificates: the problems of this node's certificates.
+    :param passwords_only: whether the running etcd asks clients for no certificate.
     :param refuses_plaintext: whether etcd serves only TLS although it should also serve
         plain text, as in `Observation`.
     :param ignores_new_clients: whether etcd answers only on old connections.
@@ -150,6 +151,7 @@ class Observer:
     _boot_id: str | None = None
     _ring: IGossipRing | None = None
     _certificates: Callable[[], tuple[CertificateFinding, ...]] = tuple
+    _passwords_only: Callable[[], bool] = lambda: False
     _refuses_plaintext: Callable[[], bool] = lambda: False
     _ignores_new_clients: Callable[[], bool] = lambda: False
     _password_error: Callable[[], str] = str
@@ -281,6 +283,7 @@ class Observer:
             password_error=self._password_error(),
             failures=evolve(self._failures(), gossip=ring.failures if ring else {}),
             certificates=self._certificates(),
+            passwords_only=self._passwords_only(),
             refuses_plaintext=self._refuses_plaintext(),
             ca_file=self._ca_file(),
             store=None if store and store.is_partial else store,

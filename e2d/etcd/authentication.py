@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from attrs import define
 
@@ -44,18 +45,22 @@ class Authentication:
 
     async def observe(self) -> DeclaredAuth | None:
         """The state of authentication; None without ``etcd.auth.enable``."""
-        auth = self._configuration().etcd.auth
+        configuration = self._configuration()
+        auth = configuration.etcd.auth
         if auth is None or not auth.enable:
             return None
+        declared = partial(
+            DeclaredAuth, passwords_only=configuration.certs.passwords_only
+        )
         try:
             is_on = await self._run_in_pool(self._is_on)
             if is_on is False:
                 await self._run_in_pool(self._check_passwords)
         except EtcdError as error:
-            return DeclaredAuth(is_on=False, problem=str(error))
+            return declared(is_on=False, problem=str(error))
         except (OSError, ValueError, BboltError):
-            return DeclaredAuth(is_on=None)
-        return DeclaredAuth(is_on=is_on)
+            return declared(is_on=None)
+        return declared(is_on=is_on)
 
     async def enable(self) -> None:
         """

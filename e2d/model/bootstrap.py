@@ -186,7 +186,9 @@ class Invitation:
     A coordinator's offer to one node to join as a member that was added for it.
 
     :param node_id: the only node that may accept.
+    :param has_auth: whether etcd's authentication is known to be on.
     """
 
     node_id: NodeID
     joining: Joining
+    has_auth: bool = False

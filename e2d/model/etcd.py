@@ -146,6 +146,8 @@ class EtcdStart:
     :param quarantined: whether this node's e2d is its only client. It takes part in
         Raft and advertises its client URL as always, but does not listen there.
     :param checked: whether it first compares its data with the other members'.
+    :param passwords_only: whether clients need no certificate. Only for an etcd whose
+        authentication is known to be on.
     """
 
     name: NodeName
@@ -154,6 +156,7 @@ class EtcdStart:
     state: InitialState
     quarantined: bool = False
     checked: bool = True
+    passwords_only: bool = False
 
 
 def endpoints_of(members: Iterable[EtcdMember]) -> tuple[str, ...]:

@@ -214,6 +214,7 @@ def _make_observer(
         failures=lambda: evolve(
             etcd.reachability.failures, login=etcd.client.login_failure
         ),
+        passwords_only=etcd.server.passwords_only,
         refuses_plaintext=etcd.server.refuses_plaintext,
         ca_file=(lambda: None) if rotation is None else rotation.ca_file,
         store=_no_store if backups is None else backups.store_check.current_answer,

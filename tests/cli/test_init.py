@@ -70,6 +70,20 @@ class InitTests(SynchronousTestCase):
         self.assertEqual(node.certs.client_common_name, "e2d")
         self.assertTrue(node.certs.json_gateway)
 
+    def test_passwords(self):
+        """Root's password is private, is kept, and is never printed."""
+        said = self.init("--passwords").output
+        password = self.out / "node/pki/password"
+        self.assertRegex(password.read_text(), r"^[0-9a-f]{32}\Z")
+        self.assertEqual(password.stat().st_mode & 0o777, 0o600)
+        kept = self.out / "keep/node/pki/password"
+        self.assertEqual(kept.read_text(), password.read_text())
+        self.assertNotIn(password.read_text(), said)
+        self.assertEqual(os.listdir(self.out / "keep/client"), ["ca.crt"])
+        node = self.written("--passwords")
+        self.assertTrue(node.certs.passwords_only and node.etcd.auth.enable)
+        self.assertEqual(node.etcd.auth.root_password_file, "/x/pki/password")
+
     def test_purpose(self):
         """The files say for how many machines they are, and what a loss leads to."""
         for words, is_single in (("", True), ("--peers 10.0.0.1", False)):

@@ -13,7 +13,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.steps import RestartMember
+from e2d.cluster.steps import JoinCluster, RestartMember
 from e2d.config import ConfigurationError, HostFacts, load
 from e2d.config.configuration import Configuration
 from e2d.convergence.act import StepRunner
@@ -35,6 +35,10 @@ MOMENTS = 8
 
 OLDER = b"$2a$04$abcdefghijklmnopqrstuu/xYojsPlQFI0Mmc7Kuy2fvogpJDyM5."
 """A hash of the password ``older``."""
+
+
+CERTIFICATES = "caCert: /ca.crt\ncaKey: /ca.key\n"
+PASSWORDS = f"{CERTIFICATES}certs: {{clientAuth: password}}\n"
 
 
 def configured(auth: str, head: str = "") -> Configuration:
@@ -66,6 +70,22 @@ class KeyTests(SynchronousTestCase):
         head = "kind: BackupAgent\nsnapshot: {file: 'file:///b/'}\n"
         with self.assertRaisesRegex(ConfigurationError, "enable` does not apply"):
             configured("enable: true, rootPasswordFile: /r", head)
+
+
+class ClientAuthKeyTests(SynchronousTestCase):
+    """``certs.clientAuth``."""
+
+    def test_needs_authentication(self) -> None:
+        """A login alone does not show that it is on."""
+        with self.assertRaisesRegex(ConfigurationError, "needs `etcd.auth.enable`"):
+            configured("rootPasswordFile: /r", PASSWORDS)
+
+    def test_needs_tls(self) -> None:
+        """Without it the key would promise what it does not do."""
+        with self.assertRaisesRegex(ConfigurationError, "without `caCert`"):
+            configured(
+                "enable: true, rootPasswordFile: /r", "certs: {clientAuth: password}\n"
+            )
 
 
 class OwnUserTests(SynchronousTestCase):
@@ -140,6 +160,11 @@ def stored(machine: Machine, key: bytes) -> bytes | None:
     return item.value if item else None
 
 
+def passwords_only(machine: Machine) -> bool:
+    """Whether an etcd runs there that asks for no certificate."""
+    return bool(machine.process and machine.process._start.passwords_only)
+
+
 async def answer(client: IEtcdClient, method: Method, fields: Fields) -> object:
     """Etcd's users as keys, so that the simulated Raft replicates them."""
     name = (fields.get("name") or fields.get("user") or "").encode()
@@ -162,8 +187,8 @@ class OpensAtRestart(StepRunner):
         await super()._restart_member(evolve(step, quarantined=False))
 
 
-class ClusterTests(SynchronousTestCase):
-    """At no moment is a member open to clients without authentication."""
+class ClusterCase(SynchronousTestCase):
+    """Runs simulated daemons with the real `Authentication`."""
 
     def setUp(self) -> None:
         """Write root's password."""
@@ -173,6 +198,10 @@ class ClusterTests(SynchronousTestCase):
         self.configuration = configured(self.keys)
         self.at_moment: Callable[[], None] = lambda: None
         self.entries: dict[str, bytes] = {}
+
+    def configuration_of(self, _machine: Machine) -> Configuration:
+        """The same for all."""
+        return self.configuration
 
     def authentication(self, parts: dict[str, Any]) -> Authentication:
         """The real class, on a simulated daemon's client and disk."""
@@ -184,7 +213,7 @@ class ClusterTests(SynchronousTestCase):
             return reply
 
         return Authentication(
-            configuration=lambda: self.configuration,
+            configuration=lambda: self.configuration_of(parts["server"]._machine),
             call=call,
             is_on=lambda: bool(stored(parts["server"]._machine, b"auth")),
             read_user=self.entries.get,
@@ -194,7 +223,11 @@ class ClusterTests(SynchronousTestCase):
     def start(self, size: int, seed: int = 1, runner: Any = StepRunner) -> Host:  # noqa: ANN401 - a class
         """Start a cluster's daemons, and return its first host."""
         parts: dict[str, Any] = {
-            "observer": lambda **p: Observer(**p, auth=self.authentication(p).observe),
+            "observer": lambda **p: Observer(
+                **p,
+                auth=self.authentication(p).observe,
+                passwords_only=partial(passwords_only, p["server"]._machine),
+            ),
             "step_runner": lambda **p: runner(
                 **p, enable_auth=self.authentication(p).enable
             ),
@@ -259,6 +292,10 @@ class ClusterTests(SynchronousTestCase):
                 self.start(size, seed=moment)
                 self.kill_at(moment, with_etcd=with_etcd)
 
+
+class ClusterTests(ClusterCase):
+    """At no moment is a member open to clients without authentication."""
+
     @slow
     def test_one_killed(self) -> None:
         """A single node finishes after a kill at any request."""
@@ -310,3 +347,107 @@ class ClusterTests(SynchronousTestCase):
         self.assert_closed(f"not the one in {self.password}")
         self.password.write_text("older")
         self.assert_opens(b"older")
+
+
+class TrustsAnyInvitation(StepRunner):
+    """A mutant that takes the cluster's authentication for granted."""
+
+    async def _join_cluster(self, step: JoinCluster) -> None:
+        await super()._join_cluster(evolve(step, passwords_only=True))
+
+
+class PasswordsOnlyTests(ClusterCase):
+    """No etcd serves without asking for either a certificate or a password."""
+
+    def setUp(self) -> None:
+        """Clients need only a password."""
+        super().setUp()
+        self.configuration = configured(self.keys, PASSWORDS)
+        self.exceptions: dict[str, Configuration] = {}
+        self.fewest_open = 3
+
+    def configuration_of(self, machine: Machine) -> Configuration:
+        """That of `exceptions`, if any."""
+        return self.exceptions.get(machine.name, self.configuration)
+
+    def check(self) -> None:
+        """That holds in a quarantine, too."""
+        self.fewest_open = min(self.fewest_open, len(self.open_machines()))
+        for machine in (host.machine for host in self.simulation.hosts):
+            if passwords_only(machine) and machine.process.serving:
+                self.assertTrue(stored(machine, b"auth"), "open to anybody")
+
+    def assert_all(self, *, without_certificates: bool) -> None:
+        """Soon all members serve in this way."""
+        self.assert_opens()
+        ways = {passwords_only(machine) for machine in self.open_machines()}
+        self.assertEqual(ways, {without_certificates})
+
+    def replace_last(self) -> None:
+        """Replace the last host by an empty one."""
+        host = self.simulation.hosts[-1]
+        self.simulation.kill(host)
+        self.simulation.world.replace_machine(host.machine.name)
+        self.simulation.start(host)
+        self.simulation.run(120)
+
+    @slow
+    def test_killed(self) -> None:
+        """A node is killed at any request that enables authentication."""
+        self.kill_at_each_moment(1)
+        self.assert_all(without_certificates=True)
+
+    @slow
+    def test_switch(self) -> None:
+        """The members restart one at a time, in both directions."""
+        self.start(3)
+        self.assert_all(without_certificates=True)
+        self.fewest_open = 3
+        for head in (CERTIFICATES, PASSWORDS):
+            self.configuration = configured(self.keys, head)
+            self.assert_all(without_certificates=head is PASSWORDS)
+        self.assertEqual(self.fewest_open, 2)
+
+    @slow
+    def test_joins(self) -> None:
+        """A new member needs no second start."""
+        self.start(3)
+        self.assert_opens()
+        self.replace_last()
+        self.assert_all(without_certificates=True)
+        self.assertNotIn("clientAuth", "\n".join(self.simulation.lines))
+
+    def join_without_authentication(self, runner: Any) -> Machine:  # noqa: ANN401 - a class
+        """Only a replacement has the keys."""
+        wanted = self.configuration
+        self.configuration = configured("enable: false", CERTIFICATES)
+        self.start(3, runner=runner)
+        self.simulation.run(60)
+        machine = self.simulation.hosts[-1].machine
+        self.exceptions[machine.name] = wanted
+        self.replace_last()
+        return machine
+
+    @slow
+    def test_joins_without_authentication(self) -> None:
+        """It asks for certificates until it has enabled authentication."""
+        self.assertTrue(passwords_only(self.join_without_authentication(StepRunner)))
+
+    @slow
+    def test_mutant(self) -> None:
+        """These tests notice a member that does not."""
+        with self.assertRaisesRegex(self.failureException, "open to anybody"):
+            self.join_without_authentication(TrustsAnyInvitation)
+
+    @slow
+    def test_disabled(self) -> None:
+        """If root disables authentication, etcd closes until it can be enabled."""
+        machine = self.start(1).machine
+        self.assert_all(without_certificates=True)
+        self.simulation.watches.remove(self.check)
+        self.password.unlink()
+        maybeDeferred(self.simulation.world.client(machine.name).delete, b"auth", None)
+        self.assert_closed("authentication was disabled")
+        self.simulation.watches.append(self.check)
+        self.password.write_text("secret")
+        self.assert_all(without_certificates=True)

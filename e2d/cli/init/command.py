@@ -53,6 +53,11 @@ from e2d.status.text import printable
     " a directory.",
 )
 @click.option(
+    "--passwords",
+    is_flag=True,
+    help="Clients need a password instead of a certificate. Root's is generated.",
+)
+@click.option(
     "--agent", is_flag=True, help="Only back up the etcd that runs on this machine."
 )
 @path_option(
@@ -69,6 +74,7 @@ def init(
     size: int | None,
     network: str | None,
     url: str | None,
+    passwords: bool,
     agent: bool,
     out_dir: str,
 ) -> None:
@@ -81,8 +87,10 @@ def init(
     Without --peers or --discovery, node/ is for one machine only. To add more later,
     run e2d scale there.
     """
-    if agent and {peers, discovery, size, network} != {None}:
-        raise WrongUsage("--agent takes no --peers, --discovery, --size or --network")
+    if agent and (passwords or {peers, discovery, size, network} != {None}):
+        raise WrongUsage(
+            "--agent takes no --peers, --discovery, --size, --network or --passwords"
+        )
     if agent and url is None:
         raise WrongUsage("--agent needs --store, such as --store s3://bucket/path/")
     directory = Path(out_dir)
@@ -95,10 +103,12 @@ def init(
     else:
         kubernetes = None
         members = settings.members(peers, discovery, size)
-        text = settings.cluster_text(name, members, snapshot, network)
+        text = settings.cluster_text(
+            name, members, snapshot, network, passwords=passwords
+        )
         configuration = settings.checked(text)
         settings.require_peers_in_network(configuration)
-        secrets = files.cluster_secrets()
+        secrets = files.cluster_secrets(passwords=passwords)
         secrets["keep/README"] += instructions.after_a_loss(configuration).encode()
         if url is not None:
             run_with_reactor(partial(_try_store, configuration))
@@ -118,8 +128,9 @@ def init(
     _print(*(f"Note: {note}." for note in notes), "")
     _print(*instructions.next_steps(directory, configuration, needs, kubernetes))
     if not agent:
-        _print(*instructions.client_step(machine.client_hosts))
-        _print("", *instructions.client_expiry(secrets[files.CLIENT_CERT]))
+        _print(*instructions.client_step(machine.client_hosts, passwords=passwords))
+    if certificate := secrets.get(files.CLIENT_CERT):
+        _print("", *instructions.client_expiry(certificate))
 
 
 @contextmanager

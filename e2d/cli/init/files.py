@@ -32,29 +32,22 @@ CA_KEY = "pki/ca.key"
 ESCROW = "pki/escrow.pub"
 BACKUP_KEY = "pki/backup.key"
 CLIENT_CERT = "keep/client/client.crt"
-_PASSWORD = "pki/password"  # noqa: S105 - a path
+PASSWORD = "pki/password"  # noqa: S105 - a path
 
 _CA_LIFETIME = timedelta(days=3650)
+_PASSWORD_BYTES = 16
 
 
-def cluster_secrets() -> dict[str, bytes]:
+def cluster_secrets(*, passwords: bool = False) -> dict[str, bytes]:
     """
-    Generate a cluster's CA, an escrow key for its backups and a client certificate, and
-    return the files' contents by path.
+    Generate a cluster's CA, an escrow key for its backups, and a client certificate or
+    root's password. Return the files' contents by path.
     """
     now = datetime.now(tz=UTC)  # noqa: TID251 - a command, at the time of day
     new_key = KEY_TYPES[DEFAULT_KEY_TYPE]
     authority = make_authority(new_key(), _CA_LIFETIME, now)
-    needs = LeafNeeds(
-        kind=LeafKind.CLIENT,
-        subject=common_name("admin"),
-        lifetime=timedelta(seconds=Certificates().lifetime),
-        renew_before=timedelta(),
-    )
-    client_key = new_key()
-    client = issue(request_for(needs, None, authority), client_key, authority, now)
     escrow = new_key()
-    return {
+    contents = {
         f"node/{CA_CERT}": certificate_pem(authority.certificate),
         f"node/{CA_KEY}": key_pem(authority.key),
         f"node/{ESCROW}": escrow.public_key().public_bytes(
@@ -62,10 +55,23 @@ def cluster_secrets() -> dict[str, bytes]:
         ),
         "keep/escrow.key": key_pem(escrow),
         "keep/client/ca.crt": certificate_pem(authority.certificate),
-        CLIENT_CERT: certificate_pem(client),
-        "keep/client/client.key": leaf_key_pem(client_key),
-        "keep/README": instructions.cluster_readme(certificate_pem(client)).encode(),
     }
+    if passwords:
+        # Without a newline, which a Kubernetes Secret would pass on to applications.
+        contents[f"node/{PASSWORD}"] = token_hex(_PASSWORD_BYTES).encode()
+    else:
+        needs = LeafNeeds(
+            kind=LeafKind.CLIENT,
+            subject=common_name("admin"),
+            lifetime=timedelta(seconds=Certificates().lifetime),
+            renew_before=timedelta(),
+        )
+        key = new_key()
+        client = issue(request_for(needs, None, authority), key, authority, now)
+        contents[CLIENT_CERT] = certificate_pem(client)
+        contents["keep/client/client.key"] = leaf_key_pem(key)
+    readme = instructions.cluster_readme(contents.get(CLIENT_CERT))
+    return contents | {"keep/README": readme.encode()}
 
 
 def agent_secrets(settings: dict[str, Any], readme: str) -> dict[str, bytes]:
@@ -79,8 +85,8 @@ def agent_secrets(settings: dict[str, Any], readme: str) -> dict[str, bytes]:
         "keep/README": readme.encode(),
     }
     if auth := settings.get("etcd", {}).get("auth"):
-        contents[f"node/{_PASSWORD}"] = os.fsencode(f"{auth.pop('password')}\n")
-        auth["passwordFile"] = _PASSWORD
+        contents[f"node/{PASSWORD}"] = os.fsencode(f"{auth.pop('password')}\n")
+        auth["passwordFile"] = PASSWORD
     return contents
 
 

@@ -141,17 +141,26 @@ def _machine_steps(node: Path, configuration: Configuration) -> Iterator[str]:
     yield "3. Check it:"
 
 
-def client_step(hosts: Sequence[str]) -> Iterator[str]:
+def client_step(hosts: Sequence[str], *, passwords: bool = False) -> Iterator[str]:
     """The last step for a cluster: how to connect to etcd at these hosts."""
     if not hosts:
-        yield "4. keep/client/ has the certificate for a first client."
+        yield (
+            "4. Clients need keep/client/ca.crt. Root's password is in keep/node/pki/."
+            if passwords
+            else "4. keep/client/ has the certificate for a first client."
+        )
         return
     program = "etcdctl" if shutil.which("etcdctl") else default_etcdctl(None)
     urls = ",".join(f"https://{Address(host, CLIENT_PORT)}" for host in hosts)
+    variables = "NO_PROXY='*'"
+    login: Sequence[str] = ("--cert", "client.crt", "--key", "client.key")
+    if passwords:
+        variables += ' ETCDCTL_PASSWORD="$(cat ../node/pki/password)"'
+        login = ("--user", "root")
     yield "4. Connect as a client, in keep/client/:"
     yield _pasted(
-        "NO_PROXY='*'",
-        *(program, "--cacert", "ca.crt", "--cert", "client.crt", "--key", "client.key"),
+        variables,
+        *(program, "--cacert", "ca.crt", *login),
         *("--endpoints", urls, "member", "list"),
     )
 
@@ -166,22 +175,38 @@ def client_expiry(certificate: bytes) -> list[str]:
     ]
 
 
-def cluster_readme(client: bytes) -> str:
-    """The start of the ``keep/README`` that ``e2d init`` writes for a cluster."""
+def _about_certificates(client: bytes) -> str:
     issue = Command("e2d certs generate client --cert-dir node/pki").line
     expiry = "\n".join(client_expiry(client))
+    return f"""\
+client/     A certificate for the user "admin".
+
+{expiry}
+
+To issue a certificate for another client:
+{_pasted(issue, "--out-dir", "shop", "--client-cn", "shop")}"""
+
+
+_ABOUT_PASSWORDS = """\
+client/     The CA's certificate, which every client needs.
+
+The password of the user "root" is in node/pki/password. Give each application a
+user of its own: see docs/guide/security/passwords.rst in the manual."""
+
+
+def cluster_readme(client: bytes | None) -> str:
+    """
+    The start of the ``keep/README`` that ``e2d init`` writes for a cluster.
+
+    :param client: the first client's certificate; None if clients need passwords.
+    """
     return f"""\
 Keep this directory secret, and away from the machines and the store.
 
 node/       What every machine has in /etc/e2d. If you change the configuration
             or the CA there, bring this copy up to date.
 escrow.key  Decrypts the backups without the CA's key. No node needs it.
-client/     A certificate for the user "admin".
-
-{expiry}
-
-To issue a certificate for another client:
-{_pasted(issue, "--out-dir", "shop", "--client-cn", "shop")}
+{_ABOUT_PASSWORDS if client is None else _about_certificates(client)}
 
 To test the backups:
 {_pasted(_VERIFY, "--drill")}

@@ -8,7 +8,7 @@ from textwrap import indent
 
 from attrs import frozen
 
-from e2d.cli.init.files import BACKUP_KEY, CA_CERT, CA_KEY, ESCROW
+from e2d.cli.init.files import BACKUP_KEY, CA_CERT, CA_KEY, ESCROW, PASSWORD
 from e2d.cli.terminal import WrongUsage
 from e2d.config import Configuration, ConfigurationError, load
 from e2d.config.endpoints import (
@@ -24,6 +24,7 @@ from e2d.config.keys import AGENT_KIND, BETA, KIND
 from e2d.config.own_name import LISTED
 from e2d.config.portable import SERVICE_DATA, SERVICE_DIRECTORY
 from e2d.config.problems import quoted
+from e2d.config.sections.certificates import ClientAuth
 from e2d.config.sections.discovery import NEEDED_BY_TYPE
 from e2d.config.writing import as_yaml
 from e2d.host import host_facts
@@ -203,7 +204,12 @@ def peer_notes(configuration: Configuration) -> Iterator[str]:
 
 
 def cluster_text(
-    name: str | None, members: Members, snapshot: Keys, network: str | None = None
+    name: str | None,
+    members: Members,
+    snapshot: Keys,
+    network: str | None = None,
+    *,
+    passwords: bool = False,
 ) -> str:
     """
     The text of a cluster's configuration file. ``snapshot`` is empty without a store.
@@ -211,15 +217,20 @@ def cluster_text(
     certs: dict[str, object] = {"clientCommonName": "e2d", "jsonGateway": True}
     if members.host_names:
         certs["altNames"] = sorted(members.host_names)
+    security: dict[str, object] = {"caCert": CA_CERT, "caKey": CA_KEY, "certs": certs}
+    if passwords:
+        certs["clientAuth"] = ClientAuth.PASSWORD.value
+        security["etcd"] = {"auth": {"enable": True, "rootPasswordFile": PASSWORD}}
+    clients = "a password" if passwords else "one too"
     keys = members.keys if network is None else {**members.keys, "network": network}
     backups = _backups(snapshot or {"file": "s3://bucket/path/"}, ESCROW)
     return f"""\
 {_head(KIND, name, _FOR_ALL if "discovery" in keys else _FOR_ONE)}
 # How many members the cluster has, and how they find each other.
 {as_yaml(keys)}
-# Each node issues its own certificates, and clients need one too. The CA's key
+# Each node issues its own certificates, and clients need {clients}. The CA's key
 # also encrypts gossip and backups, and signs the backups.
-{as_yaml({"caCert": CA_CERT, "caKey": CA_KEY, "certs": certs})}
+{as_yaml(security)}
 # Backups. The escrow key decrypts them even after the CA has been replaced.
 # The URL must end with a slash.
 {backups + _RECOVERY if snapshot else indent(backups, "#")}"""

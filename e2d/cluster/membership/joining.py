@@ -114,6 +114,7 @@ def invitation(membership: Membership | None) -> Invitation | None:
         return None
     return Invitation(
         node_id=offer.node_id,
+        has_auth=bool((auth := membership.observation.auth) and auth.is_on),
         joining=Joining(
             cluster_id=membership.cluster_id,
             member_id=offer.member_id,

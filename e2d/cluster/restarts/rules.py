@@ -32,6 +32,7 @@ from e2d.cluster.restarts.steps import (
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.stopping import member_serves, successor
+from e2d.cluster.trust.client_auth import is_client_auth_outdated
 from e2d.cluster.trust.peer_names import is_locked_out, lacks_name
 from e2d.cluster.trust.reloading import wants_open_port, wants_reload
 from e2d.cluster.wording import list_names
@@ -65,6 +66,7 @@ def restart_reasons(situation: Situation) -> tuple[RestartReason, ...]:
     writable = observation.alarms == ()
     holds = {
         RestartReason.ORDERED: ordered is Task.RESTART,
+        RestartReason.CLIENT_AUTH: is_client_auth_outdated(situation),
         RestartReason.CA_CHANGED: wants_reload(situation),
         RestartReason.REFUSES_NODE: wants_open_port(situation),
         RestartReason.REFUSES_PLAINTEXT: observation.refuses_plaintext,

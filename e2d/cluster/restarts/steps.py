@@ -21,6 +21,7 @@ class RestartReason(Enum):
     REFUSES_PLAINTEXT = (
         "it refuses plaintext clients although the migration to TLS is not finished"
     )
+    CLIENT_AUTH = "it does not check clients as certs.clientAuth says"
     CA_CHANGED = "its CA file has changed"
     REFUSES_NODE = "its peer port may refuse the certificate of another node"
     DEFRAG_ORDERED = "an operator requested a defragmentation"

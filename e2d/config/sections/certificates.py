@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 
 from attrs import evolve, frozen
 
-from e2d.config.keys import Shared, key
+from e2d.config.keys import Applies, Shared, key
 from e2d.config.kinds import PATH, Boolean, Choice, ListOf, Text
 from e2d.config.quantities import DAY, Duration
 
@@ -17,6 +17,13 @@ class Migration(Enum):
 
     ACCEPT = "accept"
     PREFER = "prefer"
+
+
+class ClientAuth(Enum):
+    """What a client must show at the client port, with TLS."""
+
+    CERTIFICATE = "certificate"
+    PASSWORD = "password"  # noqa: S105 - a name
 
 
 NEXT_DIRECTORY = "next"
@@ -124,6 +131,16 @@ class Certificates:
         about="The common name in client certificates that e2d issues: its user in"
         " etcd, where authentication is on.",
     )
+    client_auth: ClientAuth = key(
+        "certs.clientAuth",
+        Choice(choices=ClientAuth),
+        default=ClientAuth.CERTIFICATE,
+        applies=Applies.ETCD_START,
+        shared=Shared.YES,
+        about="What clients must show. With `password` they need no certificate, and a"
+        " certificate no longer names a user. That needs `etcd.auth.enable`. After a"
+        " change, e2d restarts etcd by itself, on one member at a time.",
+    )
     json_gateway: bool = key(
         "certs.jsonGateway",
         Boolean(),
@@ -171,6 +188,11 @@ class Certificates:
         HTTPS, the gateway needs the certificate even for plaintext clients.
         """
         return self.json_gateway or self.migration is not None
+
+    @property
+    def passwords_only(self) -> bool:
+        """Whether clients need a password, and no certificate."""
+        return self.client_auth is ClientAuth.PASSWORD
 
     @property
     def server(self) -> CertificatePair | None:

@@ -33,6 +33,7 @@ class ClientTLS:
     :param cert: the client's certificate, PEM; None for none.
     :param key: its key, PEM.
     :param fallback: another certificate and its key, used while the first don't exist.
+    :param is_optional: whether to present no certificate if neither exists.
     :param server_cert: the certificate of this node's own etcd; see
         Note [Expected name in a certificate].
     :param advertised_host: for connections to other members: the host that this node's
@@ -43,6 +44,7 @@ class ClientTLS:
     cert: str | None = None
     key: str | None = None
     fallback: tuple[str, str] | None = None
+    is_optional: bool = False
     server_cert: str | None = None
     advertised_host: str | None = None
 
@@ -52,7 +54,10 @@ class ClientTLS:
         """
         pair = (self.cert, self.key)
         exists = all(path is not None and os.path.exists(path) for path in pair)
-        return pair if exists or self.fallback is None else self.fallback
+        if not exists and self.fallback is not None:
+            pair = self.fallback
+        is_left_out = self.is_optional and not (pair[0] and os.path.exists(pair[0]))
+        return (None, None) if is_left_out else pair
 
     def expected_name(self, host: str) -> str:
         """The name that the certificate of the etcd at a host must have. Blocks."""

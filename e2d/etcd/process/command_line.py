@@ -120,7 +120,7 @@ class PeerAccess(Enum):
 @frozen(kw_only=True)
 class TLSFiles:
     """
-    The files of a listener that uses TLS and requires client certificates.
+    The files of a listener that uses TLS.
 
     :param ca: path of the CA's certificate, PEM.
     :param cert: path of the certificate, PEM.
@@ -343,6 +343,23 @@ def tls_flags(prefix: str, files: TLSFiles | None) -> dict[str, str | None]:
     }
 
 
+def _client_tls_flags(
+    settings: EtcdSettings, start: EtcdStart
+) -> dict[str, str | None]:
+    flags = tls_flags("", settings.client_tls)
+    if start.passwords_only:
+        # Either makes etcd demand a certificate: etcd-io/etcd#16663.
+        flags.pop("trusted-ca-file", None)
+        flags.pop("client-cert-auth", None)
+    return flags
+
+
+def passwords_only_in(command: Sequence[str]) -> bool:
+    """Whether an etcd with this command line has TLS, but asks for no certificate."""
+    flags = flags_in(command)
+    return "cert-file" in flags and "trusted-ca-file" not in flags
+
+
 def _metrics_flags(settings: EtcdSettings) -> dict[str, str | None]:
     flags: dict[str, str | None] = {"metrics": settings.options.metrics_detail.value}
     metrics = settings.metrics
@@ -469,7 +486,7 @@ def etcd_arguments(
     extra, extra_gates = known_as(given, version.line)
     flags = {
         **_identity_flags(settings, start),
-        **tls_flags("", settings.client_tls),
+        **_client_tls_flags(settings, start),
         **tls_flags("peer-", settings.peer_tls),
         **({} if settings.gateway else {GATEWAY_FLAG: "false"}),
         **_metrics_flags(settings),

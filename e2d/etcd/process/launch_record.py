@@ -30,6 +30,7 @@ from e2d.etcd.process.command_line import (
     etcd_arguments,
     flags_in,
     hidden_levels,
+    passwords_only_in,
     peer_access_in,
     quarantine_host,
 )
@@ -125,6 +126,7 @@ class LaunchRecord:
                 token=token,
                 state=InitialState(state),
                 quarantined=_is_quarantined(command),
+                passwords_only=passwords_only_in(command),
             )
         except (KeyError, ValueError):
             return None
@@ -330,6 +332,7 @@ def _start(fields: Fields, command: Sequence[str]) -> EtcdStart:
         token=fields.required("token", _text),
         state=InitialState(fields.required("state", _text)),
         quarantined=_is_quarantined(command),
+        passwords_only=passwords_only_in(command),
     )
 
 

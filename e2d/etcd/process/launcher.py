@@ -34,6 +34,7 @@ from e2d.etcd.process.command_line import (
     flags_in,
     max_learners,
     max_learners_in,
+    passwords_only_in,
     peer_access_in,
     quota_bytes_in,
 )
@@ -61,7 +62,12 @@ from e2d.etcd.process.upgrades import (
     unchecked_problem,
     upgrade_problem,
 )
-from e2d.etcd.process.versions import is_supported, version_refusal, version_warnings
+from e2d.etcd.process.versions import (
+    is_supported,
+    unguarded_call_warnings,
+    version_refusal,
+    version_warnings,
+)
 from e2d.interfaces import DataDirectoryError, IDaemonReactor
 from e2d.model import (
     ChildProblem,
@@ -215,6 +221,11 @@ class Launcher:
         flags.
         """
         return peer_access_in(self._command, self.settings) if self._command else None
+
+    @property
+    def passwords_only(self) -> bool:
+        """Whether the running etcd has TLS, but asks clients for no certificate."""
+        return passwords_only_in(self._command or ())
 
     @property
     def has_gateway(self) -> bool:
@@ -430,6 +441,10 @@ class Launcher:
         )
         if unchecked is not None:  # a refusal would keep a member down for a doubt
             self._log.warn("{reason}; starting it anyway", reason=unchecked.message)
+        for warning in (
+            unguarded_call_warnings(binary.version) if start.passwords_only else ()
+        ):
+            self._log.warn("{reason}", reason=warning)
         tls = settings.peer_tls or settings.client_tls
         self.trusted_cas = (
             None if tls is None else await self._run_in_pool(lambda: _read_cas(tls.ca))
@@ -495,7 +510,9 @@ class Launcher:
             settings = evolve(
                 settings, spares=max(settings.spares, written.learner_count)
             )
-        gateway = await self._run_in_pool(lambda: gateway_can_work(settings, version))
+        gateway = start.passwords_only or await self._run_in_pool(
+            lambda: gateway_can_work(settings, version)
+        )
         settings = evolve(settings, gateway=gateway, restricts_peers=restricts_peers)
         command = (binary.path, *etcd_arguments(settings, start, version))
         initial_members = {name for name, _ in start.peers}

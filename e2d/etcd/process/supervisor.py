@@ -52,7 +52,7 @@ from e2d.etcd.process.log_file import LogFile, LogFollower
 from e2d.etcd.process.log_lines import LogLine
 from e2d.etcd.process.preflight import DiskState, disk_state
 from e2d.etcd.process.procfs import is_database_open
-from e2d.etcd.process.versions import version_warnings
+from e2d.etcd.process.versions import unguarded_call_warnings, version_warnings
 from e2d.interfaces import IDaemonReactor, IEtcdServer
 from e2d.model import (
     Absent,
@@ -185,6 +185,10 @@ class EtcdSupervisor:
         """The running etcd's ``--max-learners``, or else the value for a start now."""
         return self._launcher.max_learners
 
+    def passwords_only(self) -> bool:
+        """Whether the running etcd has TLS, but asks clients for no certificate."""
+        return self._launcher.passwords_only
+
     def refuses_plaintext(self) -> bool:
         """
         Whether the running etcd should serve HTTP and HTTPS, but serves only HTTPS.
@@ -216,6 +220,8 @@ class EtcdSupervisor:
         """The lasting warnings about etcd's settings and its version's known bugs."""
         version = self._launcher.version
         known_bugs = () if version is None else version_warnings(version)
+        if version is not None and self.passwords_only():
+            known_bugs += unguarded_call_warnings(version)
         return (*settings_warnings(self._settings), *known_bugs)
 
     def _foreign_member_warning(self) -> str | None:

@@ -240,3 +240,23 @@ def version_warnings(version: EtcdVersion) -> tuple[str, ...]:
         f"etcd {version} has known bugs: {_described(found)}; install etcd"
         f" {_first_fixed_release(version, found)} or later {GOOD_ETCD}",
     )
+
+
+_CHECKS_ALL_LOGINS_SINCE = {(3, 4): 42, (3, 5): 28, (3, 6): 9}
+"""
+By minor version, the first patch release that demands a login for leases, alarms and
+compaction: https://github.com/etcd-io/etcd/security/advisories/GHSA-q8m4-xhhv-38mg
+"""
+
+
+def unguarded_call_warnings(version: EtcdVersion) -> tuple[str, ...]:
+    """A warning if this release needs certificates to keep strangers out entirely."""
+    fixed = _CHECKS_ALL_LOGINS_SINCE.get(version.line, 0)
+    if version.patch >= fixed:
+        return ()
+    return (
+        f"etcd {version} lets clients without a password compact its history, raise"
+        " alarms and use leases (CVE-2026-33413); install etcd"
+        f" {evolve(version, patch=fixed)} or later {GOOD_ETCD}, or set"
+        " certs.clientAuth: certificate",
+    )

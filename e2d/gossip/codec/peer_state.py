@@ -285,6 +285,7 @@ def _invitation_values(invitation: Invitation) -> list[object]:
         joining.member_id,
         joining.lineage,
         [[name, peer_url] for name, peer_url in joining.peers],
+        *([True] if invitation.has_auth else []),
     ]
 
 
@@ -405,6 +406,7 @@ def _read_invitation(value: object) -> Invitation:
                 for peer in read_list(fields.pull(), "the members to join", _MAX_PEERS)
             ),
         ),
+        has_auth=fields.pull() is True,
     )
 
 

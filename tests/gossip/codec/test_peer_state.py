@@ -370,6 +370,12 @@ class WritingTests(SynchronousTestCase):
             told = self.told(bootstrap_record=bootstrap_record)
             self.assertEqual(told, evolve(PEER_STATE, bootstrap_record=None))
 
+    def test_invitation_with_auth(self) -> None:
+        """Only an invitation that says so proves that authentication is on."""
+        offer = evolve(INVITATION, has_auth=True)
+        self.assertEqual(self.told(invitation=offer).invitation, offer)
+        self.assertFalse(self.told(invitation=INVITATION).invitation.has_auth)
+
     def test_invitation(self) -> None:
         """An invitation that is too long is left out, never shortened."""
         peers = INVITATION.joining.peers * 65

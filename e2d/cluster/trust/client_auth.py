@@ -1,0 +1,59 @@
+"""
+Decides when etcd asks clients for no certificate, for ``certs.clientAuth: password``.
+
+See "Authentication comes before clients" in docs/internals/safety.rst.
+"""
+
+from __future__ import annotations
+
+from e2d.cluster.observation import Observation
+from e2d.cluster.recovery.quarantine import is_quarantined
+from e2d.cluster.recovery.steps import StopEtcd
+from e2d.cluster.situation import Situation
+from e2d.model import Joining
+
+
+def wants_passwords_only(observation: Observation) -> bool:
+    """Whether the configuration says that clients need no certificate."""
+    return observation.auth is not None and observation.auth.passwords_only
+
+
+def joins_with_passwords_only(joining: Joining, situation: Situation) -> bool:
+    """
+    Whether a new member may start without asking for certificates.
+
+    It has no database yet, so it needs the word of the node that invites it.
+    """
+    offers = (
+        peer.state.invitation for peer in situation.peers if peer.alive and peer.state
+    )
+    return wants_passwords_only(situation.observation) and any(
+        offer is not None and offer.joining == joining and offer.has_auth
+        for offer in offers
+    )
+
+
+def is_client_auth_outdated(situation: Situation) -> bool:
+    """Whether a restart would bring etcd into line with ``certs.clientAuth``."""
+    observation = situation.observation
+    is_wanted = wants_passwords_only(observation)
+    if observation.passwords_only:
+        return not is_wanted
+    is_open = observation.status is not None and not is_quarantined(situation)
+    return is_wanted and is_open and not observation.lacks_auth
+
+
+def stop_unguarded(situation: Situation) -> StopEtcd | None:
+    """
+    Stop an etcd that asks for no certificate, if somebody has disabled authentication.
+
+    Enabling it again may take long, or fail. So etcd first restarts in quarantine.
+    """
+    observation = situation.observation
+    auth = observation.auth
+    if observation.passwords_only and auth is not None and auth.is_on is False:
+        return StopEtcd(
+            because="authentication was disabled, so anybody could use etcd; e2d"
+            " restarts it to enable authentication again"
+        )
+    return None
