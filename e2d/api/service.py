@@ -8,6 +8,7 @@ socket, a UNIX socket whose permissions say who may give them.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from errno import EAFNOSUPPORT
 
 from twisted.application.service import Service
 from twisted.internet.address import IPv4Address, IPv6Address
@@ -28,7 +29,7 @@ from e2d.api.resources import (
     read_pages,
 )
 from e2d.api.retrying_port import RetryingPort, listen_error_text
-from e2d.config.endpoints import is_loopback
+from e2d.config.endpoints import ANY_HOST, is_loopback
 from e2d.interfaces import (
     Command,
     IDaemonReactor,
@@ -138,13 +139,20 @@ class ApiService(Service):
     def _listen_tcp(self) -> IListeningPort:
         address = self._address
         try:
-            return self._reactor.listenTCP(
-                address.port,
-                self._tcp_connections,
-                interface=address.host,
-            )
+            return self._listen_at(address.host)
         except CannotListenError as error:
             raise CannotListen(
                 f"api.addr {address}: {listen_error_text(error)}; set api.addr to a"
                 " free address of this host"
             ) from error
+
+    def _listen_at(self, host: str) -> IListeningPort:
+        """``::`` means all addresses, also on a kernel without IPv6."""
+        try:
+            return self._reactor.listenTCP(
+                self._address.port, self._tcp_connections, interface=host
+            )
+        except CannotListenError as error:
+            if host != "::" or getattr(error.socketError, "errno", 0) != EAFNOSUPPORT:
+                raise
+        return self._listen_at(ANY_HOST)

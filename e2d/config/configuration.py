@@ -49,7 +49,8 @@ class Api:
         EndpointKind(host="127.0.0.1", port=7981, advertises=False),
         default=WrittenEndpoint(host="127.0.0.1", port=7981),
         zero_is_default=True,
-        about="Where e2d serves its status page and its API over HTTP, read only.",
+        about="Where e2d serves its status page and its API over HTTP, read only. "
+        "The host `[::]` means all addresses, also on a kernel without IPv6.",
     )
     socket: str | None = key(
         "api.socket",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import socket
@@ -208,11 +209,13 @@ class ListeningReactor(MemoryReactorClock):
         self.umask: int | None = None
         self.tcp_error: OSError | None = None
 
-    def listenTCP(self, port: int, *_a: object, **_k: object) -> FakePort:
-        """Open, or not."""
+    def listenTCP(self, port: int, *_a: object, interface: str) -> FakePort:
+        """Open, or not. This kernel has no IPv6."""
+        if ":" in interface:
+            raise CannotListenError(interface, port, OSError(errno.EAFNOSUPPORT, "no"))
         if self.tcp_error is not None:
             raise CannotListenError("127.0.0.1", port, self.tcp_error)
-        self.opened.append(FakePort("127.0.0.1"))
+        self.opened.append(FakePort(interface))
         return self.opened[-1]
 
     def addReader(self, reader: IReadDescriptor) -> None:
@@ -271,6 +274,24 @@ class ApiServiceTests(SynchronousTestCase):
         self.assertEqual(self.reactor.open_at(), [])
         self.assertFalse(os.path.exists(self.place.path))
         self.assertEqual(self.reactor.getDelayedCalls(), [])
+
+    def start_at(self, host: str) -> None:
+        """Start a service with another ``api.addr``."""
+        address = Address(host, 25000)
+        self.service = ApiService(self.reactor, FakeDaemon(), {}, address, self.place)
+        self.service.startService()
+
+    def test_all_addresses_without_ipv6(self) -> None:
+        """On a kernel without IPv6, ``::`` stands for all IPv4 addresses."""
+        self.start_at("::")
+        self.assertEqual(self.reactor.open_at(), ["0.0.0.0"])  # noqa: S104 - not bound
+        self.assertEqual(self.service.warnings, ())
+
+    def test_one_address_without_ipv6(self) -> None:
+        """Any other IPv6 address does not open the API to the network instead."""
+        self.start_at("::1")
+        self.assertEqual(self.reactor.open_at(), [])
+        self.assertIn("api.addr [::1]:25000", self.service.warnings[0])
 
     def test_umask(self) -> None:
         """The socket is private from the beginning, and the umask stays as it was."""
