@@ -1,4 +1,12 @@
-# See docs/guide/setup/helm.rst. The StatefulSet and the client Service have the release's name.
+# See docs/guide/setup/helm.rst.
+
+# For a parent chart's `condition`.
+enabled: true
+
+# The StatefulSet and the client Service have the release's name, or RELEASE-nameOverride, or
+# fullnameOverride. A dependency needs one of the two. Neither can change after the install.
+nameOverride: ""
+fullnameOverride: ""
 
 # 1, 3, 5, 7 or 9. Before you lower it, run `e2d scale` in a pod.
 replicas: 3
@@ -9,6 +17,10 @@ image:
   pullPolicy: IfNotPresent
   # Names of Secrets.
   pullSecrets: []
+
+global:
+  # Replaces the registry in image.repository.
+  imageRegistry: ""
 
 # Each pod's volume. Kubernetes does not let an upgrade change these.
 storage:
@@ -29,6 +41,8 @@ store:
   secret: ""
   # In place of url: a PersistentVolumeClaim that all pods can mount at once.
   claim: ""
+  # A Secret whose key `backup.key` encrypts and signs the backups. With TLS, the CA's key does that too.
+  keySecret: ""
 
 tls:
   # A Secret with the files that `e2d init` wrote to node/pki. Set it when you install.
@@ -36,11 +50,37 @@ tls:
 
 auth:
   # A Secret with root's password. It switches etcd's authentication on.
+  # With TLS, config.certs.clientAuth=password then spares clients a certificate.
   secret: ""
   key: password
 
 # Further keys of e2d.yaml. They override the chart's; `acknowledged` and `certs.altNames` add to them.
 config: {}
+
+# The Service for clients.
+service:
+  type: ClusterIP
+  annotations: {}
+
+# Only the cluster's own pods reach the ports for peers and gossip.
+networkPolicy:
+  enabled: false
+  # Who reaches port 2379, as in a NetworkPolicy's `from`. Empty: all pods of the namespace.
+  clientsFrom: []
+  # The same for the metrics and the status page on port 7981. Empty: the pods of all namespaces.
+  metricsFrom: []
+
+# These two need the Prometheus Operator, which may select them by their labels.
+serviceMonitor:
+  enabled: false
+  labels: {}
+# The rules cover every cluster that a Prometheus scrapes, so enable them in one release.
+prometheusRule:
+  enabled: false
+  labels: {}
+
+# Allows one upgrade that the chart refused. The refusal names the number.
+forceRevision: 0
 
 clusterDomain: cluster.local
 # An existing account, for a store that knows pods by it. e2d never calls Kubernetes.
@@ -53,8 +93,18 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   runAsNonRoot: true
   seccompProfile: {type: RuntimeDefault}
+# For all objects, and for the pods.
+commonLabels: {}
+podLabels: {}
 podAnnotations: {}
+priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 # Empty: the pods prefer different machines and zones.
 affinity: {}
+# An entry without a labelSelector counts this cluster's pods.
+topologySpreadConstraints: []
+# Added to the container's env and volumeMounts, and to the pod's volumes.
+extraEnv: []
+extraVolumeMounts: []
+extraVolumes: []

@@ -2,34 +2,69 @@
 Runs the pods of a real API server in podman, in the place of a kubelet and of DNS.
 
 Each pod gets a new address, and its name resolves only after its start. Of the probes,
-only readiness is asked, and a container that ends is not restarted.
+only readiness is asked, and a container that ends is not restarted. A deleted pod runs
+its ``preStop`` command.
 """
 
 from __future__ import annotations
 
+import errno
 import http.client
+import json
 import os
+import socket
 import threading
 import time
 from base64 import b64decode
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from ipaddress import ip_network
 from itertools import count
 from pathlib import Path
 from typing import Any
+
+from attrs import frozen
 
 from tests.harness.containers.podman import Podman
 from tests.harness.kubernetes.control_plane import Kubernetes
 from tests.harness.packaging.environments import must
 from tests.harness.snapshots.steady_writes import meanwhile
 
-__all__ = ["PodmanKubelet"]
+__all__ = ["IPV4", "IPV6", "NO_IPV6", "Network", "PodmanKubelet"]
 
 Object = dict[str, Any]
 
-_DNS = "10.78.0.1"
 _DOMAIN = "svc.cluster.local"
+_REFUSE_IPV6 = {
+    "defaultAction": "SCMP_ACT_ALLOW",
+    "syscalls": [
+        {
+            "names": ["socket"],
+            "action": "SCMP_ACT_ERRNO",
+            "errnoRet": errno.EAFNOSUPPORT,
+            "args": [{"index": 0, "value": socket.AF_INET6, "op": "SCMP_CMP_EQ"}],
+        }
+    ],
+}
+
+
+@frozen(kw_only=True)
+class Network:
+    """
+    The pods' only network.
+
+    :param has_ipv6: if not, a pod's sockets fail as on a kernel without IPv6.
+    """
+
+    subnet: str
+    dns: str
+    has_ipv6: bool = True
+
+
+IPV4 = Network(subnet="10.77.0.0/24", dns="10.78.0.1")
+IPV6 = Network(subnet="fd77::/64", dns="fd78::1")
+NO_IPV6 = Network(subnet=IPV4.subnet, dns=IPV4.dns, has_ipv6=False)
 
 
 class PodmanKubelet:
@@ -39,12 +74,20 @@ class PodmanKubelet:
     :param logs: the directory for the containers' output.
     :ivar addresses: of the running pods, by name. Their containers have the same names.
     :ivar ready: the names of those that are ready.
+    :ivar held: the names of those whose ``preStop`` command runs.
+    :ivar pre_stop_codes: the exit code of each pod's last such command.
     :ivar starting: no container starts while the test holds this.
     """
 
     def __init__(
-        self, kube: Kubernetes, podman: Podman, namespace: str, logs: Path
+        self,
+        kube: Kubernetes,
+        podman: Podman,
+        namespace: str,
+        logs: Path,
+        network: Network = IPV4,
     ) -> None:
+        self._network = network
         self._kube, self._podman, self._logs = kube, podman, logs
         self._namespace = namespace
         self._api = f"/api/v1/namespaces/{namespace}"
@@ -53,16 +96,20 @@ class PodmanKubelet:
         self._threads = ThreadPoolExecutor(16)
         self._numbers = count(10)
         self._hosts = podman.directory / "hosts"
+        self._service_names = ""
         self.addresses: dict[str, str] = {}
         self.ready: set[str] = set()
+        self.held: set[str] = set()
+        self.pre_stop_codes: dict[str, int] = {}
         self.starting = threading.Lock()
 
     @contextmanager
     def running(self) -> Iterator[None]:
         """Run pods meanwhile."""
-        podman = self._podman
-        podman("network", "create", "--disable-dns", "--subnet=10.77.0.0/24", "pods")
-        must(podman.run("ip", "address", "add", _DNS, "dev", "lo"))
+        podman, subnet = self._podman, self._network.subnet
+        podman("network", "create", "--disable-dns", f"--subnet={subnet}", "pods")
+        must(podman.run("ip", "address", "add", self._network.dns, "dev", "lo"))
+        (podman.directory / "no-ipv6.json").write_text(json.dumps(_REFUSE_IPV6))
         self._hosts.mkdir()
         podman.spawn(
             "dnsmasq", "-k", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
@@ -90,16 +137,31 @@ class PodmanKubelet:
         return self._kube.request("GET", f"{self._api}/{path}")
 
     def _look(self) -> None:
+        self._publish_services()
         self._pods = {pod["metadata"]["uid"]: pod for pod in self._get("pods")["items"]}
         for uid in self._pods.keys() - self._lives.keys():
             self._lives[uid] = self._threads.submit(self._live, self._pods[uid])
+
+    def _publish_services(self) -> None:
+        """A headless Service's name resolves to its pods, for as long as it exists."""
+        lines = "".join(
+            f"{address} {service['metadata']['name']}.{self._namespace}.{_DOMAIN}\n"
+            for service in self._get("services")["items"]
+            for pod in self._pods.values()
+            if service["spec"]["clusterIP"] == "None"
+            and service["spec"]["selector"].items() <= pod["metadata"]["labels"].items()
+            and (address := self.addresses.get(pod["metadata"]["name"]))
+        )
+        if lines != self._service_names:
+            self._service_names = lines
+            self._publish("services", lines)
 
     def _live(self, pod: Object) -> None:
         name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
         path, spec = f"{self._api}/pods/{name}", pod["spec"]
         binding = {"metadata": {"name": name}, "target": {"name": "podman"}}
         self._kube.request("POST", f"{path}/binding", **binding)
-        address = f"10.77.0.{next(self._numbers)}"
+        address = str(ip_network(self._network.subnet)[next(self._numbers)])
         with self.starting:
             self._start(pod, address)
         self.addresses[name] = address
@@ -111,11 +173,21 @@ class PodmanKubelet:
         self._probe_until_deleted(pod)
         self.ready.discard(name)
         grace = spec["terminationGracePeriodSeconds"] if uid in self._pods else 0
+        if grace and (lifecycle := spec["containers"][0].get("lifecycle")):
+            began = time.perf_counter()
+            self._pre_stop(name, lifecycle["preStop"]["exec"]["command"])
+            grace -= int(time.perf_counter() - began)
         self._podman.run("podman", "stop", f"--time={grace}", name)
         self._podman("rm", "--force", name)
         del self.addresses[name]
         self._publish(name, "")
         self._kube.request("DELETE", path, gracePeriodSeconds=0)
+
+    def _pre_stop(self, name: str, command: list[str]) -> None:
+        self.held.add(name)
+        done = self._podman.run("podman", "exec", name, *command)
+        self.pre_stop_codes[name] = done.code
+        self.held.discard(name)
 
     def _full_name(self, spec: Object) -> str:
         return f"{spec['hostname']}.{spec['subdomain']}.{self._namespace}.{_DOMAIN}"
@@ -134,9 +206,12 @@ class PodmanKubelet:
             + (":ro" if each.get("readOnly") else "")
             for each in container["volumeMounts"]
         ]
+        seccomp = f"--security-opt=seccomp={self._podman.directory}/no-ipv6.json"
         self._podman(
             "run", "--detach", f"--name={name}", f"--hostname={spec['hostname']}",
-            "--network=pods", f"--ip={address}", f"--dns={_DNS}",
+            "--network=pods", f"--dns={self._network.dns}",
+            f"--ip6={address}" if ":" in address else f"--ip={address}",
+            *(() if self._network.has_ipv6 else (seccomp,)),
             "--dns-option=ndots:5", f"--dns-search={self._namespace}.{_DOMAIN}",
             f"--add-host={self._full_name(spec)}:{address}",
             f"--user={user['runAsUser']}:{user['runAsGroup']}", "--passwd=false",

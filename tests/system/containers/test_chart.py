@@ -8,144 +8,23 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
-import ssl
-from collections.abc import Callable
-from pathlib import Path
+from functools import partial
 
-from tests.harness.cases import SynchronousTestCase
-from tests.harness.containers.chart import (
-    CHART,
-    E2D,
-    PASSWORD,
-    SECURE,
-    prepare_namespace,
-)
-from tests.harness.containers.kubelet import PodmanKubelet
-from tests.harness.containers.podman import Podman
-from tests.harness.containers.writer import Writer
-from tests.harness.etcd.bare import BareEtcd
-from tests.harness.kubernetes.control_plane import Kubernetes, kubernetes_missing
-from tests.harness.packaging.environments import must, run
+from tests.harness.containers.chart import CHART, SECURE
+from tests.harness.containers.release import ReleaseTestCase, pods
 from tests.harness.stories import step
-from tests.harness.watching import until
-from tests.options import long, scaled
+from tests.options import long
 
 SCENES = (
-    "kill_one,reinstall,rolling_update,resize,roll_back,single,"
+    "kill_one,reinstall,reinstall_with_one_down,rolling_update,update_with_one_down,"
+    "resize,roll_back,single,"
     "lose_one_volume,lose_two_volumes,second_release,lose_all_volumes"
 )
 
 
-def pods(count: int = 3, release: str = "etcd") -> list[str]:
-    """The names of a release's first pods."""
-    return [f"{release}-{ordinal}" for ordinal in range(count)]
-
-
 @long
-class ChartTests(SynchronousTestCase):
-    """A release with TLS, a password and a store, in a restricted namespace."""
-
-    skip = kubernetes_missing()
-    timeout = 3600
-
-    def setUp(self) -> None:
-        """Start the control plane and the engine."""
-        self.podman = Podman(self)
-        (directory := Path(self.mktemp()).absolute()).mkdir()
-        etcd = BareEtcd("3.6", directory / "etcd", directory / "etcd.log")
-        self.addCleanup(etcd.kill)
-        etcd.start()
-        self.kube = Kubernetes(directory / "kubernetes")
-        self.addCleanup(self.kube.close)
-        self.kube.serve([f"127.0.0.1:{etcd.port}"], None)
-        self.kube.control(
-            "--controllers=statefulset,serviceaccount,garbagecollector,disruption"
-        )
-        prepare_namespace(self.kube, directory)
-        self.node = PodmanKubelet(self.kube, self.podman, "shop", directory)
-        issue = "certs generate client --client-cn= --cert-dir=node/pki --out-dir=."
-        must(run(E2D, *issue.split(), cwd=directory))
-        tls = ssl.create_default_context(cafile=directory / "ca.crt")
-        tls.load_cert_chain(directory / "client.crt", directory / "client.key")
-        self.writer = Writer(
-            self.podman, self.endpoints, PASSWORD, (tls, "etcd.shop.svc")
-        )
-
-    def endpoints(self) -> list[str]:
-        """The ready pods, as the client Service would choose them."""
-        ready = self.node.ready.intersection(pods(5))
-        addresses = self.node.addresses.copy()
-        return [f"{addresses[name]}:2379" for name in sorted(ready & addresses.keys())]
-
-    def helm(self, *words: str) -> str:
-        """Run Helm in the namespace."""
-        return self.kube.helm("-n=shop", *words)
-
-    def upgrade(self, values: str) -> None:
-        """Change some values."""
-        self.helm("upgrade", "etcd", CHART, "--reuse-values", f"--set={values}")
-
-    def paste(self, text: str) -> None:
-        """Run the commands that the chart printed. podman stands in for ``exec``."""
-        lines = re.findall(r"  kubectl -n shop ([^\n\\]+)", text)
-        self.assertTrue(lines, text)
-        for words in map(str.split, lines):
-            if words[0] == "exec":
-                self.podman("exec", words[1], *words[3:])
-            else:
-                self.kube.kubectl("-n=shop", *words)
-
-    def wait(self, what: str, reached: Callable[[], object]) -> None:
-        """Wait, unless a pod cannot be run."""
-        until(what, lambda: self.node.check() or reached(), scaled(400), poll=1)
-
-    def healed(self, size: int = 3) -> int:
-        """Wait until just these pods are up to date and vote; the ID of the cluster."""
-
-        def is_rolled_out() -> bool:
-            path = "/apis/apps/v1/namespaces/shop/statefulsets/etcd"
-            found = self.kube.request("GET", path)
-            status = found["status"]
-            return (
-                status.get("observedGeneration") == found["metadata"]["generation"]
-                and status.get("updatedReplicas") == status["replicas"] == size
-                and self.node.ready == set(pods(size))
-            )
-
-        def all_vote() -> bool:
-            cluster = (self.podman.status("etcd-0") or {}).get("cluster", {})
-            standings = [each["standing"] for each in cluster.get("members") or ()]
-            return standings == ["well"] * size and cluster["size"] == size
-
-        self.wait(
-            "the pods are ready, and vote", lambda: is_rolled_out() and all_vote()
-        )
-        return self.writer.next_write().cluster_id
-
-    def assert_continues(self, size: int = 3) -> None:
-        """The same cluster heals, and has every acknowledged write."""
-        self.assertEqual(self.healed(size), self.cluster_id)
-        self.assertEqual(self.writer.lost(), [])
-
-    def kill(self, *names: str) -> None:
-        """Kill pods, and wait until they are gone."""
-        self.podman("kill", *names)
-        self.kube.kubectl("-n=shop", "delete", "pod", "--wait=false", *names)
-        self.wait("they are gone", lambda: not self.node.addresses.keys() & names)
-
-    def lose(self, *names: str) -> None:
-        """Kill pods, and give their successors empty volumes."""
-        with self.node.starting:
-            self.kill(*names)
-            for name in names:
-                shutil.rmtree(self.node.claim(f"data-{name}"))
-
-    def uninstall(self, release: str) -> None:
-        """Delete a release. Its volumes stay."""
-        self.helm("uninstall", release)
-        names = pods(3, release)
-        self.wait("it is gone", lambda: not self.node.addresses.keys() & names)
+class ChartTests(ReleaseTestCase):
+    """A release with TLS, a password and a store."""
 
     def shrink(self, size: int) -> None:
         """The upgrade is refused until its steps have been taken."""
@@ -193,6 +72,43 @@ class ChartTests(SynchronousTestCase):
         self.uninstall("etcd")
         self.helm("install", "etcd", CHART, SECURE)
         self.assert_continues()
+
+    def crash(self, name: str) -> None:
+        """Kill a container, which stays down, and wait until the others are needed."""
+        self.podman("kill", name)
+        unready = ("wait", "--for=condition=Ready=false", "--timeout=3m", f"pod/{name}")
+        self.kube.kubectl("-n=shop", *unready)
+        for other in set(pods()) - {name}:
+            self.wait(f"{other} is needed", partial(self.is_needed, other))
+
+    def is_needed(self, name: str) -> bool:
+        """Whether the cluster takes writes, but would not without this pod."""
+        status = self.podman.status(name) or {}
+        return status.get("writable", False) and not status["safe_to_stop"]
+
+    @step
+    def reinstall_with_one_down(self) -> None:
+        """An uninstall does not wait for pods that the quorum needs."""
+        self.crash("etcd-0")
+        self.reinstall()
+
+    @step
+    def update_with_one_down(self) -> None:
+        """An upgrade is refused. In any rollout, a pod stays while it is needed."""
+        self.crash("etcd-0")
+        error = self.assertRaises(AssertionError, self.upgrade, "podLabels.a=b")
+        refusal = error.args[0].stderr
+        self.assertIn("not ready: etcd-0.", refusal)
+        self.kube.kubectl("-n=shop", "rollout", "restart", "statefulset/etcd")
+        self.wait("etcd-2 is deleted", lambda: "etcd-2" in self.node.held)
+        for _ in range(50):
+            self.writer.next_write()
+        [force] = re.findall("forceRevision=[0-9]+", refusal)
+        self.upgrade(f"podLabels.a=b,{force}")
+        self.assertEqual(self.node.held, {"etcd-2"})
+        self.kube.kubectl("-n=shop", "delete", "pod/etcd-0", "--wait=false")
+        self.assert_continues()
+        self.assertEqual(self.node.pre_stop_codes["etcd-2"], 0)
 
     @step
     def rolling_update(self) -> None:

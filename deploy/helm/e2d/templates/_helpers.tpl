@@ -1,11 +1,38 @@
+{{- /* With --reuse-values, a value may be absent if it is newer than the release. */}}
+
+{{- define "e2d.name" -}}
+{{- $part := .Values.nameOverride | default "" }}
+{{- $joined := contains $part .Release.Name | ternary .Release.Name (print .Release.Name "-" $part) }}
+{{- .Values.fullnameOverride | default $joined }}
+{{- end }}
+
+{{- define "e2d.peers" -}}
+{{ include "e2d.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- /* A selector cannot change. .Chart.Name is the alias, which tells two dependencies apart. */}}
+{{- define "e2d.selector" -}}
+{{- $chart := eq (include "e2d.name" .) .Release.Name | ternary "e2d" .Chart.Name }}
+{{- dict "app.kubernetes.io/name" (.Values.nameOverride | default $chart) "app.kubernetes.io/instance" .Release.Name | toJson }}
+{{- end }}
+
 {{- define "e2d.labels" -}}
-{app.kubernetes.io/name: e2d, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- merge (include "e2d.selector" . | fromJson) (.Values.commonLabels | default dict) | toJson }}
+{{- end }}
+
+{{- /* A first part is a registry if it looks like a host: see splitDockerDomain in github.com/distribution/reference. */}}
+{{- define "e2d.repository" -}}
+{{- with (.Values.global).imageRegistry }}
+{{- trimSuffix "/" . }}/{{ regexReplaceAll "^(localhost|[^/]*[.:][^/]*)/" $.Values.image.repository "" }}
+{{- else }}
+{{- .Values.image.repository }}
+{{- end }}
 {{- end }}
 
 {{- define "e2d.defaults" -}}
-{{- $name := .Release.Name }}
+{{- $name := include "e2d.name" . }}
 {{- $namespace := .Release.Namespace }}
-{{- $peers := printf "%s-peers.%s.svc.%s" $name $namespace .Values.clusterDomain -}}
+{{- $peers := include "e2d.peers" . -}}
 apiVersion: e2d.crit.sh/v1beta1
 # A pod may get the former address of another release's pod.
 cluster: {name: "{{ $name }}.{{ $namespace }}"}
@@ -17,8 +44,8 @@ discovery:
     {{- range until (int .Values.replicas) }}
     - {{ $name }}-{{ . }}.{{ $peers }}:7980
     {{- end }}
-# For the probes.
-api: {addr: "0.0.0.0:7981"}
+# For the probes, over IPv4 or IPv6.
+api: {addr: "[::]:7981"}
 acknowledged: [E2D-W33 api.addr]
 # Pods return sooner than machines, and `kubectl scale` tells e2d nothing.
 membership: {keepSeat: 5m}
@@ -26,8 +53,10 @@ membership: {keepSeat: 5m}
 recovery: {mode: survivor}
 snapshot:
   file: {{ .Values.store.url | default "file:///var/backups/e2d/" | quote }}
-  {{- if .Values.tls.secret }}
+  {{- if or .Values.tls.secret .Values.store.keySecret }}
   encryption: true
+  {{- end }}
+  {{- if .Values.tls.secret }}
   keyFiles: /etc/e2d-tls/escrow.pub
   {{- end }}
 {{- end }}
@@ -55,6 +84,10 @@ etcd:
 {{- $_ := concat $defaults.acknowledged $all.acknowledged | uniq | set $all "acknowledged" }}
 {{- if .Values.tls.secret }}
 {{- $_ := concat $defaults.certs.altNames $all.certs.altNames | uniq | set $all.certs "altNames" }}
+{{- end }}
+{{- if and .Values.store.keySecret $all.snapshot }}
+{{- $others := $all.snapshot.keyFiles | default list | toStrings }}
+{{- $_ := append $others "/etc/e2d-store/backup.key" | set $all.snapshot "keyFiles" }}
 {{- end }}
 {{- toYaml $all }}
 {{- end }}

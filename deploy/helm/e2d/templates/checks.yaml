@@ -1,11 +1,24 @@
 {{- /* Refuses what would harm the cluster. It renders nothing. */}}
-{{- $name := .Release.Name }}
+{{- $name := include "e2d.name" . }}
 {{- $namespace := .Release.Namespace }}
 {{- $replicas := int .Values.replicas }}
+{{- /* It names one revision, so that --reuse-values does not keep it in force. */}}
+{{- $forced := eq (int .Values.forceRevision) .Release.Revision }}
+{{- $force := printf "forceRevision=%d" .Release.Revision }}
+{{- $isDependency := contains "/charts/" .Template.BasePath }}
+{{- $selector := include "e2d.selector" . | fromJson }}
 
+{{- if and (hasKey .Values "enabled") (not .Values.enabled) }}
+{{- fail (printf "enabled=false works only in a parent chart whose dependency has the condition %s.enabled" .Chart.Name) }}
+{{- end }}
 {{- /* A pod's label has 63 characters for the name and a hash. */}}
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" $name) }}
-{{- fail "the release's name must begin with a letter, and have no dots and at most 52 characters" }}
+{{- fail (printf "the name %s must begin with a letter, and have no dots and at most 52 characters: rename the release, or set fullnameOverride" $name) }}
+{{- end }}
+{{- range keys $selector }}
+{{- if or (hasKey ($.Values.commonLabels | default dict) .) (hasKey ($.Values.podLabels | default dict) .) }}
+{{- fail (printf "commonLabels and podLabels cannot set %s, because it selects the pods" .) }}
+{{- end }}
 {{- end }}
 {{- range list "requiredClusterSize" "advertise" "overrideName" "dataDir" "clientAddr" "peerAddr" "gossipAddr" "api" }}
 {{- if hasKey $.Values.config . }}
@@ -21,6 +34,35 @@
 {{- if hasPrefix "file:" (.Values.store.url | default "") }}
 {{- fail "a directory in a pod is lost with that pod: set store.claim instead of store.url" }}
 {{- end }}
+{{- if and .Values.store.keySecret (not (or .Values.store.url .Values.store.claim)) }}
+{{- fail "store.keySecret needs store.url or store.claim" }}
+{{- end }}
+{{- $config := include "e2d.config" . | fromYaml }}
+{{- $enables := (($config.etcd).auth).enable }}
+{{- if and (eq (toString ($config.certs).clientAuth) "password") (not (and .Values.tls.secret .Values.auth.secret (eq (toString $enables) "true"))) }}
+{{- fail "config.certs.clientAuth=password needs tls.secret and auth.secret, and config.etcd.auth.enable must not be false" }}
+{{- end }}
+
+{{- /* Helm would change the Services before Kubernetes refuses the StatefulSet. */}}
+{{- $moving := "see docs/guide/setup/from-bitnami.rst" }}
+{{- $running := lookup "apps/v1" "StatefulSet" $namespace $name }}
+{{- if $running }}
+{{- if ne $running.spec.serviceName (print $name "-peers") }}
+{{- fail (printf "the StatefulSet %s belongs to another chart, and cannot be upgraded to this one: %s" $name $moving) }}
+{{- else if not (deepEqual $running.spec.selector.matchLabels $selector) }}
+{{- fail (printf "the StatefulSet %s selects %s, which cannot change: keep nameOverride and the alias as they were" $name (toJson $running.spec.selector.matchLabels)) }}
+{{- end }}
+{{- else if and $isDependency (not (or .Values.nameOverride .Values.fullnameOverride)) }}
+{{- fail (printf "the objects of the dependency %s would have the release's name, as the parent's may: set its fullnameOverride, for example to etcd. To keep a cluster that has the release's name, set it to %s" .Chart.Name $name) }}
+{{- else if and .Release.IsUpgrade (not $forced) }}
+{{- /* Helm would delete the release's StatefulSet that has another name. A parent's other ones stay. */}}
+{{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
+{{- $isEtcd := or (not $isDependency) (has (first .spec.template.spec.containers).name (list "etcd" "e2d")) }}
+{{- if and $isEtcd (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .) $.Release.Name) }}
+{{- fail (printf "the new StatefulSet %s would not have the volumes of %s. Keep nameOverride and fullnameOverride as they were; to move from another chart, %s. If you want a new cluster, set %s" $name .metadata.name $moving $force) }}
+{{- end }}
+{{- end }}
+{{- end }}
 
 {{- with lookup "v1" "ConfigMap" $namespace $name }}
 {{- $old := dig "data" "e2d.yaml" "" . | fromYaml }}
@@ -28,21 +70,35 @@
 {{- if and $old (ne (empty $old.caCert) (empty $.Values.tls.secret)) (not $migrates) }}
 {{- fail "this upgrade would switch TLS on or off, and restarted pods could not reach the others: keep tls.secret as it was, or follow docs/guide/security/switching-to-tls.rst with config.certs.migration" }}
 {{- end }}
-{{- $enables := include "e2d.config" $ | fromYaml | dig "etcd" "auth" "enable" false }}
 {{- if and $old $enables (not (dig "etcd" "auth" "" $old)) }}
 {{- fail "the first restarted pod would switch authentication on, and lock the others out: upgrade with --set config.etcd.auth.enable=false, wait for the rollout, and then set it to true" }}
 {{- end }}
 {{- end }}
 
-{{- /* Only a voter is ready. Kubernetes would stop these pods together with one that stays. */}}
+{{- /*
+Only a voter is ready. Kubernetes would stop the pods beyond replicas together with one that stays.
+It replaces the rest from the highest number down, and waits for no pod with a lower one.
+*/}}
 {{- $voters := list }}
-{{- range $ordinal := untilStep $replicas 9 1 }}
+{{- $unready := list }}
+{{- $ignored := list }}
+{{- range $ordinal := until 9 }}
 {{- $pod := printf "%s-%d" $name $ordinal }}
-{{- range lookup "v1" "Pod" $namespace $pod | dig "status" "conditions" list }}
-{{- if and (eq .type "Ready") (eq .status "True") }}
-{{- $voters = append $voters (print "pod/" $pod) }}
+{{- $found := lookup "v1" "Pod" $namespace $pod }}
+{{- $isReady := false }}
+{{- range dig "status" "conditions" list $found }}
+{{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
+{{- end }}
+{{- if ge $ordinal $replicas }}
+{{- $voters = ternary (append $voters (print "pod/" $pod)) $voters $isReady }}
+{{- else if and $isReady (not $found.metadata.deletionTimestamp) }}
+{{- $ignored = $unready }}
+{{- else }}
+{{- $unready = append $unready $pod }}
 {{- end }}
 {{- end }}
+{{- if and $running $ignored (not $forced) }}
+{{- fail (printf "not ready: %s. This upgrade would stop another pod all the same, and could cost the quorum. Wait, or find the cause. If the upgrade is the repair, set %s, and then delete the pods that are not ready, so that they get the new values first" (join ", " $ignored) $force) }}
 {{- end }}
 {{- if $voters }}
 {{- fail (join "\n" (list

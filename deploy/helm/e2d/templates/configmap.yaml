@@ -1,7 +1,8 @@
+{{- $name := include "e2d.name" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ quote $name }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{ include "e2d.labels" . }}
 data:

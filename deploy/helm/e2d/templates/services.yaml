@@ -1,25 +1,30 @@
+{{- $name := include "e2d.name" . -}}
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ quote $name }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{ include "e2d.labels" . }}
+  {{- with (.Values.service).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
-  selector: {{ include "e2d.labels" . }}
+  type: {{ (.Values.service).type | default "ClusterIP" }}
+  selector: {{ include "e2d.selector" . }}
   ports:
     - {name: client, port: 2379}
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-peers
+  name: {{ $name }}-peers
   namespace: {{ quote .Release.Namespace }}
   labels: {{ include "e2d.labels" . }}
 spec:
   clusterIP: None
   # The pods must find each other to become ready.
   publishNotReadyAddresses: true
-  selector: {{ include "e2d.labels" . }}
+  selector: {{ include "e2d.selector" . }}
   ports:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}

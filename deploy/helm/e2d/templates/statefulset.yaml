@@ -1,33 +1,34 @@
+{{- $name := include "e2d.name" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ quote $name }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{ include "e2d.labels" . }}
 spec:
   replicas: {{ .Values.replicas }}
-  serviceName: {{ .Release.Name }}-peers
+  serviceName: {{ $name }}-peers
   # A lone pod has no quorum, so it never becomes ready.
   podManagementPolicy: Parallel
   # Before the next pod stops, clients reconnect, and e2d removes the members of pods that are gone.
   minReadySeconds: 30
   selector:
-    matchLabels: {{ include "e2d.labels" . }}
+    matchLabels: {{ include "e2d.selector" . }}
   template:
     metadata:
-      labels: {{ include "e2d.labels" . }}
+      labels: {{ include "e2d.labels" . | fromJson | merge (deepCopy (.Values.podLabels | default dict)) | toJson }}
       annotations:
         checksum/config: {{ include "e2d.config" . | sha256sum | quote }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      # A node hands over its leadership and stores the last writes before it stops.
-      terminationGracePeriodSeconds: 120
+      # 180 for preStop. Then a node hands over its leadership and stores the last writes.
+      terminationGracePeriodSeconds: 300
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext: {{ toJson .Values.podSecurityContext }}
-      {{- range $key, $value := pick .Values "serviceAccountName" "nodeSelector" "tolerations" "affinity" }}
+      {{- range $key, $value := pick .Values "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
       {{- end }}
@@ -41,8 +42,15 @@ spec:
               podAffinityTerm:
                 topologyKey: {{ . }}
                 labelSelector:
-                  matchLabels: {{ include "e2d.labels" $ }}
+                  matchLabels: {{ include "e2d.selector" $ }}
             {{- end }}
+      {{- end }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- $own := dict "matchLabels" (include "e2d.selector" $ | fromJson) }}
+        {{- range . }}
+        - {{ set (deepCopy .) "labelSelector" (.labelSelector | default $own) | toJson }}
+        {{- end }}
       {{- end }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
@@ -52,7 +60,7 @@ spec:
       {{- end }}
       containers:
         - name: e2d
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
+          image: "{{ include "e2d.repository" . }}:{{ .Values.image.tag }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           terminationMessagePolicy: FallbackToLogsOnError
           resources: {{ toJson .Values.resources }}
@@ -63,6 +71,9 @@ spec:
           env:
             # For the breadcrumb, which must not share a disk with the data, as /tmp may.
             - {name: STATE_DIRECTORY, value: /dev/shm}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
           {{- with .Values.store.secret }}
           envFrom:
             - secretRef: {name: {{ quote . }}}
@@ -86,6 +97,24 @@ spec:
             periodSeconds: 3
             timeoutSeconds: 5
             failureThreshold: 2
+          {{- if gt (int .Values.replicas) 1 }}
+          # A rollout does not wait for pods with lower numbers. So a pod stays while the
+          # cluster takes writes, needs its vote, and has other voters. An uninstall deletes
+          # the Service first, whose name then no longer resolves.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - timeout
+                  - "180"
+                  - sh
+                  - -c
+                  - |
+                    ask() { curl -sf -m 5 --noproxy localhost --unix-socket /tmp/e2d.sock "localhost/$1"; }
+                    while ask readyz | grep '"writable": true' | grep -q '"safe_to_stop": false' &&
+                      ask endpoints | grep -q , && getent hosts {{ include "e2d.peers" . }}.
+                    do sleep 1; done >/dev/null
+          {{- end }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/e2d}
             - {name: tmp, mountPath: /tmp}
@@ -99,9 +128,15 @@ spec:
             {{- if .Values.store.claim }}
             - {name: store, mountPath: /var/backups/e2d}
             {{- end }}
+            {{- if .Values.store.keySecret }}
+            - {name: store-key, mountPath: /etc/e2d-store, readOnly: true}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - {name: tmp, emptyDir: {}}
-        - {name: config, configMap: {name: {{ quote .Release.Name }}}}
+        - {name: config, configMap: {name: {{ quote $name }}}}
         {{- with .Values.tls.secret }}
         - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
         {{- end }}
@@ -114,6 +149,16 @@ spec:
         {{- end }}
         {{- with .Values.store.claim }}
         - {name: store, persistentVolumeClaim: {claimName: {{ quote . }}}}
+        {{- end }}
+        {{- with .Values.store.keySecret }}
+        - name: store-key
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 0440
+            items: [{key: backup.key, path: backup.key}]
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     - apiVersion: v1

@@ -1,0 +1,227 @@
+"""What an upgrade refuses and keeps, against an API server. No pod runs."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+from tests.harness.cases import SynchronousTestCase
+from tests.harness.containers.chart import (
+    CHART,
+    SECURE,
+    api_server,
+    chart_of_1_4,
+    parent_chart,
+)
+from tests.harness.kubernetes.control_plane import kubernetes_missing
+from tests.options import long
+
+ANOTHER_CHART = """\
+{{- $name := .Values.name }}
+apiVersion: v1
+kind: Service
+metadata: {name: {{ $name }}}
+spec: {selector: {app: other}, ports: [{name: client, port: 2379}]}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: {{ $name }}}
+spec:
+  serviceName: {{ $name }}-headless
+  selector: {matchLabels: {app: other}}
+  template:
+    metadata: {labels: {app: other}}
+    spec: {containers: [{name: {{ .Values.program }}, image: other}]}
+"""
+
+USUAL_VALUES = """
+commonLabels: {team: kv}
+priorityClassName: high
+topologySpreadConstraints:
+  - {maxSkew: 1, topologyKey: zone, whenUnsatisfiable: DoNotSchedule}
+  - maxSkew: 1
+    topologyKey: rack
+    whenUnsatisfiable: DoNotSchedule
+    labelSelector: {matchLabels: {team: kv}}
+extraEnv: [{name: AWS_REGION, value: eu-west-1}]
+extraVolumes: [{name: hooks, configMap: {name: hooks}}]
+extraVolumeMounts: [{name: hooks, mountPath: /etc/hooks}]
+service: {type: LoadBalancer, annotations: {internal: "true"}}
+networkPolicy: {enabled: true}
+"""
+
+
+@long
+class ChecksTests(SynchronousTestCase):
+    """The release is ``etcd``."""
+
+    skip = kubernetes_missing()
+    timeout = 600
+
+    def setUp(self) -> None:
+        """Start the API server."""
+        self.directory = Path(self.mktemp()).absolute()
+        self.kube = api_server(self, self.directory)
+        self.helm = self.kube.helm
+
+    def get(self, name: str) -> dict[str, Any]:
+        """An object."""
+        return json.loads(self.kube.kubectl("get", name, "-o=json"))
+
+    def versions(self, field: str = "resourceVersion") -> str:
+        """A field of all objects, Helm's own among them."""
+        kinds = "services,statefulsets,configmaps,poddisruptionbudgets,secrets"
+        return self.kube.kubectl("get", kinds, f"-o=jsonpath={{..metadata.{field}}}")
+
+    def refusal(self, *options: str, chart: str = CHART) -> str:
+        """The message of an upgrade that fails, and changes nothing."""
+        before = self.versions()
+        upgrade = ("upgrade", "etcd", chart, *options)
+        error = self.assertRaises(AssertionError, self.helm, *upgrade)
+        self.assertEqual(self.versions(), before)
+        return error.args[0].stderr
+
+    def force(self, refusal: str) -> str:
+        """The option that a refusal offers."""
+        [value] = re.findall("forceRevision=[0-9]+", refusal)
+        return f"--set={value}"
+
+    def set_pods(self, *readiness: bool | None) -> None:
+        """Replace the pods, as a controller and a kubelet would. None is missing."""
+        pods = "/api/v1/namespaces/default/pods"
+        account = {"metadata": {"name": "default"}}
+        self.kube.request("POST", pods.replace("pods", "serviceaccounts"), **account)
+        self.kube.request("DELETE", pods)
+        spec = {"containers": [{"name": "e2d", "image": "e2d"}]}
+        for ordinal, ready in enumerate(readiness):
+            if ready is not None:
+                name = f"etcd-{ordinal}"
+                self.kube.request("POST", pods, metadata={"name": name}, spec=spec)
+                status = {"conditions": [{"type": "Ready", "status": str(ready)}]}
+                self.kube.request("PATCH", f"{pods}/{name}/status", status=status)
+
+    def add_other(self, chart: Path) -> str:
+        """Give a chart the Service and the StatefulSet of somebody else's."""
+        (chart / "templates").mkdir(parents=True, exist_ok=True)
+        (chart / "templates/other.yaml").write_text(ANOTHER_CHART)
+        if not (about := chart / "Chart.yaml").exists():
+            about.write_text("{apiVersion: v2, name: other, version: 1.0.0}")
+        return str(chart)
+
+    def test_unready(self) -> None:
+        """A pod that the rollout would not wait for is named."""
+        self.helm("install", "etcd", CHART)
+        self.set_pods(False, True, True)
+        self.assertIn("not ready: etcd-0.", self.refusal())
+        self.set_pods(False, None, True)
+        self.assertIn("not ready: etcd-0, etcd-1.", self.refusal())
+        self.set_pods(True, True, True)
+        hold = '--patch={"metadata": {"finalizers": ["example.com/hold"]}}'
+        self.kube.kubectl("patch", "pod/etcd-1", hold)
+        self.kube.kubectl("delete", "pod/etcd-1", "--wait=false")
+        self.assertIn("not ready: etcd-1.", self.refusal())
+
+    def test_harmless(self) -> None:
+        """An upgrade passes if it replaces the unready pods first."""
+        self.helm("install", "etcd", CHART)
+        for readiness in ((True, True, False), (False, False, False), (True,) * 3):
+            self.set_pods(*readiness)
+            self.helm("upgrade", "etcd", CHART)
+        self.helm("upgrade", "etcd", CHART, "--set=replicas=5")
+        self.assertEqual(self.get("statefulset/etcd")["spec"]["replicas"], 5)
+
+    def test_forced_once(self) -> None:
+        """The override does not apply to the next upgrade, which reuses it."""
+        self.helm("install", "etcd", CHART)
+        self.set_pods(False, True, True)
+        self.helm("upgrade", "etcd", CHART, self.force(self.refusal()))
+        self.assertIn("not ready", self.refusal("--reuse-values"))
+
+    def test_from_another_chart(self) -> None:
+        """It is refused, whether the StatefulSet has this chart's name or not."""
+        other = self.add_other(self.directory / "other")
+        self.helm("install", "etcd", other, "--set=name=etcd,program=etcd")
+        self.assertIn("another chart", self.refusal("--reset-values"))
+        self.assertIn("another chart", self.refusal("--set=forceRevision=2"))
+        self.helm("upgrade", "etcd", other, "--set=name=etcd-old,program=any")
+        self.assertIn("volumes of etcd-old", self.refusal("--reset-values"))
+
+    def test_renamed(self) -> None:
+        """A new name would start an empty cluster, and a new selector would fail."""
+        self.helm("install", "etcd", CHART)
+        self.assertIn("keep nameOverride", self.refusal("--set=nameOverride=etcd"))
+        refusal = self.refusal("--set=fullnameOverride=kv")
+        self.assertIn("volumes of etcd.", refusal)
+        self.helm(
+            "upgrade", "etcd", CHART, "--set=fullnameOverride=kv", self.force(refusal)
+        )
+        self.assertEqual(self.get("statefulset/kv")["spec"]["serviceName"], "kv-peers")
+
+    def test_added_to_a_parent(self) -> None:
+        """Of the parent's StatefulSets, only an etcd is an obstacle."""
+        parent = parent_chart(self.directory / "app", CHART, "kv")
+        self.add_other(Path(parent))
+        self.helm(
+            "install", "etcd", parent, "--set=name=db,program=etcd,kv.enabled=false"
+        )
+        added = ("--reuse-values", "--set=kv.enabled=true,kv.nameOverride=kv")
+        self.assertIn("volumes of db", self.refusal(*added, chart=parent))
+        self.helm("upgrade", "etcd", parent, "--reuse-values", "--set=program=minio")
+        self.helm("upgrade", "etcd", parent, *added)
+        self.assertEqual(
+            self.get("service/etcd")["spec"]["selector"], {"app": "parent"}
+        )
+        self.assertEqual(
+            self.get("service/etcd-kv")["spec"]["selector"],
+            self.get("statefulset/etcd-kv")["spec"]["template"]["metadata"]["labels"],
+        )
+
+    def assert_in_place(self, old: str, new: str, values: str) -> None:
+        """In both ways of giving the values, an upgrade keeps all objects."""
+        for option in ("--reuse-values", values):
+            self.helm("install", "etcd", old, values)
+            before = set(self.versions("uid").split())
+            self.helm("upgrade", "etcd", new, option)
+            after = set(self.versions("uid").split())
+            self.assertLess(before, after)
+            self.assertEqual(len(after - before), 1)  # Helm's record
+            self.assertIn("preStop", str(self.get("statefulset/etcd")))
+            self.helm("uninstall", "etcd")
+
+    def test_from_1_4(self) -> None:
+        """A release of 1.4 upgrades in place."""
+        values = f"{SECURE},config.etcd.quotaBackendBytes=4GiB,podAnnotations.a=b"
+        self.assert_in_place(chart_of_1_4(self.directory), CHART, values)
+
+    def test_dependency_from_1_4(self) -> None:
+        """So does a dependency that has the release's name."""
+        old = parent_chart(self.directory / "old", chart_of_1_4(self.directory), "kv")
+        new = parent_chart(self.directory / "new", CHART, "kv")
+        self.assert_in_place(old, new, "--set=withoutService=true")
+
+    def test_usual_values(self) -> None:
+        """An upgrade can add them to a release of 1.4, and they reach the objects."""
+        (values := self.directory / "values.yaml").write_text(USUAL_VALUES)
+        self.helm("install", "etcd", chart_of_1_4(self.directory))
+        self.helm("upgrade", "etcd", CHART, "--reuse-values", f"--values={values}")
+        spec, service = self.get("statefulset/etcd")["spec"], self.get("service/etcd")
+        pod = spec["template"]["spec"]
+        [container] = pod["containers"]
+        self.assertEqual(pod["priorityClassName"], "high")
+        self.assertEqual(
+            [each["labelSelector"] for each in pod["topologySpreadConstraints"]],
+            [spec["selector"], {"matchLabels": {"team": "kv"}}],
+        )
+        self.assertEqual(
+            container["env"][-1], {"name": "AWS_REGION", "value": "eu-west-1"}
+        )
+        self.assertEqual(container["volumeMounts"][-1]["mountPath"], "/etc/hooks")
+        self.assertEqual(pod["volumes"][-1]["configMap"]["name"], "hooks")
+        self.assertEqual(service["spec"]["type"], "LoadBalancer")
+        self.assertEqual(service["metadata"]["annotations"]["internal"], "true")
+        self.assertEqual(self.get("service/etcd-peers")["spec"]["type"], "ClusterIP")
+        self.assertEqual(
+            self.get("networkpolicy/etcd")["spec"]["podSelector"], spec["selector"]
+        )

@@ -1,0 +1,98 @@
+"""The pods run in other networks, inside another chart, and after an upgrade."""
+
+from __future__ import annotations
+
+import secrets
+import ssl
+
+from e2d.archive.sealing import MAGIC
+from e2d.model.store import SNAPSHOT_SUFFIX
+from tests.harness.containers.chart import (
+    CHART,
+    PASSWORD,
+    PASSWORDS,
+    SECURE,
+    chart_of_1_4,
+    parent_chart,
+)
+from tests.harness.containers.kubelet import IPV6, NO_IPV6
+from tests.harness.containers.release import ReleaseTestCase, pods
+from tests.harness.containers.writer import Writer
+from tests.options import long
+
+
+def without_certificate(test: ReleaseTestCase) -> Writer:
+    """A client that has only the CA's file and root's password."""
+    tls = ssl.create_default_context(cafile=test.directory / "keep/client/ca.crt")
+    return Writer(test.podman, test.endpoints, PASSWORD, (tls, "etcd"))
+
+
+@long
+class IPv6Tests(ReleaseTestCase):
+    """The pods have only IPv6 addresses."""
+
+    network = IPV6
+
+    def test_tls(self) -> None:
+        """A cluster with TLS and passwords starts, and a pod rejoins elsewhere."""
+        self.writer = without_certificate(self)
+        with self.node.running(), self.writer.writing():
+            self.helm("install", "etcd", CHART, f"{SECURE},{PASSWORDS}")
+            self.cluster_id = self.healed()
+            addresses = self.podman("exec", "etcd-0", "hostname", "--all-ip-addresses")
+            self.assertEqual(addresses, self.node.addresses["etcd-0"])
+            self.kill("etcd-1")
+            self.assert_continues()
+
+
+@long
+class NoIPv6Tests(ReleaseTestCase):
+    """The pods cannot even open an IPv6 socket."""
+
+    network = NO_IPV6
+
+    def test_dependency_without_tls(self) -> None:
+        """A dependency without TLS encrypts its backups, and restores from them."""
+        self.writer = Writer(self.podman, self.endpoints)
+        key = f"--from-literal=backup.key={secrets.token_hex(32)}"
+        self.kube.kubectl("-n=shop", "create", "secret", "generic", "key", key)
+        parent = parent_chart(self.directory / "app", CHART, "kv")
+        values = (
+            "kv.fullnameOverride=etcd,kv.store.claim=backups,kv.store.keySecret=key"
+        )
+        with self.node.running():
+            with self.writer.writing():
+                self.helm("install", "app", parent, f"--set={values}")
+                old = self.healed()
+            probe = "import socket; socket.socket(socket.AF_INET6)"
+            refused = self.podman.run(
+                "podman", "exec", "etcd-0", "python3", "-c", probe
+            )
+            self.assertIn("not supported", refused.err)
+            self.podman("exec", "etcd-0", "e2d", "wait", "--for=backed-up")
+            [snapshot, *_] = self.node.claim("backups").rglob(f"*{SNAPSHOT_SUFFIX}")
+            self.assertTrue(snapshot.read_bytes().startswith(MAGIC))
+            self.lose(*pods())
+            with self.writer.writing():
+                self.assertNotEqual(self.healed(), old)
+            self.assertEqual(self.writer.lost(), [])
+
+
+@long
+class UpgradeTests(ReleaseTestCase):
+    """The release was installed with the chart of 1.4."""
+
+    def test_reused_values(self) -> None:
+        """The same cluster continues in new pods, and then switches to passwords."""
+        with self.node.running(), self.writer.writing():
+            self.helm("install", "etcd", chart_of_1_4(self.directory), SECURE)
+            self.cluster_id = self.healed()
+            old = set(self.endpoints())
+            self.helm("upgrade", "etcd", CHART, "--reuse-values")
+            self.assert_continues()
+            self.assertEqual(old & set(self.endpoints()), set())
+            self.upgrade(PASSWORDS)
+            self.assert_continues()
+            self.assertLessEqual(
+                {self.writer.next_write().key}, without_certificate(self).keys()
+            )
