@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from e2d.cli.init.instructions import client_step
 from tests.harness.manual.pages import Reader
 from tests.options import long
 from tests.system.commands.getting_started import CLIENT, GettingStartedCase
@@ -35,18 +36,13 @@ class GettingStartedTests(GettingStartedCase):
 
     @long
     def test_with_passwords(self) -> None:
-        """The client's command that ``e2d init --passwords`` prints works."""
-        peers = "10.77.0.15,10.77.0.16,10.77.0.17"
-        said = self.sh(
-            f"e2d init --passwords --peers {peers} --store {self.root}/store"
-        )
-        self.install("9/node")
-        for shell in self.shells:
-            self.sh(
-                "nohup e2d run -c node/e2d.yaml >>e2d.log 2>&1 & echo $! >e2d.pid",
-                shell,
-            )
-        (connect,) = re.findall(r"(?m)^ +(NO_PROXY.*)", said)
-        self.wait(f"cd keep/client; {connect} | grep -c started | grep -x 3")
-        self.wait(f"{CLIENT} get a 2>&1 | grep 'user name is empty'")
+        """The page works with ``--passwords``, and so does the printed command."""
+        certificate = "--cert keep/client/client.crt --key keep/client/client.key"
+        self.reader.blanks["e2d init"] = "e2d init --passwords"
+        self.reader.blanks[certificate] = "--user root:$(cat keep/node/pki/password)"
+        self.start_cluster()
+        _, connect = client_step(["10.77.0.16"], passwords=True)
+        self.assertEqual(self.sh(f"cd keep/client; {connect}").count("started"), 3)
+        self.assertIn("user name is empty", self.laptop(f"{CLIENT} get a").stdout)
         self.wait("e2d snapshot verify -c keep/node/e2d.yaml --drill")
+        self.stop_first_node()
