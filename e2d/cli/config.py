@@ -108,6 +108,7 @@ def check(path: str | None, *, as_json: bool) -> None:
             *_password_warnings(loaded),
             *_hook_warnings(loaded),
             *_etcd_version_warnings(loaded),
+            *_client_auth_warnings(loaded),
         )
         ca_key = loaded.configuration.ca_key
         if ca_key and (
@@ -387,6 +388,14 @@ def _etcd_version_warnings(loaded: Loaded) -> Iterator[Problem]:
             f" {installed or 'missing or does not answer'}",
             "install that version, or change etcd.version",
         )
+
+
+def _client_auth_warnings(loaded: Loaded) -> Iterator[Problem]:
+    """Find an etcd that needs certificates. Another machine may have a newer one."""
+    from e2d.cli.version import installed_password_refusal
+
+    if refusal := installed_password_refusal(loaded.configuration):
+        yield _problem(loaded, "certs.clientAuth", refusal)
 
 
 def _key_errors(loaded: Loaded) -> Iterator[Problem]:

@@ -7,6 +7,7 @@ import shutil
 from importlib.metadata import PackageNotFoundError
 from importlib.metadata import version as version_of
 from subprocess import DEVNULL, PIPE, TimeoutExpired
+from typing import TYPE_CHECKING
 
 import click
 
@@ -15,6 +16,9 @@ from e2d.cli.terminal import print_json
 from e2d.etcd.bundled import bundled_etcds, lasting_path
 from e2d.status.text import printable
 from e2d.support.processes import BlockingProcess
+
+if TYPE_CHECKING:
+    from e2d.config import Configuration
 
 ETCD_TIMEOUT_SECONDS = 5.0
 """Seconds to wait for ``etcd --version``, which only prints a few lines."""
@@ -60,6 +64,26 @@ def _installed(distribution: str) -> str | None:
     try:
         return version_of(distribution)
     except PackageNotFoundError:
+        return None
+
+
+def installed_password_refusal(configuration: Configuration) -> str | None:
+    """Why the etcd of this machine is unsafe for a ``certs.clientAuth: password``."""
+    from e2d.etcd.process.versions import (
+        LINES,
+        NotEtcd,
+        parse_version,
+        password_refusal,
+    )
+
+    if not configuration.certs.passwords_only:
+        return None
+    options = configuration.etcd
+    binary = options.binary or bundled_etcds().get(options.line or LINES[-1], "etcd")
+    try:
+        text = f"etcd Version: {etcd_version(binary)}"
+        return password_refusal(parse_version(text.encode()))
+    except NotEtcd:
         return None
 
 

@@ -75,7 +75,8 @@ class DeclaredAuth:
 
     :param is_on: whether it is on in this node's database; None if that is unreadable.
     :param problem: why the configured passwords cannot be used to enable it.
-    :param passwords_only: whether ``certs.clientAuth`` is ``password``.
+    :param passwords_only: whether ``certs.clientAuth`` is ``password``, and that is
+        safe with this release of etcd.
     """
 
     is_on: bool | None
@@ -187,6 +188,7 @@ class Observation:
         without interruption.
     :param certificates: faults of this node's certificates.
     :param passwords_only: the running etcd has TLS, but asks for no certificate.
+    :param is_unguarded: it also has authentication off, so anybody gets in.
     :param refuses_plaintext: etcd is to serve both schemes, and serves only TLS.
     :param ca_file: None without TLS, and before it was read.
     :param store: the last answer of the snapshot store; None if there is none yet.
@@ -266,6 +268,7 @@ class Observation:
     linked_since: Mapping[MemberID, float] = field(factory=dict)
     certificates: tuple[CertificateFinding, ...] = ()
     passwords_only: bool = False
+    is_unguarded: bool = False
     refuses_plaintext: bool = False
     ca_file: CAFile | None = None
     store: StoreAnswer | None = None

@@ -86,7 +86,7 @@ from e2d.cluster.startup import (
     wait_for_stop,
 )
 from e2d.cluster.steps import Halt, Plan, Step, Wait
-from e2d.cluster.trust.client_auth import stop_unguarded
+from e2d.cluster.trust.client_auth import restart_spare, stop_unguarded
 from e2d.cluster.trust.reloading import reload_without_lock
 from e2d.model import Absent, ChildFailed, ChildState, Serving, Starting, Stopping
 
@@ -139,6 +139,7 @@ WHILE_SERVING: tuple[Rule, ...] = (
     not_answering,
     record_member,
     defragment_spare,
+    restart_spare,
     learner_waits,
     wait_for_majority,
     enable_auth,

@@ -120,7 +120,8 @@ def data_vanished(situation: Situation) -> Halt | None:
         " in it: new writes will be lost when etcd stops",
         # Not `e2d etcdctl`: the control socket may have vanished with the directory.
         remedy="first save its data (`NO_PROXY='*' etcdctl snapshot save FILE`), then"
-        " put the directory back or mount it again",
+        " put the directory back or mount it again; if it is lost, see `e2d explain"
+        " E2D-H10`",
     )
 
 

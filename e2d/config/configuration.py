@@ -195,8 +195,8 @@ class Configuration:
         default=None,
         zero_is_default=True,
         since=ALPHA,
-        about="The CA's certificate, in PEM. It switches TLS on, with client "
-        "certificates required.",
+        about="The CA's certificate, in PEM. It switches TLS on. By default, "
+        "clients then need certificates.",
     )
     ca_key: str | None = key(
         "caKey",

@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 
 from attrs import define, evolve, field
 
+from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
@@ -116,6 +117,7 @@ class Observer:
     :param ring: None where this node does not gossip.
     :param certificates: the problems of this node's certificates.
     :param passwords_only: whether the running etcd asks clients for no certificate.
+    :param is_auth_off: reads whether authentication is off, even if it is not declared.
     :param refuses_plaintext: whether etcd serves only TLS although it should also serve
         plain text, as in `Observation`.
     :param ignores_new_clients: whether etcd answers only on old connections.
@@ -152,6 +154,7 @@ class Observer:
     _ring: IGossipRing | None = None
     _certificates: Callable[[], tuple[CertificateFinding, ...]] = tuple
     _passwords_only: Callable[[], bool] = lambda: False
+    _is_auth_off: Callable[[], Awaitable[bool]] = lambda: succeed(False)
     _refuses_plaintext: Callable[[], bool] = lambda: False
     _ignores_new_clients: Callable[[], bool] = lambda: False
     _password_error: Callable[[], str] = str
@@ -232,6 +235,7 @@ class Observer:
                 await self._directory.record_identity(self._identity)
         if self._restore_files is None:
             self._restore_files = await self._directory.has_restore_files()
+        auth = None if self._auth is None else await self._auth()
         store = self._store(self._store_max_age)
         observation = Observation(
             now=self._clock.seconds(),
@@ -247,7 +251,7 @@ class Observer:
             alarms=answers.alarms,
             denied=answers.denied,
             list_denied=answers.list_denied,
-            auth=None if self._auth is None else await self._auth(),
+            auth=auth,
             node_id=await self._node_id(data) if in_place else None,
             max_learners=self._server.max_learners(),
             quota_bytes=self._server.quota_bytes(),
@@ -284,6 +288,7 @@ class Observer:
             failures=evolve(self._failures(), gossip=ring.failures if ring else {}),
             certificates=self._certificates(),
             passwords_only=self._passwords_only(),
+            is_unguarded=await self._is_unguarded(auth),
             refuses_plaintext=self._refuses_plaintext(),
             ca_file=self._ca_file(),
             store=None if store and store.is_partial else store,
@@ -537,6 +542,12 @@ class Observer:
             self._log.debug("{reason}", reason=error.message)
             kept = None
         return kept or self._last_name or self._fresh_name
+
+    async def _is_unguarded(self, auth: DeclaredAuth | None) -> bool:
+        if not self._passwords_only():
+            return False
+        # The configuration may have changed since etcd was started.
+        return await self._is_auth_off() if auth is None else auth.is_on is False
 
     async def _wal_is_in_place(self) -> bool:
         try:

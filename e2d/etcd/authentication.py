@@ -35,6 +35,7 @@ class Authentication:
     :param is_on: whether this node's database has authentication on; None if that
         cannot be read. Blocks.
     :param read_user: see `e2d.etcd.data.database.read_user`.
+    :param allows_passwords_only: whether etcd is to ask clients for no certificate.
     """
 
     _configuration: Callable[[], Configuration]
@@ -42,16 +43,18 @@ class Authentication:
     _is_on: Callable[[], bool | None]
     _read_user: Callable[[str], bytes | None]
     _run_in_pool: RunInPool
+    _allows_passwords_only: Callable[[], bool] = lambda: False
+
+    async def is_off(self) -> bool:
+        """Whether authentication is known to be off, whatever is declared."""
+        return await self._run_in_pool(self._is_on) is False
 
     async def observe(self) -> DeclaredAuth | None:
         """The state of authentication; None without ``etcd.auth.enable``."""
-        configuration = self._configuration()
-        auth = configuration.etcd.auth
+        auth = self._configuration().etcd.auth
         if auth is None or not auth.enable:
             return None
-        declared = partial(
-            DeclaredAuth, passwords_only=configuration.certs.passwords_only
-        )
+        declared = partial(DeclaredAuth, passwords_only=self._allows_passwords_only())
         try:
             is_on = await self._run_in_pool(self._is_on)
             if is_on is False:

@@ -250,7 +250,9 @@ def _make_gateway_user(
     )
     loop.follow(
         lambda situation, _plan: user.observe(
-            situation.observation.child, has_gateway=launcher.has_gateway
+            situation.observation.child,
+            # Without certificates from clients, the gateway's names no user either.
+            has_gateway=launcher.has_gateway and not launcher.passwords_only,
         )
     )
     return user

@@ -157,6 +157,7 @@ def _authentication(process: Process, etcd: Etcd) -> Authentication:
         call=etcd.client.call,
         is_on=partial(read_auth_enabled, etcd.directory.path),
         read_user=partial(read_user, etcd.directory.path),
+        allows_passwords_only=etcd.server.allows_passwords_only,
         run_in_pool=etcd.on_disk,
     )
 
@@ -215,6 +216,7 @@ def _make_observer(
             etcd.reachability.failures, login=etcd.client.login_failure
         ),
         passwords_only=etcd.server.passwords_only,
+        is_auth_off=_authentication(process, etcd).is_off,
         refuses_plaintext=etcd.server.refuses_plaintext,
         ca_file=(lambda: None) if rotation is None else rotation.ca_file,
         store=_no_store if backups is None else backups.store_check.current_answer,

@@ -21,7 +21,10 @@ from e2d.convergence.observe import Observer
 from e2d.etcd.authentication import Authentication
 from e2d.etcd.client.access import etcd_login
 from e2d.etcd.client.session import Login
+from e2d.etcd.process.command_line import EtcdSettings
+from e2d.etcd.process.versions import password_refusal
 from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient
+from e2d.model import EtcdVersion
 from e2d.rpc import methods
 from e2d.rpc.methods import Fields, Method
 from simulation.cluster.daemon import Host
@@ -86,6 +89,20 @@ class ClientAuthKeyTests(SynchronousTestCase):
             configured(
                 "enable: true, rootPasswordFile: /r", "certs: {clientAuth: password}\n"
             )
+
+    def test_reloaded_without_tls(self) -> None:
+        """A reload cannot add TLS, so no restart of etcd would apply the key."""
+        wanted = configured("enable: true, rootPasswordFile: /r", PASSWORDS)
+        for node, applies in ((wanted, True), (evolve(wanted, ca_cert=None), False)):
+            settings = EtcdSettings.from_configuration(node, "/data")
+            self.assertIs(settings.passwords_only, applies)
+
+    def test_releases(self) -> None:
+        """Only those that check every login may go without certificates."""
+        for safe in ((3, 5, 36), (3, 6, 9), (3, 7, 0)):
+            self.assertIsNone(password_refusal(EtcdVersion(*safe)))
+        for unsafe in ((3, 4, 45), (3, 5, 35), (3, 6, 8)):
+            self.assertIn("without a password", password_refusal(EtcdVersion(*unsafe)))
 
 
 class OwnUserTests(SynchronousTestCase):
@@ -212,8 +229,10 @@ class ClusterCase(SynchronousTestCase):
             self.at_moment()
             return reply
 
+        configuration = partial(self.configuration_of, parts["server"]._machine)
         return Authentication(
-            configuration=lambda: self.configuration_of(parts["server"]._machine),
+            configuration=configuration,
+            allows_passwords_only=lambda: configuration().certs.passwords_only,
             call=call,
             is_on=lambda: bool(stored(parts["server"]._machine, b"auth")),
             read_user=self.entries.get,

@@ -14,6 +14,7 @@ from e2d.cli.init.distributions import PLAIN, Distribution, distribution_of
 from e2d.cli.init.service_needs import proxy_notes, service_needs
 from e2d.cli.options import path_option
 from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
+from e2d.cli.version import installed_password_refusal
 from e2d.config import Configuration
 from e2d.interfaces import IDaemonReactor, StoreError
 from e2d.status.text import printable
@@ -123,6 +124,7 @@ def init(
         *machine.notes(),
         *settings.peer_notes(configuration),
         *proxy_notes(configuration),
+        *filter(None, [installed_password_refusal(configuration)]),
         *store.prepare(configuration),
     ]
     _print(*(f"Note: {note}." for note in notes), "")

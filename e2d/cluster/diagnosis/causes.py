@@ -33,7 +33,7 @@ from e2d.cluster.diagnosis.quorum import (
     own_peer_url,
     seconds_without_quorum,
 )
-from e2d.cluster.membership.members import MemberReport, MemberView
+from e2d.cluster.membership.members import MemberReport, MemberView, added_for
 from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Halt, Wait
@@ -149,7 +149,8 @@ def member_report(view: MemberView, membership: Membership) -> MemberReport:
     """A member's health, with the error that this node gets from it or its e2d."""
     report = membership.report(view)
     observation = membership.observation
-    if view.voter and not view.member.name:  # e2d adds only learners
+    is_by_hand = not view.member.name and added_for(view.member, observation) is None
+    if view.voter and is_by_hand:
         return evolve(
             report,
             problem=f"a voter was added for {list_names(view.member.peer_urls)}, but"
@@ -232,9 +233,9 @@ def explain_by_failure(step: Wait | Halt, situation: Situation) -> Wait | Halt:
             " a debugger",
             remedy=Advice("let it continue: ", Command("kill -CONT", str(pid))),
         )
-    if namesake := _namesake(step.code, observation):
-        return _explain_by_copy(step, namesake, observation)
-    return _explain_by_error(step, situation)
+    step = _explain_by_error(step, situation)
+    namesake = _namesake(step.code, observation)
+    return step if namesake is None else _explain_by_copy(step, namesake, observation)
 
 
 def _explain_by_error(step: Wait | Halt, situation: Situation) -> Wait | Halt:

@@ -10,7 +10,11 @@ from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
-from e2d.model import Joining
+from e2d.cluster.trust.reloading import may_stop
+from e2d.model import EtcdRole, Joining, Serving
+
+_PROMOTION_SECONDS = 10.0
+"""Seconds for which a new learner keeps running, since it may be about to vote."""
 
 
 def wants_passwords_only(observation: Observation) -> bool:
@@ -43,17 +47,32 @@ def is_client_auth_outdated(situation: Situation) -> bool:
     return is_wanted and is_open and not observation.lacks_auth
 
 
+def restart_spare(situation: Situation) -> StopEtcd | None:
+    """Bring a spare into line. It cannot take the lock, and no quorum needs it."""
+    observation = situation.observation
+    child, status = observation.child, observation.status
+    is_spare = (
+        isinstance(child, Serving)
+        and observation.now - child.since >= _PROMOTION_SECONDS
+        and status is not None
+        and status.role is EtcdRole.LEARNER
+    )
+    if is_spare and is_client_auth_outdated(situation) and may_stop(situation):
+        return StopEtcd(
+            because="e2d restarts it to apply certs.clientAuth", only_if_startable=True
+        )
+    return None
+
+
 def stop_unguarded(situation: Situation) -> StopEtcd | None:
     """
     Stop an etcd that asks for no certificate, if somebody has disabled authentication.
 
-    Enabling it again may take long, or fail. So etcd first restarts in quarantine.
+    Enabling it again may take long, or fail. So etcd first restarts with certificates.
     """
-    observation = situation.observation
-    auth = observation.auth
-    if observation.passwords_only and auth is not None and auth.is_on is False:
-        return StopEtcd(
-            because="authentication was disabled, so anybody could use etcd; e2d"
-            " restarts it to enable authentication again"
-        )
-    return None
+    if not situation.observation.is_unguarded:
+        return None
+    return StopEtcd(
+        because="authentication was disabled, so anybody could use etcd; e2d restarts"
+        " it to keep strangers out"
+    )

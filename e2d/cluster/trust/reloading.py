@@ -107,7 +107,7 @@ def reload_without_lock(situation: Situation) -> StopEtcd | None:
     opens = wants_open_port(situation)
     if file is None or not (opens or wants_reload(situation)):
         return None
-    if not isinstance(child, Starting | Serving) or not _may_stop(situation):
+    if not isinstance(child, Starting | Serving) or not may_stop(situation):
         return None
     expiry = (file.started_with or {}).get(file.report.issuer or "")
     if (
@@ -121,7 +121,8 @@ def reload_without_lock(situation: Situation) -> StopEtcd | None:
     return None
 
 
-def _may_stop(situation: Situation) -> bool:
+def may_stop(situation: Situation) -> bool:
+    """Whether e2d is free to stop etcd, and would start it again."""
     observation = situation.observation
     return (
         not observation.cannot_act

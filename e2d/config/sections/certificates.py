@@ -138,7 +138,8 @@ class Certificates:
         applies=Applies.ETCD_START,
         shared=Shared.YES,
         about="What clients must show. With `password` they need no certificate, and a"
-        " certificate no longer names a user. That needs `etcd.auth.enable`. After a"
+        " certificate no longer names a user. That needs `etcd.auth.enable`, and a"
+        " recent etcd. After a"
         " change, e2d restarts etcd by itself, on one member at a time.",
     )
     json_gateway: bool = key(

@@ -64,7 +64,7 @@ from e2d.etcd.process.upgrades import (
 )
 from e2d.etcd.process.versions import (
     is_supported,
-    unguarded_call_warnings,
+    password_refusal,
     version_refusal,
     version_warnings,
 )
@@ -226,6 +226,11 @@ class Launcher:
     def passwords_only(self) -> bool:
         """Whether the running etcd has TLS, but asks clients for no certificate."""
         return passwords_only_in(self._command or ())
+
+    @property
+    def password_refusal(self) -> str | None:
+        """Why etcd asks for certificates although the settings say otherwise."""
+        return password_refusal(self.version) if self.settings.passwords_only else None
 
     @property
     def has_gateway(self) -> bool:
@@ -409,9 +414,11 @@ class Launcher:
     def _set_version(self, version: EtcdVersion) -> None:
         """Remember etcd's version, and log its known defects if it has changed."""
         if version != self.version:
-            for warning in version_warnings(version):
+            self.version = version
+            for warning in filter(
+                None, (*version_warnings(version), self.password_refusal)
+            ):
                 self._log.warn("{reason}", reason=warning)
-        self.version = version
 
     async def prepare(self, start: EtcdStart) -> PreparedLaunch:
         """
@@ -441,10 +448,6 @@ class Launcher:
         )
         if unchecked is not None:  # a refusal would keep a member down for a doubt
             self._log.warn("{reason}; starting it anyway", reason=unchecked.message)
-        for warning in (
-            unguarded_call_warnings(binary.version) if start.passwords_only else ()
-        ):
-            self._log.warn("{reason}", reason=warning)
         tls = settings.peer_tls or settings.client_tls
         self.trusted_cas = (
             None if tls is None else await self._run_in_pool(lambda: _read_cas(tls.ca))
@@ -510,6 +513,8 @@ class Launcher:
             settings = evolve(
                 settings, spares=max(settings.spares, written.learner_count)
             )
+        if password_refusal(version):
+            start = evolve(start, passwords_only=False)
         gateway = start.passwords_only or await self._run_in_pool(
             lambda: gateway_can_work(settings, version)
         )

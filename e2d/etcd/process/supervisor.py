@@ -52,7 +52,7 @@ from e2d.etcd.process.log_file import LogFile, LogFollower
 from e2d.etcd.process.log_lines import LogLine
 from e2d.etcd.process.preflight import DiskState, disk_state
 from e2d.etcd.process.procfs import is_database_open
-from e2d.etcd.process.versions import unguarded_call_warnings, version_warnings
+from e2d.etcd.process.versions import version_warnings
 from e2d.interfaces import IDaemonReactor, IEtcdServer
 from e2d.model import (
     Absent,
@@ -189,6 +189,10 @@ class EtcdSupervisor:
         """Whether the running etcd has TLS, but asks clients for no certificate."""
         return self._launcher.passwords_only
 
+    def allows_passwords_only(self) -> bool:
+        """Whether the settings ask for that, and etcd's release is safe for it."""
+        return self._settings.passwords_only and not self._launcher.password_refusal
+
     def refuses_plaintext(self) -> bool:
         """
         Whether the running etcd should serve HTTP and HTTPS, but serves only HTTPS.
@@ -211,6 +215,7 @@ class EtcdSupervisor:
         """The warnings about etcd's process that report a failure, one line each."""
         lines = (
             *self._launcher.failures,
+            self._launcher.password_refusal,
             self._foreign_member_warning(),
             self._process.stop_problem,
         )
@@ -220,8 +225,6 @@ class EtcdSupervisor:
         """The lasting warnings about etcd's settings and its version's known bugs."""
         version = self._launcher.version
         known_bugs = () if version is None else version_warnings(version)
-        if version is not None and self.passwords_only():
-            known_bugs += unguarded_call_warnings(version)
         return (*settings_warnings(self._settings), *known_bugs)
 
     def _foreign_member_warning(self) -> str | None:

@@ -242,21 +242,23 @@ def version_warnings(version: EtcdVersion) -> tuple[str, ...]:
     )
 
 
-_CHECKS_ALL_LOGINS_SINCE = {(3, 4): 42, (3, 5): 28, (3, 6): 9}
+_CHECKS_ALL_LOGINS_SINCE = (EtcdVersion(3, 5, 36), EtcdVersion(3, 6, 9))
 """
-By minor version, the first patch release that demands a login for leases, alarms and
-compaction: https://github.com/etcd-io/etcd/security/advisories/GHSA-q8m4-xhhv-38mg
+The first releases of their lines that demand a login for every request to keys.
+
+Older ones check none in a nested transaction (CVE-2026-33343), for leases, alarms and
+compaction (CVE-2026-33413) or, before 3.6, under the alarm NOSPACE (etcd#22386). See
+https://github.com/etcd-io/etcd/tree/main/CHANGELOG
 """
 
 
-def unguarded_call_warnings(version: EtcdVersion) -> tuple[str, ...]:
-    """A warning if this release needs certificates to keep strangers out entirely."""
-    fixed = _CHECKS_ALL_LOGINS_SINCE.get(version.line, 0)
-    if version.patch >= fixed:
-        return ()
+def password_refusal(version: EtcdVersion | None) -> str | None:
+    """Why ``certs.clientAuth: password`` is unsafe with this release; None if not."""
+    older, newer = _CHECKS_ALL_LOGINS_SINCE
+    if version is None or version >= (older if version.line == older.line else newer):
+        return None
     return (
-        f"etcd {version} lets clients without a password compact its history, raise"
-        " alarms and use leases (CVE-2026-33413); install etcd"
-        f" {evolve(version, patch=fixed)} or later {GOOD_ETCD}, or set"
-        " certs.clientAuth: certificate",
+        f"clients need a certificate despite certs.clientAuth, because etcd {version}"
+        f" would let them change keys without a password; upgrade to etcd {newer} or"
+        f" later {GOOD_ETCD}"
     )

@@ -12,7 +12,10 @@ from attrs import define
 
 from e2d import e2db
 from e2d.etcd.process.command_line import quarantine_host
+from e2d.etcd.process.versions import parse_version, password_refusal
+from tests.harness.clients.load import Gateway
 from tests.harness.etcd.lines import on_each_line
+from tests.harness.faults.scene import first_lines
 from tests.harness.nodes.clusters import FORMING
 from tests.harness.snapshots.restores import (
     age_heartbeats,
@@ -23,7 +26,7 @@ from tests.harness.snapshots.restores import (
     start,
 )
 from tests.harness.watching import until
-from tests.options import long
+from tests.options import long, scaled
 from tests.system.security.declared_auth import AS_ROOT, DeclaredAuthCase
 
 ANYBODY = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -33,18 +36,45 @@ ANYBODY.verify_mode = ssl.CERT_NONE
 NO_LOGIN = "user name is empty"
 
 
-def read_as_anybody(node, host="127.0.0.1") -> str | None:
-    """Why a read with neither a password nor a certificate fails; None if it works."""
-    body = json.dumps({"key": "YQ==", "serializable": True})
+READ = {"key": "YQ==", "serializable": True}
+NESTED = {"success": [{"request_txn": {"success": [{"request_range": READ}]}}]}
+CALLS = {
+    "kv/put": {"key": "YQ=="},
+    "kv/deleterange": {"key": "YQ=="},
+    "kv/txn": NESTED,
+    "kv/compaction": {"revision": 2},
+    "watch": {"create_request": {"key": "YQ==", "start_revision": 1}},
+    "lease/grant": {"TTL": 5},
+    "lease/leases": {},
+    "lease/timetolive": {"ID": 1, "keys": True},
+    "lease/revoke": {"ID": 1},
+    "cluster/member/list": {},
+    "cluster/member/remove": {"ID": 1},
+    "maintenance/alarm": {"action": "ACTIVATE", "alarm": "NOSPACE"},
+    "maintenance/defragment": {},
+    "maintenance/hash": {},
+    "maintenance/snapshot": {},
+    "auth/user/list": {},
+    "auth/disable": {},
+}
+
+
+def as_anybody(node, call, body, host="127.0.0.1") -> tuple[int, str]:
+    """The status and first line of a call with neither a password nor a certificate."""
+    etcd = HTTPSConnection(host, node.client, timeout=scaled(2), context=ANYBODY)
     try:
-        with closing(
-            HTTPSConnection(host, node.client, timeout=2, context=ANYBODY)
-        ) as etcd:
-            etcd.request("POST", "/v3/kv/range", body)
+        with closing(etcd):
+            etcd.request("POST", f"/v3/{call}", json.dumps(body))
             answer = etcd.getresponse()
-            return None if answer.status == 200 else answer.read().decode()
+            return answer.status, answer.readline().decode()
     except (OSError, HTTPException) as error:
-        return repr(error)
+        return 0, repr(error)
+
+
+def read_as_anybody(node, host="127.0.0.1") -> str | None:
+    """Why such a read fails; None if it works."""
+    status, text = as_anybody(node, "kv/range", READ, host)
+    return None if status == 200 else text
 
 
 @contextmanager
@@ -70,14 +100,25 @@ def nobody_gets_in(*nodes):
     assert not entered, f"a read without a password worked at {entered[0]}"
 
 
-def await_passwords(*nodes) -> None:
+def await_passwords(*nodes, ready=True) -> None:
     """Wait until each node's etcd asks only for a login."""
     for node in nodes:
         until(
             f"{node.name} asks for no certificate",
             lambda node=node: (
-                NO_LOGIN in (read_as_anybody(node) or "") and node.ready()
+                NO_LOGIN in (read_as_anybody(node) or "")
+                and (node.ready() or not ready)
             ),
+            FORMING,
+        )
+
+
+def await_certificates(*nodes) -> None:
+    """Wait until each node's etcd demands a certificate."""
+    for node in nodes:
+        until(
+            f"{node.name} demands a certificate",
+            lambda node=node: "CERTIFICATE" in (read_as_anybody(node) or ""),
             FORMING,
         )
 
@@ -149,6 +190,21 @@ class SingleTests(PasswordCase):
         await_passwords(node)
 
     @long
+    def test_disabled_before_the_restart(self) -> None:
+        """So it does if the configuration no longer has either key."""
+        _, (node,) = self.nodes(1)
+        self.ask_for("password", node)
+        node.start()
+        await_passwords(node)
+        command(node, "pause")
+        self.ask_for("certificate", node)
+        self.declare(node, enable=False)
+        node.send(SIGHUP)
+        until("it is reloaded", lambda: "Reloaded" in node.log())
+        node.ctl("auth", "disable")
+        await_certificates(node)
+
+    @long
     def test_adopted(self) -> None:
         """A new e2d knows how its etcd was started."""
         _, (node,) = self.nodes(1)
@@ -160,7 +216,7 @@ class SingleTests(PasswordCase):
         node.start()
         await_code(node, None)
         self.assertEqual(node.etcds(), [pid])
-        self.assertNotIn("differ", node.e2d("status").out)
+        self.assertNotRegex(node.e2d("status").out, "differ|JSON clients")
 
 
 @long
@@ -178,14 +234,34 @@ class LineTests(PasswordCase):
         self.ask_for("password", node)
         with nobody_gets_in(node):
             node.send(SIGHUP)
+            if password_refusal(
+                parse_version(node.run(etcd.binary("etcd"), "--version").out.encode())
+            ):
+                self.assert_keeps_certificates(node)
+                return
             await_passwords(node)
             command(node, "snapshot", "restore", old, "--yes")
             await_passwords(node)
             self.assert_restored(cluster, node)
-        # Whether a client without a login can compact is what the status says.
-        done = node.etcdctl("--user=", "compaction", "999999999999")
-        is_warned = "CVE-2026-33413" in node.e2d("status", "-v").out
-        self.assertEqual(is_warned, NO_LOGIN not in done.err, done.err)
+        for call, body in CALLS.items():
+            self.assertIn(NO_LOGIN, as_anybody(node, call, body)[1], call)
+        command(node, "pause")  # or e2d would disarm the alarm
+        login = {"name": "root", "password": "secret"}
+        token = json.loads(as_anybody(node, "auth/authenticate", login)[1])["token"]
+        with closing(Gateway(node.client, tls=ANYBODY)) as gateway:
+            gateway.headers["Authorization"] = token
+            gateway.call("/v3/maintenance/alarm", **CALLS["maintenance/alarm"])
+        for call in ("kv/deleterange", "auth/disable"):
+            self.assertIn(NO_LOGIN, as_anybody(node, call, CALLS[call])[1], call)
+
+    def assert_keeps_certificates(self, node) -> None:
+        """An old release does, also after a restart, and the commands say why."""
+        until("it is said", lambda: "despite certs.clientAuth" in first_lines(node))
+        self.assertIn("despite certs.clientAuth", node.e2d("config", "check").err)
+        command(node, "restart", "--yes")
+        await_code(node, None)
+        await_certificates(node)
+        self.assertNotIn("certs.clientAuth says", node.log())
 
 
 @long
@@ -209,27 +285,24 @@ class ClusterTests(PasswordCase):
             self.assertNotIn("certs.clientAuth says", node.log())
 
     def test_switch(self) -> None:
-        """A reload is enough, in both directions."""
-        cluster, nodes = self.nodes(3)
+        """A reload is enough, in both directions, also for a spare."""
+        cluster, nodes = self.nodes(4)
         self.declare(*nodes)
-        start(*nodes)
         for node in nodes:
-            until("it is open", node.ready, FORMING)
+            node.configure(membership={**node.keys.get("membership", {}), "spares": 1})
+        start(*nodes)
+        await_certificates(*nodes)
+        until("three vote", lambda: sum(node.ready() for node in nodes) == 3, FORMING)
+        voters = [node for node in nodes if node.ready()]
         with nobody_gets_in(*nodes):
             self.ask_for("password", *nodes)
             for node in nodes:
                 node.send(SIGHUP)
-            await_passwords(*nodes)
-            nodes[0].ctl("put", "a", "b")
+            await_passwords(*nodes, ready=False)
+            voters[0].ctl("put", "a", "b")
             self.ask_for("certificate", *nodes)
             for node in nodes:
                 node.send(SIGHUP)
-            for node in nodes:
-                until(
-                    "it demands a certificate",
-                    lambda node=node: "CERTIFICATE" in read_as_anybody(node),
-                    FORMING,
-                )
-                await_code(node, None)
-        self.assertEqual(nodes[1].ctl("get", "a").split(), ["a", "b"])
+            await_certificates(*nodes)
+        self.assertEqual(voters[1].ctl("get", "a").split(), ["a", "b"])
         cluster.check_logs()
