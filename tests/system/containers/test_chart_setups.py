@@ -51,30 +51,35 @@ class NoIPv6Tests(ReleaseTestCase):
 
     network = NO_IPV6
 
+    def is_backup_encrypted(self) -> bool:
+        """Wait for the backups; whether the newest snapshot is encrypted."""
+        wait = ("e2d", "wait", "--for=backed-up", "--timeout=4m")
+        self.podman("exec", "etcd-0", *wait)
+        snapshots = self.node.claim("backups").rglob(f"*{SNAPSHOT_SUFFIX}")
+        newest = max(snapshots, key=lambda each: each.stat().st_mtime)
+        return newest.read_bytes().startswith(MAGIC)
+
     def test_dependency_without_tls(self) -> None:
-        """A dependency without TLS encrypts its backups, and restores from them."""
+        """A dependency without TLS gets a key for its backups, and restores with it."""
         self.writer = Writer(self.podman, self.endpoints)
         key = f"--from-literal=backup.key={secrets.token_hex(32)}"
         self.kube.kubectl("-n=shop", "create", "secret", "generic", "key", key)
         parent = parent_chart(self.directory / "app", CHART, "kv")
-        values = (
-            "kv.fullnameOverride=etcd,kv.store.claim=backups,kv.store.keySecret=key"
-        )
+        values = "--set=kv.fullnameOverride=etcd,kv.store.claim=backups"
+        probe = ("python3", "-c", "import socket; socket.socket(socket.AF_INET6)")
         with self.node.running():
             with self.writer.writing():
-                self.helm("install", "app", parent, f"--set={values}")
-                old = self.healed()
-            probe = "import socket; socket.socket(socket.AF_INET6)"
-            refused = self.podman.run(
-                "podman", "exec", "etcd-0", "python3", "-c", probe
-            )
-            self.assertIn("not supported", refused.err)
-            self.podman("exec", "etcd-0", "e2d", "wait", "--for=backed-up")
-            [snapshot, *_] = self.node.claim("backups").rglob(f"*{SNAPSHOT_SUFFIX}")
-            self.assertTrue(snapshot.read_bytes().startswith(MAGIC))
+                self.helm("install", "app", parent, values)
+                self.cluster_id = self.healed()
+                refused = self.podman.run("podman", "exec", "etcd-0", *probe)
+                self.assertIn("not supported", refused.err)
+                self.assertFalse(self.is_backup_encrypted())
+                self.helm("upgrade", "app", parent, f"{values},kv.store.keySecret=key")
+                self.assert_continues()
+            self.assertTrue(self.is_backup_encrypted())
             self.lose(*pods())
             with self.writer.writing():
-                self.assertNotEqual(self.healed(), old)
+                self.assertNotEqual(self.healed(), self.cluster_id)
             self.assertEqual(self.writer.lost(), [])
 
 
