@@ -1,9 +1,11 @@
-# Three nodes with backups. See docs/guide/setup/containers.rst.
+# Three nodes with backups. Building the image needs Docker's plugin buildx.
+# See docs/guide/setup/containers.rst.
 #
 #   docker compose run --rm init    once, before the first start: TLS and encrypted backups
 #   docker compose up --detach
 #
 # Without init there is no TLS and no password, so the ports are published on loopback only.
+# Before Docker 28, other machines of the local network can reach them even so.
 name: e2d
 
 x-node: &node

@@ -43,6 +43,14 @@ class ContainerTests(PodmanTestCase):
         self.assertNotIn("breadcrumb", self.output(script("use-container")))
         self.assertEqual(self.output("podman wait e2d"), "0")
 
+    def test_starts_after_reboot(self) -> None:
+        """After the clean stop of a shutdown, podman-restart.service starts it."""
+        self.start()
+        self.output("podman stop e2d")
+        self.output("podman start --all --filter restart-policy=always")
+        self.assertEqual(self.output("podman ps --format {{.Names}}"), "e2d")
+        self.wait_status("serving: healthy")
+
     def test_data_outlives_container(self) -> None:
         """After SIGKILL, a new container on the volume is the same member."""
         self.start()

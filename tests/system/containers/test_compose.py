@@ -163,6 +163,7 @@ class ComposeTests(SynchronousTestCase):
         """The cluster heals after each loss, while a client writes."""
         with self.writer.writing():
             first = self.start()
+            self.reload()
             self.kill_one(first)
             self.down_and_up(first)
             self.lose_one_volume(first)
@@ -183,6 +184,23 @@ class ComposeTests(SynchronousTestCase):
             self.podman("healthcheck", "run", name)
         self.compose("exec etcd-0 etcdctl endpoint health --cluster")
         return cluster_id
+
+    @step
+    def reload(self) -> None:
+        """The manual's command reloads all nodes, and the engine sees no ``kill``."""
+
+        def warning() -> list[str]:
+            statuses = (self.compose(f"exec {each} e2d status") for each in SERVICES)
+            return [status for status in statuses if "E2D-W53" in status]
+
+        with (self.project / "config/e2d.yaml").open("a") as file:
+            file.write("acknowledged: [E2D-W53]\n")
+        self.assertEqual(len(warning()), 3)
+        line = script("compose-reload").replace("docker compose", str(COMPOSE))
+        must(self.podman.run("sh", "-ec", f"cd {self.project}; {line}"))
+        until("no node warns", lambda: not warning(), PATIENCE, poll=1)
+        events = self.podman("events", "--stream=false", "--format={{.Status}}").split()
+        self.assertEqual({"start", "kill"} & set(events), {"start"})
 
     @step
     def kill_one(self, cluster_id: int) -> None:
