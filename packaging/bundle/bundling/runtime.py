@@ -37,7 +37,8 @@ _UNUSED_STDLIB = """
 """
 _UNUSED_LIBRARIES = """
     **/*.c **/*.cc **/*.h **/*.pxd **/*.pxi **/*.pyi **/*.pyx **/test **/tests
-    botocore/data/*/*/examples-1.json botocore/data/ec2/201[45]-* zstandard/*_cffi*
+    botocore/data/*/*/examples-1.json boto*/data/ec2/201[45]-* boto*/data/ec2/2016-0*
+    zstandard/*_cffi* twisted/pair twisted/positioning
     twisted/conch twisted/mail twisted/words twisted/plugins/cred_sshkeys.py
     twisted/plugins/*_conch.py twisted/plugins/*_mail.py twisted/plugins/*_words.py
 """
