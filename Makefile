@@ -83,7 +83,7 @@ dist:  ## tarballs, debs and rpms for any Linux, in build/dist (OPTIONS=--help)
 deb:  ## the Debian package, in build/deb
 	@scripts/build-deb
 # In its own format, podman drops the health check.
-image:  ## the container image (ENGINE=docker IMAGE=name)
+image:  ## the container image (ENGINE=docker, with buildx; IMAGE=name)
 	@$(if $(ENGINE),,$(error make image needs podman or Docker))
 	BUILDAH_FORMAT=docker $(ENGINE) build $(OPTIONS) -f packaging/Containerfile -t $(IMAGE) .
 clean:  ## removes what was built; keeps ./data and what was downloaded
@@ -101,7 +101,7 @@ programs: $(for_test) short-programs  ## what `scripts/run-tests FOLDER` needs
 long-programs: short-programs
 	@scripts/fetch-etcd --long >/dev/null
 	@$(fetch) opentofu bash-static glibc bundles glibc-arm64 qemu radosgw kubernetes \
-		haproxy patroni vault debian-12 guest compose image
+		haproxy patroni vault debian-12 guest compose image registry yq
 
 venv: $(for_run)  ## the virtual environment alone
 setup: $(for_check)  ## that, with the libraries for all tests and checks

@@ -50,7 +50,7 @@ jobs:
           apt-get install -y -qq --no-install-recommends \
             binutils chromium chromium-driver curl e2fsprogs groff iproute2 make mmdebstrap \
             nftables npm podman procps python3 python3-venv qemu-system-x86 rsync runc \
-            strace systemd-container zstd \
+            strace systemd-container uidmap zstd \
             aardvark-dns catatonit crun dnsmasq-base iptables netavark
       - uses: actions/checkout@v5
         with:

@@ -45,7 +45,10 @@ jobs:
           for arch in amd64 arm64; do
             podman build --format docker --platform "linux/$arch" --target release \
               --tag "e2d:$version" --file packaging/Containerfile .
-            podman run --rm --pull never "e2d:$version" version
+            # Under qemu before 9.0, the image's `tini -s` exits at once.
+            options=()
+            if [ "$arch" = arm64 ]; then options=(--entrypoint e2d); fi
+            podman run --rm --pull never "${options[@]}" "e2d:$version" version
             podman save --output "build/images/e2d-$version-image-$arch.tar" "e2d:$version"
           done
           cd build/images
@@ -126,3 +129,16 @@ jobs:
         run: |
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           helm push "e2d-${TAG#v}-chart.tgz" "oci://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/charts"
+      - name: Check that anyone can pull them
+        if: ${{ !github.event.repository.private }}
+        run: |
+          podman logout ghcr.io
+          helm registry logout ghcr.io
+          image=ghcr.io/${GH_REPO,,}:${TAG#v}
+          chart=oci://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/charts/e2d
+          if ! { podman pull "$image" && helm show chart "$chart" --version "${TAG#v}"; }; then
+            echo "::error::$image and $chart are pushed, but cannot both be pulled without" \
+              "a login. New packages are private: make both public in their settings on" \
+              "GitHub, and run this job again."
+            exit 1
+          fi

@@ -21,12 +21,12 @@ from typing import Any
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.harness.machines.network import in_namespace
-from tests.harness.packaging.environments import Outcome, must, run, workshop
+from tests.harness.packaging.environments import TIMEOUT, Outcome, must, run, workshop
 from tests.harness.watching import until
 from tests.options import scaled
 from tests.packaging.tree import ROOT
 
-__all__ = ["IMAGE", "Podman", "image_archive"]
+__all__ = ["IMAGE", "EmptyPodman", "Podman", "image_archive"]
 
 IMAGE = "localhost/e2d:latest"
 
@@ -78,11 +78,15 @@ exec catatonit -- cat
 _NAMESPACES = ("--net", "--mount", "--uts", "--ipc", "--cgroup")
 
 
+def _need_programs() -> None:
+    if os.geteuid() != 0 or not all(map(shutil.which, _PROGRAMS.split())):
+        raise SkipTest(f"takes root, and {_PROGRAMS}")
+
+
 @cache
 def image_archive() -> Path:
     """The image of the current sources, or the archive that ``E2D_IMAGE`` names."""
-    if os.geteuid() != 0 or not all(map(shutil.which, _PROGRAMS.split())):
-        raise SkipTest(f"takes root, and {_PROGRAMS}")
+    _need_programs()
     if given := os.environ.get("E2D_IMAGE"):
         sys.stderr.write(f"E2D_IMAGE: testing {given}, which may be out of date\n")
         return ROOT / given
@@ -90,16 +94,16 @@ def image_archive() -> Path:
     return ROOT / "build/image/e2d.tar"
 
 
-class Podman:
+class EmptyPodman:
     """
-    An engine that has `IMAGE`. Its containers, networks and volumes end with the test.
+    An engine without images. Its containers, networks and volumes end with the test.
 
     :ivar directory: where commands run. The test can put files for mounts there.
     :ivar variables: added to the environment of each command.
     """
 
     def __init__(self, test: SynchronousTestCase) -> None:
-        archive = image_archive()
+        _need_programs()
         self.directory = Path(tempfile.mkdtemp(dir=workshop()))
         self.directory.chmod(0o755)
         test.addCleanup(shutil.rmtree, self.directory)
@@ -123,22 +127,31 @@ class Podman:
         )
         test.addCleanup(self._keeper.communicate)
         test.assertEqual(self._keeper.stdout.readline(), b"up\n")
-        self("load", "--quiet", "--input", archive)
 
     def __call__(self, *arguments: str | Path) -> str:
         """The output of a command of podman, which must succeed."""
         return must(self.run("podman", *arguments)).out.strip()
 
-    def run(self, *command: str | Path) -> Outcome:
+    def run(self, *command: str | Path, seconds: float = TIMEOUT) -> Outcome:
         """Run any program in the namespaces."""
         pid = self._keeper.pid
         enter = (f"--target={pid}", f"--pid=/proc/{pid}/ns/pid_for_children")
         there = ("env", f"--chdir={self.directory}", *command)
-        return run("nsenter", *enter, *_NAMESPACES, *there, env=self.variables)
+        inside = ("nsenter", *enter, *_NAMESPACES, *there)
+        return run(*inside, env=self.variables, seconds=seconds)
 
     def spawn(self, *command: str | Path) -> None:
         """Start a server in the namespaces. Its output goes to ``servers.log``."""
         must(self.run("sh", "-c", '"$@" >>servers.log 2>&1 &', "-", *command))
+
+
+class Podman(EmptyPodman):
+    """An engine that has `IMAGE`."""
+
+    def __init__(self, test: SynchronousTestCase) -> None:
+        archive = image_archive()
+        super().__init__(test)
+        self("load", "--quiet", "--input", archive)
 
     def serve(self) -> None:
         """Offer Docker's API at ``DOCKER_HOST``."""
