@@ -13,6 +13,7 @@ from attrs import define, evolve, field
 from twisted.logger import Logger
 
 from e2d import __version__
+from e2d.advice.chart import chart_values
 from e2d.advice.target import Target
 from e2d.api.building import Api, make_api, make_notifier, socket_of
 from e2d.api.control_commands import reexec_commands
@@ -180,11 +181,13 @@ def _check_data_directory(node: Configuration) -> None:
     if node.gossip_ring.enabled:
         from e2d.etcd.data.stage_check import skipped_stage
 
+        peer_url = node.etcd_url(node.peer.advertise)
         try:
             if refusal := skipped_stage(node.data_dir, node.tls_stage):
-                raise CannotBuild(refusal)
+                raise CannotBuild(refusal + chart_values(refusal, peer_url))
         except DataDirectoryError as error:
-            _log.warn("{reason}", reason=str(error))
+            reason = str(error)
+            _log.warn("{reason}", reason=reason + chart_values(reason, peer_url))
 
 
 def process_service(process: Process) -> Feature:

@@ -15,6 +15,7 @@ configured number changes. For the pods of a StatefulSet, see Note [Numbered nod
 from __future__ import annotations
 
 from e2d.advice import Advice, Command
+from e2d.advice.chart import is_chart_pod
 from e2d.cluster.etcd_keys import SizeInForce
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.ordinals import (
@@ -124,6 +125,13 @@ def size_warning(membership: Membership) -> str | None:
     states = (peer.state for peer in membership.peers if peer.alive and peer.state)
     if len(set(configured.values())) > 1 and all(state.settings for state in states):
         return None
+    if is_chart_pod(membership.policy.peer_url) and len(set(configured.values())) == 1:
+        replicas = membership.policy.required_size
+        return Advice(
+            f"the cluster's target size is {keys.size.size}, but the Helm value"
+            f" replicas is {replicas}: set replicas={keys.size.size}, or run ",
+            Command("e2d scale", str(replicas)),
+        )
     listed = ", ".join(f"{name} {size}" for name, size in sorted(configured.items()))
     return Advice(
         f"the cluster's target size is {keys.size.size}, but requiredClusterSize on its"

@@ -9,6 +9,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice.chart import chart_values
 from e2d.config.sections.etcd import EtcdLine
 from e2d.etcd.data.line import recorded_line
 from e2d.etcd.data.member_files import read_member_files
@@ -117,6 +118,13 @@ class ChooserTests(SynchronousTestCase):
         self.assertEqual(self.chosen(self.restart()), "etcd")
         self.give_data("3.8")
         self.assertRegex(self.refused(self.restart()), "3.8 is needed.*has etcd 3.4")
+
+    def test_newer_in_a_pod(self):
+        """The refusal of data that is too new leads to the chart's value."""
+        self.give_data("3.8")
+        problem = self.failureResultOf(self.restart(), LaunchFailed).value.problem
+        pod = "http://etcd-0.etcd-peers.shop.svc.cluster.local:2380"
+        self.assertIn("image.tag", chart_values(problem.remedy, pod))
 
     def test_record(self):
         """A member that is ahead of its cluster stays there, but never lags behind."""
