@@ -335,8 +335,8 @@ def explain_inherited(step: Wait | Halt, situation: Situation) -> Wait | Halt | 
             step,
             reason=f"the data is of a cluster with {presence.voters} members, but the"
             f" Helm value replicas is {policy.required_size}",
-            remedy="uninstall the release, which keeps the volumes, and install it"
-            f" again with replicas={odd(presence.voters)}",
+            remedy="uninstall the release, which keeps the volumes; once its pods are"
+            f" gone, install it again with replicas={odd(presence.voters)}",
         )
     return _advise_recover(step, situation, presence) if presence.all_moved else None
 

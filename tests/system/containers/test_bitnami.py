@@ -77,7 +77,7 @@ class MoveTestCase(SynchronousTestCase):
         variables["PATH"] = f"{E2D.parent}:{variables['PATH']}"
         variables["XDG_RUNTIME_DIR"] = str(self.directory)
         shell = ("bash", "-eo", "pipefail", "-c", KUBECTL + script)
-        done = run(*shell, cwd=self.directory, env=variables, seconds=scaled(900))
+        done = run(*shell, cwd=self.directory, env=variables, seconds=scaled(600))
         self.node.check()
         return must(done).out
 
@@ -88,7 +88,10 @@ class MoveTestCase(SynchronousTestCase):
     def uninstall(self) -> None:
         """Delete the release, and wait until its pods are gone."""
         self.kube.helm("uninstall", "etcd")
-        self.wait("the pods are gone", lambda: not self.node.addresses)
+        path = "/api/v1/namespaces/default/pods"
+        self.wait(
+            "its pods are gone", lambda: not self.kube.request("GET", path)["items"]
+        )
 
     def make_old_image(self, line: str) -> None:
         """Make the image of the old chart, with one minor version of etcd."""
@@ -220,8 +223,10 @@ class MoveTests(MoveTestCase):
         """Members that had TLS among themselves need TLS, and no stages."""
         self.install_old("3.6", "auth.peer.useAutoTLS=true")
         self.type(CREATE_CA)
-        self.leave_old(VALUES + TLS_VALUES)
-        self.assert_advises("tls.secret=,config.certs=null", "E2D-W31", "tls.secret")
+        self.leave_old(VALUES)
+        self.assert_advises("tls.secret=", "E2D-W31", "tls.secret")
+        with (self.directory / "values.yaml").open("a") as values:
+            values.write(TLS_VALUES)
         self.type(INSTALL)
         self.assert_only_tls()
 
