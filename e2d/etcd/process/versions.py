@@ -255,10 +255,11 @@ https://github.com/etcd-io/etcd/tree/main/CHANGELOG
 def password_refusal(version: EtcdVersion | None) -> str | None:
     """Why ``certs.clientAuth: password`` is unsafe with this release; None if not."""
     older, newer = _CHECKS_ALL_LOGINS_SINCE
-    if version is None or version >= (older if version.line == older.line else newer):
+    fixed = older if version and version.line == older.line else newer
+    if version is None or version >= fixed:
         return None
     return (
         f"clients need a certificate despite certs.clientAuth, because etcd {version}"
-        f" would let them change keys without a password; upgrade to etcd {newer} or"
+        f" would let them change keys without a password; upgrade to etcd {fixed} or"
         f" later {GOOD_ETCD}"
     )
