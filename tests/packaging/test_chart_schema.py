@@ -31,6 +31,13 @@ class ChartSchemaTests(SynchronousTestCase):
         is_current = script["updated"]() == self.text
         self.assertTrue(is_current, "run .venv/bin/python scripts/make-chart-schema")
 
+    def test_alerts(self) -> None:
+        """The chart has a current copy of them, and no link."""
+        copy = SCHEMA.parent / "files/alerts.yml"
+        self.assertFalse(copy.is_symlink())
+        is_current = copy.read_bytes() == (ROOT / "docs/alerts.yml").read_bytes()
+        self.assertTrue(is_current, "run .venv/bin/python scripts/make-chart-schema")
+
     def test_misspelt(self) -> None:
         """A misspelt key is refused."""
         self.assertTrue(

@@ -36,6 +36,9 @@ spec:
     spec: {containers: [{name: {{ .Values.program }}, image: other}]}
 """
 
+CHANGE = "--set=podLabels.a=b"
+"""An option that replaces the pods."""
+
 USUAL_VALUES = """
 commonLabels: {team: kv}
 priorityClassName: high
@@ -85,7 +88,7 @@ class ChecksTests(SynchronousTestCase):
 
     def force(self, refusal: str) -> str:
         """The option that a refusal offers."""
-        [value] = re.findall("forceRevision=[0-9]+", refusal)
+        [value] = re.findall(r"[\w.]*forceRevision=[0-9]+", refusal)
         return f"--set={value}"
 
     def set_pods(self, *readiness: bool | None) -> None:
@@ -114,30 +117,61 @@ class ChecksTests(SynchronousTestCase):
         """A pod that the rollout would not wait for is named."""
         self.helm("install", "etcd", CHART)
         self.set_pods(False, True, True)
-        self.assertIn("not ready: etcd-0.", self.refusal())
+        self.assertIn("not ready: etcd-0.", self.refusal(CHANGE))
         self.set_pods(False, None, True)
-        self.assertIn("not ready: etcd-0, etcd-1.", self.refusal())
+        self.assertIn("not ready: etcd-0, etcd-1.", self.refusal(CHANGE))
         self.set_pods(True, True, True)
         hold = '--patch={"metadata": {"finalizers": ["example.com/hold"]}}'
         self.kube.kubectl("patch", "pod/etcd-1", hold)
         self.kube.kubectl("delete", "pod/etcd-1", "--wait=false")
-        self.assertIn("not ready: etcd-1.", self.refusal())
+        self.assertIn("not ready: etcd-1.", self.refusal(CHANGE))
 
     def test_harmless(self) -> None:
         """An upgrade passes if it replaces the unready pods first."""
         self.helm("install", "etcd", CHART)
         for readiness in ((True, True, False), (False, False, False), (True,) * 3):
             self.set_pods(*readiness)
-            self.helm("upgrade", "etcd", CHART)
+            self.helm("upgrade", "etcd", CHART, f"{CHANGE}{sum(readiness)}")
         self.helm("upgrade", "etcd", CHART, "--set=replicas=5")
         self.assertEqual(self.get("statefulset/etcd")["spec"]["replicas"], 5)
+
+    def test_no_restart(self) -> None:
+        """So does one that replaces no pod."""
+        self.helm("install", "etcd", CHART)
+        self.set_pods(False, True, True)
+        self.helm("upgrade", "etcd", CHART, "--set=networkPolicy.enabled=true")
+        self.assertEqual(self.get("statefulset/etcd")["metadata"]["generation"], 1)
+
+    def test_forced_dependency(self) -> None:
+        """The override is named as the parent's user must type it."""
+        parent = parent_chart(self.directory / "app", CHART, "kv")
+        self.helm("install", "app", parent, "--set=kv.fullnameOverride=etcd")
+        self.set_pods(False, True, True)
+        upgrade = ("upgrade", "app", parent, "--reuse-values", "--set=kv.podLabels.a=b")
+        refusal = self.assertRaises(AssertionError, self.helm, *upgrade).args[0].stderr
+        self.helm(*upgrade, self.force(refusal))
+        self.assertEqual(self.get("statefulset/etcd")["metadata"]["generation"], 2)
+
+    def test_storage(self) -> None:
+        """Kubernetes would refuse another size only after the other changes."""
+        self.helm("install", "etcd", CHART)
+        larger = "--set=storage.size=22Gi,config.etcd.quotaBackendBytes=4GiB"
+        self.assertIn("storage.size", self.refusal(larger))
+
+    def test_key_forgotten(self) -> None:
+        """An upgrade does not drop the key of the backups unasked."""
+        store = "--set=store.claim=backups"
+        self.helm("install", "etcd", CHART, f"{store},store.keySecret=key")
+        refusal = self.refusal(store)
+        self.assertIn("store.keySecret", refusal)
+        self.helm("upgrade", "etcd", CHART, store, self.force(refusal))
 
     def test_forced_once(self) -> None:
         """The override does not apply to the next upgrade, which reuses it."""
         self.helm("install", "etcd", CHART)
         self.set_pods(False, True, True)
-        self.helm("upgrade", "etcd", CHART, self.force(self.refusal()))
-        self.assertIn("not ready", self.refusal("--reuse-values"))
+        self.helm("upgrade", "etcd", CHART, CHANGE, self.force(self.refusal(CHANGE)))
+        self.assertIn("not ready", self.refusal("--reuse-values", f"{CHANGE}2"))
 
     def test_from_another_chart(self) -> None:
         """It is refused, whether the StatefulSet has this chart's name or not."""

@@ -4,8 +4,11 @@
 {{- $replicas := int .Values.replicas }}
 {{- /* It names one revision, so that --reuse-values does not keep it in force. */}}
 {{- $forced := eq (int .Values.forceRevision) .Release.Revision }}
-{{- $force := printf "forceRevision=%d" .Release.Revision }}
 {{- $isDependency := contains "/charts/" .Template.BasePath }}
+{{- /* The values of PARENT/charts/ALIAS/templates are below ALIAS. */}}
+{{- $path := dir .Template.BasePath | splitList "/charts/" | rest }}
+{{- $force := printf "forceRevision=%d" .Release.Revision | append $path | join "." }}
+{{- $checksums := include "e2d.checksums" . | fromJson }}
 {{- $selector := include "e2d.selector" . | fromJson }}
 
 {{- if and (hasKey .Values "enabled") (not .Values.enabled) }}
@@ -52,8 +55,12 @@
 {{- else if not (deepEqual $running.spec.selector.matchLabels $selector) }}
 {{- fail (printf "the StatefulSet %s selects %s, which cannot change: keep nameOverride and the alias as they were" $name (toJson $running.spec.selector.matchLabels)) }}
 {{- end }}
-{{- else if and $isDependency (not (or .Values.nameOverride .Values.fullnameOverride)) }}
-{{- fail (printf "the objects of the dependency %s would have the release's name, as the parent's may: set its fullnameOverride, for example to etcd. To keep a cluster that has the release's name, set it to %s" .Chart.Name $name) }}
+{{- $storage := get $checksums "checksum/storage" }}
+{{- if ne (dig "metadata" "annotations" "checksum/storage" $storage $running) $storage }}
+{{- fail "Kubernetes does not let an upgrade change storage.size or storage.className: keep them as they were, and enlarge the claims themselves" }}
+{{- end }}
+{{- else if and $isDependency (eq $name .Release.Name) (not .Values.fullnameOverride) }}
+{{- fail (printf "set %s.fullnameOverride, or the dependency's objects would have the release's name, as the parent's may. If it is installed already, set it to %s: any other name starts an empty cluster. For a new cluster, choose another name" (join "." $path) $name) }}
 {{- else if and .Release.IsUpgrade (not $forced) }}
 {{- /* Helm would delete the release's StatefulSet that has another name. A parent's other ones stay. */}}
 {{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
@@ -69,6 +76,10 @@
 {{- $migrates := or (dig "certs" "migration" "" $old) (dig "certs" "migration" "" $.Values.config) }}
 {{- if and $old (ne (empty $old.caCert) (empty $.Values.tls.secret)) (not $migrates) }}
 {{- fail "this upgrade would switch TLS on or off, and restarted pods could not reach the others: keep tls.secret as it was, or follow docs/guide/security/switching-to-tls.rst with config.certs.migration" }}
+{{- end }}
+{{- $key := "/etc/e2d-store/backup.key" }}
+{{- if and $config.snapshot (contains $key (toJson $old)) (not (contains $key (toJson $config))) (not $forced) }}
+{{- fail (printf "without store.keySecret, the pods could not read the earlier backups: keep it as it was. If you no longer need them, set %s" $force) }}
 {{- end }}
 {{- if and $old $enables (not (dig "etcd" "auth" "" $old)) }}
 {{- fail "the first restarted pod would switch authentication on, and lock the others out: upgrade with --set config.etcd.auth.enable=false, wait for the rollout, and then set it to true" }}
@@ -97,7 +108,8 @@ It replaces the rest from the highest number down, and waits for no pod with a l
 {{- $unready = append $unready $pod }}
 {{- end }}
 {{- end }}
-{{- if and $running $ignored (not $forced) }}
+{{- $restarts := ne (dig "metadata" "annotations" "checksum/pod" "" $running) (get $checksums "checksum/pod") }}
+{{- if and $running $ignored $restarts (not $forced) }}
 {{- fail (printf "not ready: %s. This upgrade would stop another pod all the same, and could cost the quorum. Wait, or find the cause. If the upgrade is the repair, set %s, and then delete the pods that are not ready, so that they get the new values first" (join ", " $ignored) $force) }}
 {{- end }}
 {{- if $voters }}
