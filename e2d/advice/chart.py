@@ -11,6 +11,8 @@ _VALUES = {
     "certs.migration": "config.certs.migration",
     "etcd.auth": "auth.secret for etcd.auth",
     "/etc/e2d-auth/": "auth.secret and auth.key for that file",
+    "snapshot.file": "store.url or store.claim for snapshot.file",
+    "KEYFILE": "first check that tls.secret or store.keySecret has the old keys",
     "etcd.binary": "config.etcd.binary",
     "a downgrade goes": "remove config.etcd.binary",
     "does not support that version": "image.tag for a newer e2d",

@@ -37,19 +37,25 @@ def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
         waiting = Wait(code=Code.LISTENING, reason=reason, remedy=halt.remedy)
         return waiting if _has_just_joined(situation) else halt
     if situation.policy.require_snapshot:
-        return Halt(
-            code=Code.SNAPSHOT_REQUIRED,
-            reason="this node has no data and recovery.requireSnapshot is set, so no"
-            " empty cluster is created",
-            remedy=Advice(
-                "restore a snapshot (",
-                restore_command("FILE"),
-                "), or remove recovery.requireSnapshot from the configuration until the"
-                " new cluster is serving",
-            ),
-        )
+        return _snapshot_required(situation.observation.store)
     forbids = None if situation.policy.store is None else _store_forbids(situation)
     return forbids or _backups_remembered(situation)
+
+
+def _snapshot_required(store: StoreAnswer | None) -> Halt:
+    is_empty = store is not None and store.state is StoreState.EMPTY
+    return Halt(
+        code=Code.SNAPSHOT_REQUIRED,
+        reason=("the snapshot store is empty, " if is_empty else "")
+        + "this node has no data and recovery.requireSnapshot is set, so no empty"
+        " cluster is created",
+        remedy=Advice(
+            "check that snapshot.file is correct and mounted, or restore a snapshot (",
+            restore_command("FILE"),
+            "); only for a new cluster, remove recovery.requireSnapshot from the"
+            " configuration until it is serving",
+        ),
+    )
 
 
 def store_emptied(store: StoreAnswer, consequence: str) -> Halt | None:

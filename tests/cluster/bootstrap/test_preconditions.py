@@ -154,6 +154,9 @@ class ConfigurationTests(PreconditionTests):
         """With ``recovery.requireSnapshot`` no empty cluster is founded."""
         policy = evolve(ALONE, require_snapshot=True)
         self.refused(Code.SNAPSHOT_REQUIRED, PENDING, policy)
+        halt = self.asked(evolve(PENDING, store=StoreAnswer(StoreState.EMPTY)), policy)
+        self.assertRegex(halt.reason, "^the snapshot store is empty")
+        self.assertRegex(halt.remedy, "^check that snapshot.file is correct")
 
     def test_who_cannot_be_asked(self) -> None:
         """Discovery that this version does not support may name other nodes."""

@@ -36,6 +36,7 @@ spec:
     spec: {containers: [{name: {{ .Values.program }}, image: other}]}
 """
 
+STAGES = ("accept", "prefer")
 CHANGE = "--set=podLabels.a=b"
 """An option that replaces the pods."""
 
@@ -165,6 +166,27 @@ class ChecksTests(SynchronousTestCase):
         refusal = self.refusal(store)
         self.assertIn("store.keySecret", refusal)
         self.helm("upgrade", "etcd", CHART, store, self.force(refusal))
+
+    def test_password_forgotten(self) -> None:
+        """Nor does it drop e2d's login, while authentication is on."""
+        self.helm("install", "etcd", CHART, "--set=auth.secret=root")
+        self.assertIn("without auth.secret", self.refusal(CHANGE))
+        off = "--set=config.etcd.auth.enable=false"
+        self.helm("upgrade", "etcd", CHART, "--reuse-values", off)
+        self.helm("upgrade", "etcd", CHART, CHANGE)
+
+    def test_stages(self) -> None:
+        """The switch to TLS skips none."""
+        self.helm("install", "etcd", CHART)
+        tls = "--set=tls.secret=tls"
+        accept, prefer = (f"{tls},config.certs.migration={e}" for e in STAGES)
+        self.assertIn("switch TLS on or off", self.refusal(tls))
+        self.assertIn("skip a stage", self.refusal(prefer))
+        self.helm("upgrade", "etcd", CHART, accept)
+        self.assertIn("skip a stage", self.refusal(tls))
+        self.helm("upgrade", "etcd", CHART, prefer)
+        self.helm("upgrade", "etcd", CHART, tls)
+        self.assertEqual(self.get("statefulset/etcd")["metadata"]["generation"], 4)
 
     def test_forced_once(self) -> None:
         """The override does not apply to the next upgrade, which reuses it."""

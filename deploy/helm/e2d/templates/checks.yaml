@@ -73,9 +73,18 @@
 
 {{- with lookup "v1" "ConfigMap" $namespace $name }}
 {{- $old := dig "data" "e2d.yaml" "" . | fromYaml }}
-{{- $migrates := or (dig "certs" "migration" "" $old) (dig "certs" "migration" "" $.Values.config) }}
-{{- if and $old (ne (empty $old.caCert) (empty $.Values.tls.secret)) (not $migrates) }}
+{{- $stages := list }}
+{{- range list $old $config }}
+{{- $stages = get (dict "accept" 1 "prefer" 2 "" (empty .caCert | ternary 0 3)) (dig "certs" "migration" "" . | default "") | append $stages }}
+{{- end }}
+{{- $leap := sub (max (first $stages) (last $stages)) (min (first $stages) (last $stages)) }}
+{{- if and $old (eq $leap 3) }}
 {{- fail "this upgrade would switch TLS on or off, and restarted pods could not reach the others: keep tls.secret as it was, or follow docs/guide/security/switching-to-tls.rst with config.certs.migration" }}
+{{- else if and $old (eq $leap 2) (gt $replicas 1) }}
+{{- fail "this upgrade would skip a stage of the switch to TLS: set config.certs.migration to accept, then to prefer, then remove it, with a rollout for each" }}
+{{- end }}
+{{- if and (dig "etcd" "auth" "enable" false $old) (not ($config.etcd).auth) (not $forced) }}
+{{- fail (printf "without auth.secret, e2d could not log in to etcd: keep it as it was. To switch authentication off, follow docs/guide/security/passwords.rst with config.etcd.auth.enable=false first, or set %s" $force) }}
 {{- end }}
 {{- $key := "/etc/e2d-store/backup.key" }}
 {{- if and $config.snapshot (contains $key (toJson $old)) (not (contains $key (toJson $config))) (not $forced) }}
