@@ -19,7 +19,7 @@ from e2d.config.configuration import Configuration
 from e2d.convergence.act import StepRunner
 from e2d.convergence.observe import Observer
 from e2d.etcd.authentication import Authentication
-from e2d.etcd.client.access import etcd_login
+from e2d.etcd.client.access import client_tls, etcd_login
 from e2d.etcd.client.session import Login
 from e2d.etcd.process.command_line import EtcdSettings
 from e2d.etcd.process.versions import password_refusal
@@ -96,6 +96,13 @@ class ClientAuthKeyTests(SynchronousTestCase):
         for node, applies in ((wanted, True), (evolve(wanted, ca_cert=None), False)):
             settings = EtcdSettings.from_configuration(node, "/data")
             self.assertIs(settings.passwords_only, applies)
+
+    def test_client_without_certificate(self) -> None:
+        """The commands on a client's machine need one only if etcd does."""
+        keys = "enable: true, rootPasswordFile: /r"
+        for head, wanted in ((PASSWORDS, None), (CERTIFICATES, "/peer.crt")):
+            tls = client_tls(configured(keys, head))
+            self.assertEqual(tls.client_certificate()[0], wanted)
 
     def test_releases(self) -> None:
         """Only those that check every login may go without certificates."""
