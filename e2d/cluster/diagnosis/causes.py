@@ -325,8 +325,12 @@ def error_for(code: Code, situation: Situation) -> tuple[Failure | None, bool]:
 
 
 def _member_errors(situation: Situation) -> Iterator[tuple[Failure, bool]]:
+    observation = situation.observation
+    child = observation.child
+    if isinstance(child, Starting) and observation.now - child.since < REPORTED_AFTER:
+        return  # the last check may be from before this start, as in a rolling restart
     running = {peer.member_id for peer in situation.peers if peer.alive}
-    for member, error in situation.observation.failures.members.items():
+    for member, error in observation.failures.members.items():
         if error is not None:
             yield error, member in running and error.cause is not Cause.REFUSED
 

@@ -14,7 +14,7 @@ from e2d.cluster.diagnosis.causes import (
 from e2d.cluster.observation import Failures
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Wait
-from e2d.model import Address, Lost, NameClash
+from e2d.model import Address, Lost, NameClash, Starting
 from e2d.model.codes import Code
 from tests.cluster.builders import (
     PENDING,
@@ -128,6 +128,18 @@ class WaitTests(SynchronousTestCase):
         self.assertIn(f"kill -CONT {SERVING.pid}", step(stopped, THREE).remedy)
         former = evolve(seen, failures=Failures(stopped=SERVING.pid + 1))
         self.assertNotIn("SIGSTOP", step(former, THREE).reason)
+
+    def test_just_restarted(self):
+        """An error from before etcd's start does not explain that start."""
+        errors = {member_id(2): failure(Cause.REFUSED)}
+        seen = evolve(without_quorum(heard=True, members=errors), status=None)
+
+        def reason(seconds):
+            child = Starting(pid=77, since=seen.now - seconds)
+            return step(evolve(seen, child=child), THREE).reason
+
+        self.assertNotIn("refused", reason(0))
+        self.assertIn("refused", reason(20))
 
     def test_copied_data(self):
         """A node with this one's name comes before etcd's own guess."""
