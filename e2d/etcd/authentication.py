@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 
 from attrs import define
@@ -81,6 +82,9 @@ class Authentication:
         await self._require_root_role(ROOT, may_grant=True)  # etcd demands it
         for name, (password, *_) in passwords.items():
             await self._add_own_user(name, password)
+        # A user that somebody has just added reaches the file up to 100 ms later.
+        with suppress(OSError, ValueError, BboltError):
+            await self._run_in_pool(self._check_passwords)
         await self._call(methods.AUTH_ENABLE, {})
 
     async def _add_own_user(self, name: str, password: str) -> None:

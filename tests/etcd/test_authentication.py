@@ -125,6 +125,7 @@ class OwnUserTests(SynchronousTestCase):
         self.users: dict[str, list[str]] = {}
         self.roles: set[str] = set()
         self.hash_seconds = 0
+        self.entries: dict[str, bytes] = {}
 
     def enable(self, lost: Method | None = None) -> Deferred[None]:
         """Make an attempt, in which the answer to a request about e2d may be lost."""
@@ -152,7 +153,7 @@ class OwnUserTests(SynchronousTestCase):
             configuration=lambda: self.configuration,
             call=call,
             is_on=lambda: False,
-            read_user=lambda _name: None,
+            read_user=self.entries.get,
             run_in_pool=maybeDeferred,
         )
         return Deferred.fromCoroutine(authentication.enable())
@@ -163,6 +164,13 @@ class OwnUserTests(SynchronousTestCase):
         failure = self.failureResultOf(self.enable(), EtcdError)
         self.assertIn("without the role root", str(failure.value))
         self.assertEqual((self.users["e2d"], self.roles), ([], set()))
+
+    def test_added_meanwhile(self) -> None:
+        """A user with another password, which the last observation missed, counts."""
+        self.users["e2d"] = ["root"]
+        self.entries["e2d"] = b"\n\x03e2d\x12<" + OLDER
+        failure = self.failureResultOf(self.enable(), EtcdError)
+        self.assertIn("its password is not the one", str(failure.value))
 
     def test_slow_hashing(self) -> None:
         """Adding a user may take longer than other requests."""
