@@ -68,7 +68,7 @@ def _installed(distribution: str) -> str | None:
 
 
 def installed_password_refusal(configuration: Configuration) -> str | None:
-    """Why the etcd of this machine is unsafe for a ``certs.clientAuth: password``."""
+    """Why this machine's etcd may be unsafe for ``certs.clientAuth: password``."""
     from e2d.etcd.process.versions import (
         LINES,
         NotEtcd,
@@ -81,22 +81,29 @@ def installed_password_refusal(configuration: Configuration) -> str | None:
     options = configuration.etcd
     binary = options.binary or bundled_etcds().get(options.line or LINES[-1], "etcd")
     try:
-        text = f"etcd Version: {etcd_version(binary)}"
-        return password_refusal(parse_version(text.encode()))
+        return password_refusal(parse_version(_version_output(binary)))
     except NotEtcd:
-        return None
+        return (
+            "could not check that etcd is new enough for certs.clientAuth, because"
+            f" `{printable(binary)} --version` gives no version; each node checks that"
+            " when it starts etcd"
+        )
 
 
 def etcd_version(binary: str) -> str | None:
     """The version that an etcd prints; None if it prints none in time."""
+    for line in _version_output(binary).decode("utf-8", "replace").splitlines():
+        name, _, value = line.partition(": ")
+        if name == "etcd Version":
+            return printable(value.strip())
+    return None
+
+
+def _version_output(binary: str) -> bytes:
     try:
         output, _ = BlockingProcess(
             [binary, "--version"], stdin=DEVNULL, stdout=PIPE, stderr=DEVNULL
         ).communicate(timeout=ETCD_TIMEOUT_SECONDS)
     except (OSError, TimeoutExpired):
-        return None
-    for line in output[:4096].decode("utf-8", "replace").splitlines():
-        name, _, value = line.partition(": ")
-        if name == "etcd Version":
-            return printable(value.strip())
-    return None
+        return b""
+    return bytes(output[:4096])

@@ -189,6 +189,16 @@ class ConfigTests(SynchronousTestCase):
             self.assertIn(words, result.stderr)
             self.assertEqual(("ok\n", 0), (result.stdout, result.exit_code))
 
+    def test_passwords_without_etcd(self) -> None:
+        """If etcd's version cannot be checked, a warning says so."""
+        text = _EXPLICIT + (
+            "caCert: /nowhere/ca.crt\ncaKey: /nowhere/ca.key\n"
+            "certs: {clientAuth: password}\n"
+            "etcd: {binary: /nowhere/etcd, auth: {enable: true, rootPasswordFile: /x}}"
+        )
+        result = self.run_config("check", "-c", "-", text=text)
+        self.assertRegex(result.stderr, "could not check .*/nowhere/etcd --version")
+
     def test_files_of_hooks(self) -> None:
         """Those that would fail here are warnings, which repeat nothing secret."""
         plain, good = Path(self.mktemp()), Path(self.mktemp())
