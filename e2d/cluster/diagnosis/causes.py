@@ -247,7 +247,8 @@ def _explain_by_error(step: Wait | Halt, situation: Situation) -> Wait | Halt:
     if error is None:
         return step
     step = evolve(step, reason=Advice(step.reason, f"; {error}"))
-    if error.remedy is None or (step.remedy and error.cause is Cause.REFUSED):
+    # Where nothing listens, that node's own status says why.
+    if error.remedy is None or error.cause is Cause.REFUSED:
         return step
     if is_proof or not step.remedy:
         return evolve(step, remedy=error.remedy + _beside_the_remedy(step))

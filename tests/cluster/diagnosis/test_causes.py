@@ -141,6 +141,14 @@ class WaitTests(SynchronousTestCase):
         self.assertNotIn("refused", reason(0))
         self.assertIn("refused", reason(20))
 
+    def test_slow_start(self):
+        """A peer that is down is named, but its address is not doubted."""
+        errors = {member_id(2): failure(Cause.REFUSED)}
+        seen = evolve(without_quorum(heard=True, members=errors), status=None)
+        said = step(evolve(seen, child=Starting(pid=77, since=seen.now - 20)), THREE)
+        self.assertIn("refused", said.reason)
+        self.assertNotIn(failure(Cause.REFUSED).remedy, said.remedy or "")
+
     def test_copied_data(self):
         """A node with this one's name comes before etcd's own guess."""
         seen = evolve(cluster(3), child=failed(), status=None, members=None, keys=None)
