@@ -3,8 +3,9 @@ How long the commands take that restore a backup, beside a script and release 1.
 
 The backup is in a directory, compressed and encrypted: a snapshot, and a change log of
 210 later writes. The script has the same state in one file. It runs ``openssl enc -d |
-zstd -d``, and then ``etcdutl snapshot restore``. All take turns. The default sizes
-give databases of 100 MB and 1 GB.
+zstd -d``, and then ``etcdutl snapshot restore``. A drill and a node start etcd, so they
+are compared with that script until its etcd takes a write. All take turns. The default
+sizes give databases of 100 MB and 1 GB, or 200,000 and two million keys.
 
 The data is one of these:
 
@@ -14,8 +15,11 @@ history
     The same, but each key was written four times, so that compacting pays.
 random
     Values of 100 kB that do not compress.
+keys
+    Numbered keys with values of 200 bytes, and one key with a lease.
 
-``footprint.py --part recovery`` measures the daemon's restore. The last line is JSON.
+``node`` is a single node that has lost its disk, until its first write. ``recovery.py``
+measures a cluster of three. The last line is JSON.
 """
 
 from __future__ import annotations
@@ -25,16 +29,31 @@ import json
 import os
 import shutil
 import sys
+import time
 from collections import defaultdict
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from functools import partial
 from pathlib import Path
+from random import Random
 from statistics import median
 
 sys.path.insert(1, str(Path(__file__).parent.parent))
 
-from remote_store import add_log, configure, ports, put_random, save_snapshot, timed
+from recovery import await_boot, until, writes
+from remote_store import (
+    Figures,
+    add_log,
+    configure,
+    ports,
+    put_random,
+    save_snapshot,
+    timed,
+)
 from sides.nodes import NEW, OLD, SIDES, etcd_line, program
-from snapshot import fill, run
-from start import scratch
+from snapshot import fill, resident, run
+from start import remains, scratch, started
+from undo import connect
 
 LOGGED_SECONDS = 7
 CIPHER = "openssl enc -aes-256-ctr -pbkdf2 -pass file:secret"
@@ -43,18 +62,39 @@ SCRIPT = (
     " && etcdutl snapshot restore out/db --data-dir out/data"
 )
 COMMANDS = {
-    "to-dir": "restore --to-dir out --initial-cluster n=http://127.0.0.1:1"
-    " -c agent.yaml",
+    "to-dir": "restore --to-dir out -c agent.yaml --member n1 --initial-cluster "
+    + ",".join(f"n{number}=http://127.0.0.1:{number}" for number in (1, 2, 3)),
     "fetch": "fetch --output out/db -c e2d.yaml",
     "drill": "verify --drill -c e2d.yaml",
     "agent-drill": "verify --drill -c agent.yaml",
 }
+NODE, SERVING = "node", "script and etcd"
+PEERS = dict.fromkeys(("to-dir", "fetch"), "script")
+PEERS |= dict.fromkeys(("drill", "agent-drill", NODE), SERVING)
+SMALL_VALUE_BYTES = 200
+PUTS_AT_ONCE = 125
+
+
+def put_small(megabytes: int) -> None:
+    """Write many small values, which are compressed to half."""
+    chance = Random(1)
+    with closing(connect(ports())) as client:
+        for first in range(0, megabytes * 1_000_000 // SMALL_VALUE_BYTES, PUTS_AT_ONCE):
+            puts = [
+                client.transactions.put(
+                    f"/files/{number:016}",
+                    chance.randbytes(SMALL_VALUE_BYTES // 2).hex(),
+                )
+                for number in range(first, first + PUTS_AT_ONCE)
+            ]
+            client.transaction(compare=[], success=puts, failure=[])
+        client.put("/servers/a", "up", client.lease(3600))
 
 
 def write(data: str, megabytes: int) -> None:
     """Fill etcd."""
-    if data == "random":
-        put_random(megabytes)
+    if put := {"random": put_random, "keys": put_small}.get(data):
+        put(megabytes)
         return
     versions = 4 if data == "history" else 1
     for _ in range(versions):
@@ -78,31 +118,83 @@ def prepare(directory: Path, data: str, megabytes: int) -> None:
     (directory / "agent.yaml").write_text(json.dumps(agent))
 
 
-def measure(directory: Path, names: list[str], rounds: int) -> dict[str, object]:
-    """Let all take turns on one backup, and print the medians."""
+def first_write(command: Sequence[str], directory: Path) -> Figures:
+    """Run a command until its etcd takes a write, and delete ``out``."""
+    (directory / "log").write_bytes(b"")
+    os.sync()
+    began = time.perf_counter()
+    with started(command, directory) as process:
+        until(lambda: writes(ports()), directory, 0.05)
+        seconds = time.perf_counter() - began
+        megabytes = resident("VmHWM", process.pid)
+    until(lambda: not remains(directory / "out"), directory)
+    shutil.rmtree(directory / "out")
+    return {"seconds": round(seconds, 2), "megabytes": round(megabytes)}
+
+
+def serve_by_script(directory: Path) -> Figures:
+    """Run the script, and then etcd."""
+    (directory / "out").mkdir()
+    client, peer = (f"http://127.0.0.1:{p}" for p in (ports().client, ports().peer))
+    etcd = (
+        f"exec etcd --data-dir out/data --listen-peer-urls {peer}"
+        f" --listen-client-urls {client} --advertise-client-urls {client}"
+    )
+    return first_write(["sh", "-c", f"{SCRIPT} && {etcd}"], directory)
+
+
+def serve_by_node(directory: Path, side: str) -> Figures:
+    """Start a node without data, on a copy of the store."""
+    machine = directory / "out"
+    shutil.copytree(directory / "store", machine / "store")
+    shutil.copy(directory / "secret", machine)
+    config = configure(machine, file=f"file://{machine}/store/")
+    await_boot((directory / "store").stat().st_mtime)
+    return first_write([*program(side), "run", "-c", config], directory)
+
+
+def contenders(
+    directory: Path, names: list[str], sides: Sequence[str]
+) -> dict[tuple[str, str], Callable[[], Figures]]:
+    """What is timed, by its name and side. The peers have no side."""
     environment = {"PATH": os.environ["PATH"], "XDG_RUNTIME_DIR": str(directory)}
-    shutil.rmtree(directory / "out", ignore_errors=True)
-    commands = {("script", ""): ["sh", "-c", SCRIPT]} | {
-        (name, side): [*program(side), "snapshot", *COMMANDS[name].split()]
-        for name in names
-        for side in SIDES
+    command = partial(timed, directory=directory, environment=environment)
+    peers = {
+        "script": partial(command, ["sh", "-c", SCRIPT]),
+        SERVING: partial(serve_by_script, directory),
     }
+    return {(PEERS[name], ""): peers[PEERS[name]] for name in names} | {
+        (name, side): partial(serve_by_node, directory, side)
+        if name == NODE
+        else partial(command, [*program(side), "snapshot", *COMMANDS[name].split()])
+        for name in names
+        for side in sides
+    }
+
+
+def measure(
+    directory: Path, names: list[str], sides: Sequence[str], rounds: int
+) -> dict[str, object]:
+    """Let all take turns on one backup, and print the medians."""
+    shutil.rmtree(directory / "out", ignore_errors=True)
     taken = defaultdict(list)
     for _ in range(rounds):
-        for key, command in commands.items():
-            figures = timed(command, directory, environment)
-            print(*key, figures, flush=True)
-            taken[key].append(figures["seconds"])
-    script = median(taken["script", ""])
-    print(f"{directory.name}: the script takes {script:.1f} s")
-    rows: dict[str, object] = {"script": script}
+        for key, contender in contenders(directory, names, sides).items():
+            taken[key].append(contender())
+            print(*key, taken[key][-1], flush=True)
+    seconds = {key: median(run["seconds"] for run in taken[key]) for key in taken}
+    rows: dict[str, object] = {PEERS[name]: seconds[PEERS[name], ""] for name in names}
+    print(f"{directory.name}:")
     for name in names:
-        old, new = median(taken[name, OLD]), median(taken[name, NEW])
+        new, peer = seconds[name, NEW], seconds[PEERS[name], ""]
+        memory = max(run["megabytes"] for run in taken[name, NEW])
+        old = seconds.get((name, OLD))
         print(
-            f"{name:12}{new:6.1f} s: {new / script:.2f} times the script, and"
-            f" {new / old:.2f} times {OLD} ({old:.1f} s)"
+            f"{name:12}{new:6.1f} s, {memory} MB: {new / peer:.2f} times the"
+            f" {PEERS[name]} ({peer:.1f} s)"
+            + (f", and {new / old:.2f} times {OLD} ({old:.1f} s)" if old else "")
         )
-        rows[name] = {"release": old, "e2d": new}
+        rows[name] = {"release": old, "e2d": new, "megabytes": memory}
     return rows
 
 
@@ -112,12 +204,17 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     add = parser.add_argument
-    add("--megabytes", type=int, nargs="+", default=(85, 850), help="of values")
-    add("--data", choices=("objects", "history", "random"), default="objects")
-    add("--command", choices=COMMANDS, nargs="+", default=list(COMMANDS))
+    add("--megabytes", type=int, nargs="+", help="of values")
+    add("--data", choices=("objects", "history", "random", "keys"), default="objects")
+    add("--command", choices=PEERS, nargs="+", default=list(PEERS))
+    add("--no-release", action="store_true", help=f"leave out {OLD}")
     add("--rounds", type=int, default=3)
     add("--stores", type=Path, help="a directory that keeps the backups")
     given = parser.parse_args()
+    given.megabytes = given.megabytes or (
+        (40, 400) if given.data == "keys" else (85, 850)
+    )
+    sides = [NEW] if given.no_release else SIDES
     if min(given.rounds, *given.megabytes) < 1:
         parser.error("--megabytes and --rounds must be above 0")
     etcd_line()
@@ -127,7 +224,7 @@ def main() -> None:
             parent = (given.stores or temporary).absolute()
             directory = parent / f"{given.data}-{megabytes}"
             prepare(directory, given.data, megabytes)
-            sizes[megabytes] = measure(directory, given.command, given.rounds)
+            sizes[megabytes] = measure(directory, given.command, sides, given.rounds)
     print(json.dumps({"benchmark": "restore", "data": given.data, "sizes": sizes}))
 
 
