@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice
 
 from attrs import frozen
@@ -44,6 +44,9 @@ _TOMBSTONE_BYTES = 18
 _MAX_META_KEYS = 100
 _COMPACTIONS = (b"scheduledCompactRev", b"finishedCompactRev")
 
+KeyedRow = tuple[bytes, bytes, bytes]
+"""A change in the history: etcd's key, its `REVISION_KEY`, and the ``KeyValue``."""
+
 
 @frozen
 class Selection:
@@ -62,8 +65,15 @@ class Selection:
 
 def key_in(row: bytes) -> bytes:
     """The key of an encoded ``KeyValue``."""
+    if len(row) > 1 and row[1] < 0x80:  # noqa: PLR2004 - most sizes have one byte
+        return row[2 : 2 + row[1]]
     size, at = read_varint(row, 1)
     return row[at : at + size]
+
+
+def with_keys(rows: Iterable[tuple[bytes, bytes]]) -> list[KeyedRow]:
+    """Rows of the bucket ``key``, without the empty one of `e2d.archive.bump`."""
+    return [(key_in(row), revision, row) for revision, row in rows if row]
 
 
 def numbers_in(row: bytes) -> bytes:

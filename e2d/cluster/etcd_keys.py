@@ -59,11 +59,14 @@ FAILOVER_SUFFIX = b"/failover"
 SYNC_SUFFIX = b"/sync"
 """The ends of Patroni's keys: see ``AbstractDCS`` in its source."""
 
+KUBERNETES_SUFFIX = b"/namespaces/kube-system"
+"""The end of a key that each API server creates."""
+
 KUBERNETES_MARKERS = (
-    b"/registry/namespaces/kube-system",
-    b"/kubernetes.io/namespaces/kube-system",
+    b"/registry" + KUBERNETES_SUFFIX,
+    b"/kubernetes.io" + KUBERNETES_SUFFIX,
 )
-"""A key that each API server creates, below the usual prefix and OpenShift's."""
+"""That key below the usual prefix, and below OpenShift's."""
 
 VOLATILE = b"/_e2d/"
 VOLATILE_END = b"/_e2d0"

@@ -54,6 +54,9 @@ class IEtcdTools(Interface):
     and no process outlives e2d.
     """
 
+    def with_memory(size_bytes: int) -> IEtcdTools:
+        """The same tools, whose programs may use so much memory at a low priority."""
+
     async def check(version: str = "") -> EtcdVersion:
         """
         Make sure that etcd is installed, and a restore tool of its minor version.
@@ -107,7 +110,7 @@ class IEtcdTools(Interface):
         """
 
     def boot(
-        directory: str, *, old_passwords: bool = False
+        directory: str, *, old_passwords: bool = False, alone: bool = False
     ) -> AbstractAsyncContextManager[IEtcdClient]:
         """
         Run a temporary etcd on a restored directory, for an ``async with`` block.
@@ -120,6 +123,7 @@ class IEtcdTools(Interface):
 
         :param old_passwords: whether `set_passwords` is still to come. If that will
             set any, the client needs none, and etcd does not have the node's TLS.
+        :param alone: whether the data lists other members, which etcd then drops.
         """
 
     async def try_out(client: IEtcdClient) -> str | None:

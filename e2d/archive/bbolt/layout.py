@@ -40,6 +40,13 @@ The valid bbolt page sizes, 512 bytes to 64 KiB.
 A file has the memory page size of the machine that created it.
 """
 
+LARGE_PAGE_BYTES = 256 * 1024 * 1024
+"""
+The limit on the size of one page when a whole database is read.
+
+A leaf of etcd's key history has up to four values of any size that etcd accepts.
+"""
+
 BRANCH_ELEMENT = struct.Struct("<IIQ")
 """An element of a branch page: key position, key size, and child page number."""
 

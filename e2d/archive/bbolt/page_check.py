@@ -5,16 +5,16 @@ The checksum of a snapshot is computed while etcd sends it. So it also matches i
 member's database was damaged before. This check finds damage of the structure. Pages
 have no checksums, so it does not find a changed byte in a value.
 
-It needs one byte of memory for each page, and does not read values.
+It needs one byte of memory for each page. It hands on the rows that it reads, so that
+nobody else has to read them again.
 """
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterator
-from itertools import chain, pairwise
 
-from attrs import define, field, frozen
+from attrs import define, field
 
 from e2d.archive.bbolt.layout import (
     BRANCH_ELEMENT,
@@ -22,6 +22,7 @@ from e2d.archive.bbolt.layout import (
     BUCKET,
     BUCKET_VALUE,
     FREELIST_PAGE,
+    LARGE_PAGE_BYTES,
     LEAF_ELEMENT,
     LEAF_PAGE,
     META_BYTES,
@@ -30,6 +31,7 @@ from e2d.archive.bbolt.layout import (
     Meta,
     parse_meta,
 )
+from e2d.archive.bbolt.writer import Row
 from e2d.archive.errors import ArchiveError, bad_snapshot
 
 _MAX_DEPTH = 32
@@ -52,18 +54,13 @@ _Bounds = tuple[bytes, bytes | None]
 _ALL_KEYS = (b"", None)
 
 
-@frozen
-class _Page:
-    """
-    A page with its overflow pages, or an inline bucket within a page.
+_TOO_FULL = "has more content than fits into it"
 
-    :param head: its first bytes, which have been read.
-    """
+_Page = tuple[int, bytes]
+"""The number of a page, and its content or that of an inline bucket within it."""
 
-    number: int
-    offset: int
-    size_bytes: int
-    head: bytes
+_Path = tuple[bytes, ...]
+"""The names of a bucket and of those that contain it, outermost first."""
 
 
 @define(eq=False)
@@ -71,7 +68,7 @@ class PageCheck:
     """
     A check of the page structure of one bbolt file. Created by `PageCheck.of`.
 
-    :ivar checked_bytes: the size of the pages that were checked so far.
+    :ivar checked_bytes: the size of the used pages that were checked so far.
     :ivar keys: the number of keys in those pages, in all buckets.
     """
 
@@ -103,13 +100,16 @@ class PageCheck:
         seen[:2] = 1, 1  # the meta pages
         return cls(read, meta, seen)
 
-    def pages(self) -> Iterator[int]:
+    def pages(self, bucket: bytes) -> Iterator[list[Row]]:
         """
-        Check the bbolt file's pages one by one, and yield their numbers.
+        Check the bbolt file's pages one by one, and yield a list for each.
 
+        :param bucket: the top-level bucket whose rows the lists hold, sorted by key.
         :raises ArchiveError: a page is damaged.
         """
-        yield from self._tree(self._page(self._meta.root), _ALL_KEYS, 0)
+        root = self._page(self._meta.root)
+        for path, rows in self._tree(root, _ALL_KEYS, 0, ()):
+            yield rows if path == (bucket,) else []
         # Without a freelist, the pages that no tree has are the free ones.
         if self._meta.freelist != NO_FREELIST:
             yield from self._freelist(self._page(self._meta.freelist))
@@ -119,13 +119,18 @@ class PageCheck:
     def _page(self, number: int) -> _Page:
         size = self._meta.page_size
         self._mark(number)
-        head = self._read(number * size, size)
-        own_number, _, _, overflow = PAGE.unpack_from(head)
+        content = self._read(number * size, size)
+        own_number, _, _, overflow = PAGE.unpack_from(content)
         if own_number != number:
             raise _damaged(number, f"has the wrong page number {own_number}")
-        for index in range(overflow):
-            self._mark(number + 1 + index)
-        return _Page(number, number * size, (overflow + 1) * size, head)
+        if overflow:
+            if (overflow + 1) * size > LARGE_PAGE_BYTES:
+                raise _damaged(number, "is too long")
+            for index in range(overflow):
+                self._mark(number + 1 + index)
+            content = self._read(number * size, (overflow + 1) * size)
+        self.checked_bytes += len(content)
+        return number, content
 
     def _mark(self, number: int) -> None:
         if number >= len(self._seen):
@@ -133,101 +138,96 @@ class PageCheck:
         if self._seen[number]:
             raise _damaged(number, "is used twice")
         self._seen[number] = 1
-        self.checked_bytes += self._meta.page_size
 
-    def _bytes(self, page: _Page, start: int, size: int) -> bytes:
-        if start + size <= len(page.head):
-            return page.head[start : start + size]
-        if start + size > page.size_bytes:
-            raise _damaged(page.number, "has more content than fits into it")
-        return self._read(page.offset + start, size)
-
-    def _tree(self, page: _Page, bounds: _Bounds, depth: int) -> Iterator[int]:
+    def _tree(
+        self, page: _Page, bounds: _Bounds, depth: int, path: _Path
+    ) -> Iterator[tuple[_Path, list[Row]]]:
+        """Yield the rows of each page in a tree, with the bucket that has them."""
+        number, _ = page
         if depth > _MAX_DEPTH:
-            raise _damaged(page.number, "is too deep in its tree")
-        yield page.number
-        _, kind, count, _ = PAGE.unpack(self._bytes(page, 0, PAGE.size))
+            raise _damaged(number, "is too deep in its tree")
+        _, kind, count, _ = PAGE.unpack(_part(page, 0, PAGE.size))
+        if kind != LEAF_PAGE and not (kind == BRANCH_PAGE and count):
+            raise _damaged(number, "is neither a leaf nor a branch")
+        table = _part(page, PAGE.size, count * LEAF_ELEMENT.size)  # as of a branch
         if kind == LEAF_PAGE:
-            yield from self._leaf(page, count, bounds, depth)
-        elif kind == BRANCH_PAGE and count:
-            yield from self._branch(page, count, bounds, depth)
-        else:
-            raise _damaged(page.number, "is neither a leaf nor a branch")
+            self.keys += count
+            rows, buckets = _rows(page, LEAF_ELEMENT.iter_unpack(table), count, bounds)
+            yield path, rows
+            for name, value in buckets:
+                root = self._bucket(number, value)
+                yield from self._tree(root, _ALL_KEYS, depth + 1, (*path, name))
+            return
+        entries = list(BRANCH_ELEMENT.iter_unpack(table))
+        elements = ((0, position, size, 0) for position, size, _ in entries)
+        keys = [key for key, _ in _rows(page, elements, count, bounds)[0]]
+        for (_, _, child), low, high in zip(
+            entries, keys, [*keys[1:], bounds[1]], strict=True
+        ):
+            yield from self._tree(self._page(child), (low, high), depth + 1, path)
 
-    def _leaf(
-        self, page: _Page, count: int, bounds: _Bounds, depth: int
-    ) -> Iterator[int]:
-        self.keys += count
-        table = self._bytes(page, PAGE.size, count * LEAF_ELEMENT.size)
-        elements = list(LEAF_ELEMENT.iter_unpack(table))
-        layouts = [element[1:] for element in elements]  # without the flags
-        keys = self._keys(page, layouts, bounds)
-        for (flags, _, _, size), (_, start) in zip(elements, keys, strict=True):
-            if flags & BUCKET_VALUE:
-                root = self._bucket(page, start, size)
-                yield from self._tree(root, _ALL_KEYS, depth + 1)
+    def _bucket(self, number: int, value: bytes) -> _Page:
+        if len(value) < BUCKET.size:
+            raise _damaged(number, "has a bucket without a header")
+        root, _ = BUCKET.unpack_from(value)
+        return self._page(root) if root else (number, value[BUCKET.size :])
 
-    def _bucket(self, page: _Page, start: int, size: int) -> _Page:
-        if size < BUCKET.size:
-            raise _damaged(page.number, "has a bucket without a header")
-        root, _ = BUCKET.unpack(self._bytes(page, start, BUCKET.size))
-        if root:
-            return self._page(root)
-        offset = page.offset + start + BUCKET.size
-        return _Page(page.number, offset, size - BUCKET.size, b"")
-
-    def _branch(
-        self, page: _Page, count: int, bounds: _Bounds, depth: int
-    ) -> Iterator[int]:
-        table = self._bytes(page, PAGE.size, count * BRANCH_ELEMENT.size)
-        elements = list(BRANCH_ELEMENT.iter_unpack(table))
-        keys = self._keys(page, [(at, size, 0) for at, size, _ in elements], bounds)
-        _, upper_bound = bounds
-        limits = pairwise(chain((key for key, _ in keys), [upper_bound]))
-        for (_, _, child), (low, high) in zip(elements, limits, strict=True):
-            assert low is not None
-            yield from self._tree(self._page(child), (low, high), depth + 1)
-
-    def _keys(
-        self, page: _Page, elements: list[tuple[int, int, int]], bounds: _Bounds
-    ) -> Iterator[tuple[bytes, int]]:
-        """
-        Check the place and order of a bbolt page's keys; yield each with the start of
-        its value.
-
-        :param elements: the position and size of each key, and the size of its value.
-        """
-        low, high = bounds
-        stride = LEAF_ELEMENT.size  # elements of branches have the same size
-        end = PAGE.size + len(elements) * stride
-        for index, (position, key_bytes, value_bytes) in enumerate(elements):
-            start = PAGE.size + index * stride + position
-            if start < end or not 0 < key_bytes <= _MAX_KEY_BYTES:
-                raise _damaged(
-                    page.number, "has a key with an invalid position or size"
-                )
-            end = start + key_bytes + value_bytes
-            if end > page.size_bytes:
-                raise _damaged(page.number, "has more content than fits into it")
-            key = self._bytes(page, start, key_bytes)
-            if key < low or (high is not None and key >= high):
-                raise _damaged(page.number, "has keys out of order")
-            low = key + b"\0"
-            yield key, start + key_bytes
-
-    def _freelist(self, page: _Page) -> Iterator[int]:
-        _, kind, count, _ = PAGE.unpack_from(page.head)
+    def _freelist(self, page: _Page) -> Iterator[list[Row]]:
+        number, content = page
+        _, kind, count, _ = PAGE.unpack_from(content)
         if kind != FREELIST_PAGE:
-            raise _damaged(page.number, "is not a freelist page")
+            raise _damaged(number, "is not a freelist page")
         start = PAGE.size
         size = _PAGE_NUMBER.size
         if count == _LONG_FREELIST:
-            (count,) = _PAGE_NUMBER.unpack_from(page.head, start)
+            (count,) = _PAGE_NUMBER.unpack_from(content, start)
             start += size
-        for offset in range(start, start + count * size, size):
-            (number,) = _PAGE_NUMBER.unpack(self._bytes(page, offset, size))
-            self._mark(number)
-            yield number
+        for (free,) in _PAGE_NUMBER.iter_unpack(_part(page, start, count * size)):
+            self._mark(free)
+            yield []
+
+
+def _part(page: _Page, start: int, size: int) -> bytes:
+    number, content = page
+    if start + size > len(content):
+        raise _damaged(number, _TOO_FULL)
+    return content[start : start + size]
+
+
+def _rows(
+    page: _Page, elements: Iterator[tuple[int, ...]], count: int, bounds: _Bounds
+) -> tuple[list[Row], list[Row]]:
+    """
+    Check the place and order of a page's keys; return its rows, and its buckets.
+
+    :param elements: as in a leaf; see `LEAF_ELEMENT`.
+    """
+    number, content = page
+    low, high = bounds
+    rows: list[Row] = []
+    buckets: list[Row] = []
+    stride = LEAF_ELEMENT.size
+    at = PAGE.size
+    end = at + count * stride
+    key = b""
+    for flags, position, key_bytes, value_bytes in elements:
+        start = at + position
+        if start < end or not 0 < key_bytes <= _MAX_KEY_BYTES:
+            raise _damaged(number, "has a key with an invalid position or size")
+        value_start = start + key_bytes
+        end = value_start + value_bytes
+        if end > len(content):
+            raise _damaged(number, _TOO_FULL)
+        previous, key = key, content[start:value_start]
+        if key <= previous or key < low:
+            raise _damaged(number, "has keys out of order")
+        (buckets if flags & BUCKET_VALUE else rows).append(
+            (key, content[value_start:end])
+        )
+        at += stride
+    if high is not None and key >= high:
+        raise _damaged(number, "has keys out of order")
+    return rows, buckets
 
 
 def _damaged(number: int, problem: str) -> ArchiveError:

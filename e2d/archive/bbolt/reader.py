@@ -20,6 +20,7 @@ from e2d.archive.bbolt.layout import (
     BRANCH_PAGE,
     BUCKET,
     BUCKET_VALUE,
+    LARGE_PAGE_BYTES,
     LEAF_ELEMENT,
     LEAF_PAGE,
     META_BYTES,
@@ -44,13 +45,6 @@ The default limit on pages read from a bbolt file. etcd's member list fits into 
 _MAXIMUM_PAGE_BYTES = 4 * 1024 * 1024
 """The default limit on the size of one bbolt page, including its overflow pages."""
 
-_LARGE_PAGE_BYTES = 256 * 1024 * 1024
-"""
-The limit on the size of one page when a whole database is read.
-
-A leaf of etcd's key history has up to four values of any size that etcd accepts.
-"""
-
 Read = Callable[[int, int], bytes]
 """A function ``read(offset, size)`` of a file; it returns less only at the end."""
 
@@ -69,17 +63,12 @@ _Pair = tuple[bytes, bytes, int]
 
 @define(eq=False)
 class Database:
-    """
-    The content of a bbolt file as of one transaction. Made by `open_database`.
-
-    :ivar read_bytes: the size of the whole pages that were read so far.
-    """
+    """The content of a bbolt file as of one transaction. Made by `open_database`."""
 
     _read: Read
     meta: Meta
     _pages_left: int = _MAXIMUM_PAGES
     _page_bytes: int = _MAXIMUM_PAGE_BYTES
-    read_bytes: int = 0
 
     def buckets(self) -> dict[bytes, bytes]:
         """
@@ -227,7 +216,6 @@ class Database:
             page = self._read(number * size, whole)
         if len(page) < whole:
             raise BboltError(f"database page {number} is beyond the end of the file")
-        self.read_bytes += whole
         return page
 
     def _walk(
@@ -280,7 +268,7 @@ def open_database(read: Read, *, whole: bool = False) -> Database:
     newest = max(valid, key=lambda meta: meta.transaction)
     if not whole:
         return Database(read, newest)
-    return Database(read, newest, _MAXIMUM_PAGES + newest.page_count, _LARGE_PAGE_BYTES)
+    return Database(read, newest, _MAXIMUM_PAGES + newest.page_count, LARGE_PAGE_BYTES)
 
 
 def _slice(page: bytes, start: int, size: int) -> bytes:

@@ -16,10 +16,9 @@ from attrs import frozen
 
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.rows import key_in
-from e2d.cluster.etcd_keys import INITIALIZE_SUFFIX
+from e2d.cluster.etcd_keys import INITIALIZE_SUFFIX, KUBERNETES_SUFFIX
 from e2d.cluster.leases import MARK_SECONDS
 from e2d.support.files import database_in, reader_of
-from e2d.undo.kubernetes_roots import MARKER
 
 KUBERNETES_WARNING = """\
 WARNING: Kubernetes goes back, but the data in its volumes does not. Jobs that ran since
@@ -77,7 +76,7 @@ once, with your etcdctl options in ETCDCTL_ variables. It frees the locks at onc
     done)""".lstrip().replace("MARK", str(MARK_SECONDS))
 """For data in which e2d could not end the sessions itself; see `is_lock_key`."""
 
-KUBERNETES = b"/" + MARKER
+KUBERNETES = KUBERNETES_SUFFIX
 PATRONI = INITIALIZE_SUFFIX
 """The ends of the keys by which the applications are recognized."""
 

@@ -35,7 +35,7 @@ from attrs import evolve, frozen
 from e2d.advice import Command
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.cli.backups.agent import initial_cluster, last_heartbeat
-from e2d.cli.backups.applications import REVOKE_SESSIONS, applications_in
+from e2d.cli.backups.applications import REVOKE_SESSIONS, Applications
 from e2d.cli.backups.cluster_reset import reset_steps
 from e2d.cli.backups.drilling import stage_printer
 from e2d.cli.backups.logins import read_users
@@ -51,19 +51,32 @@ from e2d.etcd.data.database import read_applied_index, read_stored_line
 from e2d.etcd.data.first_index import choose_first_index
 from e2d.etcd.data.layout import require_plain_tree
 from e2d.etcd.process.versions import LINES, RELEASES_URL
-from e2d.interfaces import SCRATCH_MEMBER, DataDirectoryError, FirstMember, JobFailed
+from e2d.interfaces import (
+    SCRATCH_MEMBER,
+    DataDirectoryError,
+    FirstMember,
+    IEtcdTools,
+    JobFailed,
+)
 from e2d.model import GIVEN_FILE, NodeName, RestoredData, RestoreRequest, SnapshotSource
 from e2d.model.etcd import MinorVersion, line_text, parse_line
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import SnapshotFetcher, append_checksum
+from e2d.snapshots.restoring.restorer import Restorer
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.status.json_form import Document
 from e2d.status.sentences import RESTART_CLIENTS
 from e2d.status.text import format_size, printable
-from e2d.support.files import database_in, explain_error, require_room, sync_directory
+from e2d.support.files import (
+    RunInPool,
+    database_in,
+    explain_error,
+    require_room,
+    sync_directory,
+)
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.temporary import temporary_directory
-from e2d.tap.backups.restoring import LazyRestorer
+from e2d.support.thread_calls import ThreadCalls
 from e2d.tap.backups.tools import make_tools
 
 _LIST_MEMBERS = "list all new members with --initial-cluster NAME=PEER_URL,..."
@@ -178,7 +191,7 @@ class RestoreToDirectory:
     async def _check(self) -> Document:
         unchecked = "the data, the free space and etcd's quota"
         if line := parse_line(self._backup.etcd_version):
-            await self._for_line(line)
+            await self._tools_for(line, self._configuration, self._pool.run)
         else:
             unchecked = f"etcd's version, {unchecked}"
         return {"message": f"Nothing was built, so {unchecked} were not checked."}
@@ -202,9 +215,9 @@ class RestoreToDirectory:
             line, data = await self._prepare(work, own, int(above), setup)
             with open(database_in(work.path), "rb") as file:
                 auth = "on" if read_users(file).auth.enabled else "off"
-                found = await self._pool.run(partial(applications_in, file))
             os.rename(f"{work.path}/member", f"{directory}/member")
         sync_directory(directory)
+        found = Applications(data.has_kubernetes, data.has_patroni)
         then = [] if own.ends_sessions else [REVOKE_SESSIONS]
         steps = [
             *_summary(directory, line, data),
@@ -258,30 +271,39 @@ class RestoreToDirectory:
         )
         line = read_stored_line(work.given_snapshot)
         line = line or parse_line(self._backup.etcd_version)
-        settings = await self._for_line(line)
-        assert line is not None
+        settings = self._configuration
         if (quota := self._quota(setup)) is not None and quota > 0:
             etcd = evolve(settings.etcd, quota_backend_bytes=quota)
             settings = evolve(settings, etcd=etcd)
-        restorer = LazyRestorer(
-            self._pool.reactor, settings, work, own, owns_file=True, pauses=False
+        threads = ThreadCalls(self._pool.run)
+        restorer = Restorer(
+            clock=self._pool.reactor,
+            threads=threads,
+            tools=await self._tools_for(line, settings, threads.run),
+            work=work,
+            stored=None,
+            quota_bytes=settings.etcd.quota_backend_bytes or DEFAULT_QUOTA_BYTES,
+            member=own,
         )
+        assert line is not None
         data = await restorer.prepare(request, stage_printer())
         self._require_fit(data.database_bytes, setup)
         return line, data
 
-    async def _for_line(self, line: MinorVersion | None) -> Configuration:
+    async def _tools_for(
+        self, line: MinorVersion | None, settings: Configuration, run_in_pool: RunInPool
+    ) -> IEtcdTools:
         """
-        The configuration with ``etcd.version`` set to the minor version that wrote the
-        backup, since a newer etcd would upgrade the data. Fails if that is not
-        installed.
+        The programs of the minor version that wrote the backup, since a newer etcd
+        would upgrade the data. Fails if they are not installed.
         """
-        settings = self._configuration
         if line is None or line not in LINES:
             raise Failed("the snapshot names no version of etcd that e2d supports")
         version = EtcdLine(line_text(line))
+        settings = evolve(settings, etcd=evolve(settings.etcd, version=version))
+        tools = make_tools(settings, self._pool, run_in_pool=run_in_pool)
         try:
-            binary = await make_tools(settings, self._pool).check(version)
+            binary = await tools.check(version)
         except JobFailed as error:
             raise Failed(f"the backup needs etcd {version}: " + str(error)) from None
         if binary.line != line:
@@ -289,7 +311,7 @@ class RestoreToDirectory:
                 f"the backup needs etcd {version}, but found {binary}: unpack it from"
                 f" {RELEASES_URL}, and name it in etcd.binary"
             )
-        return evolve(settings, etcd=evolve(settings.etcd, version=version))
+        return tools
 
     def _quota(self, setup: EtcdSetup) -> int | None:
         """The member's quota in bytes: negative for none, None if it is not known."""

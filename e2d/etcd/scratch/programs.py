@@ -26,12 +26,8 @@ from e2d.support.deadlines import finishes_within
 from e2d.support.own_files import own_files
 from e2d.support.programs import ClosesPipes
 
-LOW_PRIORITY_ENVIRONMENT = {"GOMAXPROCS": "1", "GOMEMLIMIT": "256MiB"}
-"""
-The environment that limits a Go program's use of processor and memory.
-
-It gets one core, and a soft limit above which Go collects garbage eagerly.
-"""
+_LEAST_MEMORY_BYTES = 256 * 1024 * 1024
+"""The least soft limit of a program at low priority; see `ProgramRunner`."""
 
 _STARVED_SECONDS = 1800.0
 """The least time limit at the lowest priority, which a busy machine hardly runs."""
@@ -142,12 +138,15 @@ class ProgramRunner:
     cannot make connections.
 
     :param environment: the whole environment of the programs.
-    :param low_priority: whether they get the lowest CPU and I/O priority.
+    :param low_priority: whether they get the lowest CPU and I/O priority, and one core.
+    :param memory_bytes: at low priority, Go collects garbage eagerly near this soft
+        limit. If etcd's index alone exceeds it, that takes half of the core.
     """
 
     _reactor: IDaemonReactor
     _environment: Mapping[str, str]
     _low_priority: bool
+    _memory_bytes: int = 0
 
     def time_limit(self, seconds: float) -> float:
         """The time that a program gets for work that needs at most so long."""
@@ -166,12 +165,14 @@ class ProgramRunner:
         program = Program(self._reactor)
         low = self._low_priority
         script = ("-", str(os.getpid()), directory, "low" if low else "normal")
+        memory = max(self._memory_bytes, _LEAST_MEMORY_BYTES)
+        limits = {"GOMAXPROCS": "1", "GOMEMLIMIT": str(memory)} if low else {}
         try:
             self._reactor.spawnProcess(
                 program,
                 sys.executable,
                 [sys.executable, "-I", "-S", *script, *command],
-                env={**self._environment, **(LOW_PRIORITY_ENVIRONMENT if low else {})},
+                env={**self._environment, **limits},
             )
         except OSError as error:
             raise JobFailed(

@@ -16,7 +16,7 @@ from __future__ import annotations
 import os
 import re
 import secrets
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -222,22 +222,21 @@ class ScratchServer:
         )
         return evolve(self, settings=settings, connect=connect)
 
-    def without_peer_tls(self) -> ScratchServer:
-        """
-        A copy of this runner of temporary etcds that gives etcd no peer certificate.
-
-        An etcd on a copy of a member's data must not have one.
-        """
-        return evolve(self, settings=evolve(self._settings, peer_tls=None))
-
     @asynccontextmanager
     async def serving(
-        self, etcd: Binary, directory: str, flags: Sequence[str] = ()
+        self, etcd: Binary, directory: str, *, alone: bool
     ) -> AsyncIterator[IEtcdClient]:
-        """Run a temporary etcd on a directory, and yield its client once it serves."""
+        """
+        Run a temporary etcd on a directory, and yield its client once it serves.
+
+        :param alone: whether etcd drops the other members. It then gets no peer
+            certificate, since it has the ID of a member that they may know.
+        """
         socket = Address(_HOST, secrets.randbits(16))
-        arguments = _arguments(self._settings, etcd.version, directory, socket)
-        command = [etcd.path, *arguments, *flags]
+        settings = evolve(self._settings, peer_tls=None) if alone else self._settings
+        command = [etcd.path, *_arguments(settings, etcd.version, directory, socket)]
+        if alone:
+            command.append("--force-new-cluster")
         async with self._runner.running(command, directory) as program:
             place = await self._find_socket(program, directory, socket)
             with _short_path(place) as sockets:

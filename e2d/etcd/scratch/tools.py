@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mappin
 from contextlib import asynccontextmanager, contextmanager
 from datetime import datetime
 
-from attrs import define, field
+from attrs import evolve, field, frozen
 
 from zope.interface import implementer
 
@@ -61,7 +61,7 @@ https://etcd.io/docs/v3.6/op-guide/recovery/ ("Restoring with revision bump").
 
 
 @implementer(IEtcdTools)
-@define(eq=False, repr=False, kw_only=True)
+@frozen(eq=False, repr=False, kw_only=True)
 class EtcdTools:
     """
     Restores, defragments and tests etcd's data offline, with the versions of etcd and
@@ -72,6 +72,7 @@ class EtcdTools:
     :param as_root: whether to access a temporary etcd as root with a new certificate,
         instead of with the node's own certificate and login.
     :param logins: the users whose passwords a restore sets.
+    :param found: the path of each etcd's restore tool, until the next `check`.
     """
 
     _run_in_pool: RunInPool
@@ -83,11 +84,16 @@ class EtcdTools:
     _is_agent: bool = False
     _as_root: bool = False
     _logins: tuple[Login, ...] = ()
-    _found: tuple[Binary, RestoreTool] | None = field(default=None, init=False)
+    _found: dict[Binary, str] = field(factory=dict)
+
+    def with_memory(self, size_bytes: int) -> EtcdTools:
+        """The same tools with another limit; see `IEtcdTools.with_memory`."""
+        runner = evolve(self._runner, memory_bytes=size_bytes)
+        return evolve(self, runner=runner, server=evolve(self._server, runner=runner))
 
     async def check(self, version: str = "") -> EtcdVersion:
         """Check that etcd and its restore tool are installed; return etcd's version."""
-        self._found = None
+        self._found.clear()
         etcd = await _chosen(self._chooser.for_line(parse_line(version)))
         await self._find_tool(etcd)
         return etcd.version
@@ -162,7 +168,7 @@ class EtcdTools:
 
     @asynccontextmanager
     async def boot(
-        self, directory: str, *, old_passwords: bool = False
+        self, directory: str, *, old_passwords: bool = False, alone: bool = False
     ) -> AsyncIterator[IEtcdClient]:
         """Run a temporary etcd on a directory, and yield its client once it serves."""
         etcd = await _chosen(self._chooser.for_data(directory))
@@ -171,7 +177,7 @@ class EtcdTools:
         )
         self._require_fit(etcd.version, written)
         server = await self._server_for(directory, old_passwords=old_passwords)
-        async with server.serving(etcd, directory) as client:
+        async with server.serving(etcd, directory, alone=alone) as client:
             yield client
 
     async def _server_for(
@@ -220,8 +226,7 @@ class EtcdTools:
             abandoned = True
         progress(JobProgress("replaying the log"))
         server = await self._server_for(directory, old_passwords=True)
-        alone = server.without_peer_tls()
-        async with alone.serving(etcd, directory, ["--force-new-cluster"]) as client:
+        async with server.serving(etcd, directory, alone=True) as client:
             yield client
 
     def _raise_index(
@@ -266,10 +271,10 @@ class EtcdTools:
             return await self._run_in_pool(lambda: summarize_database(path))
 
     async def _find_tool(self, etcd: Binary) -> RestoreTool:
-        if self._found is None or self._found[0] != etcd:
+        if etcd not in self._found:
             path = os.environ.get("PATH", os.defpath)
-            self._found = etcd, await find_restore_tool(self._runner, etcd, path)
-        return self._found[1]
+            self._found[etcd] = (await find_restore_tool(self._runner, etcd, path)).path
+        return RestoreTool(self._runner, self._found[etcd])
 
 
 async def _chosen(choice: Awaitable[Binary]) -> Binary:

@@ -9,7 +9,7 @@ members that are restored one by one stay equal, even if only some have compacte
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from copy import copy
 from typing import NamedTuple
 
@@ -19,8 +19,8 @@ from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.bbolt.writer import BboltWriter, Tree
 from e2d.archive.rows import (
     REVISION_KEY,
+    KeyedRow,
     is_tombstone,
-    key_in,
     lease_in,
     next_row,
     split_row,
@@ -37,21 +37,23 @@ class KeySearch:
 
     :param endings: keys with these ends are collected even without a lease.
     :ivar found: each key's lease, and where its newest row is in the bucket ``key``.
+    :ivar seen: the endings that any key has had.
     """
 
     _endings: tuple[bytes, ...]
     found: dict[bytes, tuple[int, bytes]] = field(factory=dict, init=False)
+    seen: set[bytes] = field(factory=set, init=False)
 
-    def add(self, revision: bytes, row: bytes) -> None:
-        """Take the next row of the bucket ``key``. Raises ``BboltError`` on damage."""
-        if not row:  # `e2d.archive.bump` writes an empty row
-            return
-        key = key_in(row)
-        lease = lease_in(row)
-        if lease or (key.endswith(self._endings) and not is_tombstone(revision)):
-            self.found[key] = lease, revision
-        else:
-            self.found.pop(key, None)
+    def add(self, rows: Iterable[KeyedRow]) -> None:
+        """Take the next rows of the history. Raises ``BboltError`` on damage."""
+        for key, revision, row in rows:
+            lease = lease_in(row)
+            if is_wanted := key.endswith(self._endings):
+                self.seen.update(filter(key.endswith, self._endings))
+            if lease or (is_wanted and not is_tombstone(revision)):
+                self.found[key] = lease, revision
+            elif key in self.found:
+                del self.found[key]
 
 
 class Stored(NamedTuple):

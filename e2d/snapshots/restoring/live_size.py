@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import zlib
+from collections.abc import Iterable
 
 from attrs import define, field
 
-from e2d.archive.rows import is_tombstone, key_in
+from e2d.archive.rows import KeyedRow, is_tombstone
 
 _MAX_SAMPLE = 50_000
 """The most keys whose sizes are remembered."""
@@ -26,16 +27,16 @@ class LiveSize:
     _unit: int = field(default=1, init=False)
     _all_bytes: int = field(default=0, init=False)
 
-    def add(self, revision: bytes, row: bytes) -> None:
-        """Take the next row of the bucket ``key``. Raises ``BboltError`` on damage."""
-        if not row:  # `e2d.archive.bump` writes an empty row
-            return
-        self._all_bytes += len(row)
-        key = zlib.crc32(key_in(row))
-        if is_tombstone(revision) or key % self._unit >= len(row):
-            self._sizes.pop(key, None)
-            return
-        self._sizes[key] = len(row)
+    def add(self, rows: Iterable[KeyedRow]) -> None:
+        """Take the next rows of the history."""
+        for key, revision, row in rows:
+            size = len(row)
+            self._all_bytes += size
+            name = zlib.crc32(key)
+            if name % self._unit < size and not is_tombstone(revision):
+                self._sizes[name] = size
+            elif name in self._sizes:
+                del self._sizes[name]
         while len(self._sizes) > _MAX_SAMPLE:
             self._unit *= 2
             sizes = self._sizes.items()

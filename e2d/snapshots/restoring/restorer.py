@@ -56,9 +56,8 @@ class Restorer:
 
     :param threads: runs blocking calls, also those of the tools and the store.
     :param stored: None if no snapshot store is configured.
-    :param member: see `RestoreSteps`. Only a command gives one.
-    :param owns_file: see `RestoreSteps`.
-    :param pauses: see `Scanner`. It never pauses while no cluster serves.
+    :param member: see `RestoreSteps`. Only a command gives one, which need not pause
+        as a daemon beside a serving cluster does.
     """
 
     _clock: IReactorTime
@@ -68,8 +67,6 @@ class Restorer:
     _stored: StoredBackups | None
     _quota_bytes: int
     _member: FirstMember | None = None
-    _owns_file: bool = False
-    _pauses: bool = True
 
     async def prepare(
         self, request: RestoreRequest, progress: ReportProgress
@@ -80,7 +77,7 @@ class Restorer:
         See `IRestorer.prepare`.
         """
         self._work.beside_etcd = request.old_serves
-        pauses = self._pauses and request.old_serves
+        pauses = request.old_serves and self._member is None
         steps = RestoreSteps(
             run_in_pool=self._threads.run,
             scanner=Scanner(self._clock, self._threads.run, pauses),
@@ -90,13 +87,11 @@ class Restorer:
             progress=progress,
             quota_bytes=self._quota_bytes,
             member=self._member,
-            owns_file=self._owns_file,
         )
         source = request.source
         with self._work.locked():
             try:
                 await self._empty()
-                await self._tools.check()
                 if isinstance(source, SurvivorSource):
                     version = await self._save_survivor(steps, source, progress)
                     with _as_job_failure():
@@ -164,9 +159,7 @@ class Restorer:
                 Advice(f"{path} is missing: run ", restore_command(), " again")
             )
         with _as_job_failure():
-            data = await steps.from_snapshot(
-                request, path, written_by, check_pages=request.old_serves
-            )
+            data = await steps.from_snapshot(request, path, written_by)
         return evolve(data, as_of=as_of)
 
     async def _save_survivor(

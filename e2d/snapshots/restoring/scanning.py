@@ -1,13 +1,25 @@
-"""Reads a whole snapshot file, to check its pages, or to measure or search its keys."""
+"""
+Reads a whole snapshot file once, for all who need its pages or rows.
+
+Note [One walk]: with millions of small keys, Python takes longer for the rows than
+etcd's tool takes for the file. So one walk checks the pages, measures the history, and
+finds the sessions and the applications. Its results hold for the restored database too,
+even after a compaction, because the newest row of each key stays at its revision.
+
+The walk runs beside etcd's tool, unless it decides what that tool is to build. No etcd
+starts before its end: it says whether the pages are sound, whether a drill has enough
+memory, and which keys must change first.
+"""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import asynccontextmanager, suppress
-from itertools import islice, starmap
+from functools import partial
+from itertools import islice
 from typing import Any, TypeVar
 
-from attrs import frozen
+from attrs import define, evolve, field, frozen
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -16,14 +28,35 @@ from twisted.internet.task import deferLater
 from e2d.archive.bbolt.page_check import PageCheck
 from e2d.archive.bbolt.reader import BboltError, Read, open_database
 from e2d.archive.errors import bad_snapshot
+from e2d.archive.rows import KeyedRow, with_keys
+from e2d.cluster.etcd_keys import KUBERNETES_SUFFIX
+from e2d.snapshots.restoring import patroni
 from e2d.snapshots.restoring.key_editor import KeySearch
 from e2d.snapshots.restoring.live_size import LiveSize
 from e2d.support.files import RunInPool, reader_of
 
+_R = TypeVar("_R")
 _T = TypeVar("_T")
+
+_ENDINGS = (*patroni.ENDINGS, KUBERNETES_SUFFIX)
 
 _BATCH = 2000
 """How many pages or rows are read at once. They take some hundredths of a second."""
+
+
+@define(eq=False, repr=False)
+class Findings:
+    """
+    What a walk has found in a database.
+
+    :ivar keys: the number of keys in all buckets; 0 unless the pages were checked.
+    :ivar live_bytes: likewise, its estimated size when compacted and defragmented.
+    """
+
+    has_leases: bool
+    search: KeySearch = field(factory=lambda: KeySearch(_ENDINGS))
+    keys: int = 0
+    live_bytes: int = 0
 
 
 @frozen
@@ -40,41 +73,37 @@ class Scanner:
     _run_in_pool: RunInPool
     _pauses: bool
 
-    async def check_pages(self, path: str, progress: Callable[[int], None]) -> int:
+    async def check_pages(self, path: str, progress: Callable[[int], None]) -> Findings:
         """
-        Check each bbolt page, and return the number of keys.
+        Check each bbolt page, and measure and search the keys meanwhile.
 
         :param progress: takes the bytes that are checked so far.
         """
         async with self._opened(path) as read:
             check = await self._run_in_pool(lambda: PageCheck.of(read))
-            pages = check.pages()
+            found = Findings(await self._run_in_pool(partial(_has_leases, read)))
+            size = LiveSize()
+
+            def add(rows: list[KeyedRow]) -> None:
+                size.add(rows)
+                found.search.add(rows)
+
+            pages = map(add, map(with_keys, check.pages(b"key")))
             progress(0)
             while await self._advance(pages):
                 progress(check.checked_bytes)
-        return check.keys
+        live = check.checked_bytes * await self._run_in_pool(size.fraction)
+        return evolve(found, keys=check.keys, live_bytes=round(live))
 
-    async def live_bytes(self, path: str) -> int:
-        """Estimate the database's size after a compaction and a defragmentation."""
+    async def find_sessions(self, path: str) -> Findings:
+        """Only search the keys, and only if the database has a lease."""
         async with self._opened(path) as read:
+            found = Findings(await self._run_in_pool(partial(_has_leases, read)))
             database = await self._run_in_pool(lambda: open_database(read, whole=True))
-            size = LiveSize()
-            rows = starmap(size.add, database.pairs(b"key"))
-            while await self._advance(rows):
+            rows = map(found.search.add, map(with_keys, zip(database.pairs(b"key"))))
+            while found.has_leases and await self._advance(rows):
                 pass
-        return round(database.read_bytes * await self._run_in_pool(size.fraction))
-
-    async def search(self, path: str, endings: tuple[bytes, ...]) -> KeySearch | None:
-        """Find the keys with a lease or with these ends; None if there is no lease."""
-        async with self._opened(path) as read:
-            database = await self._run_in_pool(lambda: open_database(read, whole=True))
-            if await self._run_in_pool(lambda: database.last_key(b"lease")) is None:
-                return None
-            search = KeySearch(endings)
-            rows = starmap(search.add, database.pairs(b"key"))
-            while await self._advance(rows):
-                pass
-        return search
+        return found
 
     @asynccontextmanager
     async def _opened(self, path: str) -> AsyncIterator[Read]:
@@ -96,21 +125,25 @@ class Scanner:
         return True
 
 
+def _has_leases(read: Read) -> bool:
+    return open_database(read, whole=True).last_key(b"lease") is not None
+
+
 async def check_beside(
-    check: Coroutine[Any, Any, None], step: Coroutine[Any, Any, _T]
-) -> _T:
+    check: Coroutine[Any, Any, _R], step: Coroutine[Any, Any, _T]
+) -> tuple[_R, _T]:
     """
-    Run a check beside a step, until both have ended, and return the step's result.
+    Run a check beside a step, until both have ended, and return both results.
 
     A failed check cancels the step. Its error is raised even if the step failed first,
     because it names the cause.
     """
     running = Deferred.fromCoroutine(step)
     try:
-        await check
+        checked = await check
     except Exception:
         running.cancel()
         with suppress(Exception):
             await running
         raise
-    return await running
+    return checked, await running

@@ -14,15 +14,15 @@ fills the quota, that temporary etcd runs as well. A snapshot file that an opera
 supplies may hold replayed history too, and nothing in it shows that.
 
 Note [Trial start]: etcd is started on a copy of the restored data, because etcd writes
-to its data and lets leases expire. Checking each database page takes longer than the
-restore, so it is done only if a cluster still serves. If none does, a disk that has no
-room for the copy does not prevent the restore.
+to its data and lets leases expire. Each database page is checked only if a cluster
+still serves. If none does, a disk that has no room for the copy does not prevent the
+restore.
 
 Note [One of several]: where e2d is only a backup agent, each member restores by itself,
 and its quota may be unknown. So the data is also compacted whenever that is estimated
 to save a tenth, which depends only on the backup. All members must get the same keys,
-so no lease expires meanwhile. The trial's etcd must have a quorum alone, so etcd's tool
-makes its copy.
+so no lease expires meanwhile. The trial's etcd must have a quorum alone, so it drops
+the other members from its copy.
 
 A member whose quota is nearly filled always compacts, since etcd's first start would
 grow the file. So does e2d 1.3. The hashes are equal even if only some members have
@@ -43,6 +43,7 @@ from attrs import evolve, field, frozen
 
 from twisted.logger import Logger
 
+from e2d.cluster.etcd_keys import INITIALIZE_SUFFIX, KUBERNETES_SUFFIX
 from e2d.interfaces import (
     FirstMember,
     IEtcdClient,
@@ -62,7 +63,7 @@ from e2d.operations.compacting import shrink
 from e2d.snapshots.restoring import patroni
 from e2d.snapshots.restoring.key_editor import KeyEditor
 from e2d.snapshots.restoring.leases import prolong_leases, put_leases
-from e2d.snapshots.restoring.scanning import Scanner, check_beside
+from e2d.snapshots.restoring.scanning import Findings, Scanner, check_beside
 from e2d.snapshots.restoring.sessions import Edits, end_sessions
 from e2d.support.files import RunInPool, create_private_file, database_in, remove_file
 from e2d.support.machine.clock import wall_clock
@@ -86,9 +87,8 @@ class RestoreSteps:
     Builds the data of one restore. The caller deletes the files, also after a failure.
 
     :param require_space: raises unless there is room for so many bytes; blocks.
-    :param member: replaces the member of the request; see Note [One of several].
-    :param owns_file: whether the caller has fetched and verified the file that it
-        supplies. That file is then not hashed again, and is deleted after use.
+    :param member: replaces the member of the request; see Note [One of several]. The
+        caller has then fetched and verified the file, which is deleted after use.
     :param inspect: called with the etcd of the trial start, before anything is written.
     """
 
@@ -100,7 +100,6 @@ class RestoreSteps:
     _progress: ReportProgress
     _quota_bytes: int
     _member: FirstMember | None
-    _owns_file: bool = False
     _inspect: Callable[[IEtcdClient, Edits], Awaitable[None]] | None = None
     _log: Logger = field(factory=Logger)
 
@@ -120,42 +119,56 @@ class RestoreSteps:
         return f"{self._directory}/restored"
 
     async def from_snapshot(
-        self, request: RestoreRequest, path: str, written_by: str, *, check_pages: bool
+        self,
+        request: RestoreRequest,
+        path: str,
+        written_by: str,
+        known: Findings | None = None,
     ) -> RestoredData:
         """
         Build the data from a snapshot file, and test it.
 
         :param path: `snapshot`, or a file that a command has supplied.
         :param written_by: see `IEtcdTools.restore`.
-        :param check_pages: whether to check each page, before any etcd reads it.
+        :param known: the result of checking this file's pages, if the caller has it.
         :raises ArchiveError: a page is damaged.
         """
         size = await self.run_in_pool(partial(os.path.getsize, path))
-
-        def checked(done: int) -> None:
-            self._progress(JobProgress("checking the pages", done, size))
-
-        async def check() -> None:
-            await self.scanner.check_pages(path, checked)
-            self._progress(JobProgress("restoring"))  # etcd's tool may take longer
-
         is_own = self._is_own(path)
-        if shrinks := await self._must_shrink(request, path, size):
+
+        async def walk() -> Findings:
+            if known is not None:
+                return known
+            if request.old_serves or self._member is not None:
+                return await self._check_pages(path, size)
+            return await self.scanner.find_sessions(path)
+
+        shrinks = await self._must_shrink(request, path, size)
+        if not shrinks and self._member is not None:
+            known = await walk()
+            saved = size - known.live_bytes
+            shrinks = saved > max(_MIN_SAVED_BYTES, _MIN_SAVED_FRACTION * size)
+        if shrinks:
             self._progress(JobProgress("restoring"))
             step = self.restore_to_scratch(path, written_by)
         else:
             step = self._restore(request, path, written_by, verified=is_own)
-        if check_pages:
-            data = await check_beside(check(), step)
-        else:
-            data = await step
+        found, data = await check_beside(walk(), step)
         if is_own:
             await self.run_in_pool(partial(remove_file, path))
         if shrinks:
             written_by = await self._shrink(request)
             new = await self._restore(request, self.snapshot, written_by, verified=True)
             data = evolve(new, old_members=data.old_members)
-        return await self._finish(request, data, written_by)
+        return await self._finish(request, data, found)
+
+    async def _check_pages(self, path: str, size: int) -> Findings:
+        def checked(done: int) -> None:
+            self._progress(JobProgress("checking the pages", done, size))
+
+        found = await self.scanner.check_pages(path, checked)
+        self._progress(JobProgress("restoring"))  # etcd's tool may take longer
+        return found
 
     def _is_own(self, path: str) -> bool:
         """
@@ -163,7 +176,7 @@ class RestoreSteps:
 
         A daemon has not verified a file from a command, and may need it again.
         """
-        return path == self.snapshot or self._owns_file
+        return path == self.snapshot or self._member is not None
 
     async def _must_shrink(self, request: RestoreRequest, path: str, size: int) -> bool:
         source = request.source
@@ -172,13 +185,7 @@ class RestoreSteps:
         is_large = size > _COMPACTION_QUOTA_FRACTION * self._quota_bytes
         if is_large and (may_be_replayed or self._member is not None):
             return True
-        if await self._tools.has_alarms(path):
-            return True
-        if self._member is None:
-            return False
-        self._progress(JobProgress("measuring the history"))
-        saved = size - await self.scanner.live_bytes(path)
-        return saved > max(_MIN_SAVED_BYTES, _MIN_SAVED_FRACTION * size)
+        return await self._tools.has_alarms(path)
 
     async def _shrink(self, request: RestoreRequest) -> str:
         """Shrink the database in `scratch` into `snapshot`; return etcd's version."""
@@ -201,8 +208,11 @@ class RestoreSteps:
     ) -> RestoredData:
         """Build the data from what `save` got of a survivor's copy, and test it."""
         await self.run_in_pool(partial(shutil.rmtree, self.scratch))
-        data = await self._restore(request, self.snapshot, written_by, verified=False)
-        return await self._finish(request, evolve(data, old_members=()), written_by)
+        found, data = await check_beside(
+            self.scanner.find_sessions(self.snapshot),
+            self._restore(request, self.snapshot, written_by, verified=False),
+        )
+        return await self._finish(request, evolve(data, old_members=()), found)
 
     async def restore_to_scratch(self, path: str, written_by: str) -> RestoredData:
         """Restore a snapshot for `scratch_etcd`, with its revision and history."""
@@ -212,10 +222,9 @@ class RestoreSteps:
         )
 
     @asynccontextmanager
-    async def scratch_etcd(self, *, old_passwords: bool) -> AsyncIterator[IEtcdClient]:
+    async def scratch_etcd(self, **how: bool) -> AsyncIterator[IEtcdClient]:
         """Run `IEtcdTools.boot` on `scratch`, and then delete that directory."""
-        booted = self._tools.boot(self.scratch, old_passwords=old_passwords)
-        async with booted as client:
+        async with self._tools.boot(self.scratch, **how) as client:
             yield client
         await self.run_in_pool(partial(shutil.rmtree, self.scratch))
 
@@ -265,27 +274,32 @@ class RestoreSteps:
         )
 
     async def _finish(
-        self, request: RestoreRequest, data: RestoredData, written_by: str
+        self, request: RestoreRequest, data: RestoredData, found: Findings
     ) -> RestoredData:
         await self.run_in_pool(partial(remove_file, self.snapshot))
         database = database_in(self.restored)
         edits = evolve(
-            await self._end_sessions(data), users=await self._set_passwords()
+            await self._end_sessions(data, found), users=await self._set_passwords()
         )
         data = evolve(
             data, first_revision=edits.first_revision, revoked_leases=len(edits.revoked)
         )
         size = await self.run_in_pool(partial(os.path.getsize, database))
-        too_large = await self._start_on_trial(request, edits, written_by)
-        return evolve(data, database_bytes=size, too_large=too_large)
+        too_large = await self._start_on_trial(request, edits)
+        seen = found.search.seen
+        return evolve(
+            data,
+            database_bytes=size,
+            too_large=too_large,
+            has_kubernetes=KUBERNETES_SUFFIX in seen,
+            has_patroni=INITIALIZE_SUFFIX in seen,
+        )
 
-    async def _end_sessions(self, data: RestoredData) -> Edits:
+    async def _end_sessions(self, data: RestoredData, found: Findings) -> Edits:
         """Revoke the leases of sessions; in a cluster of e2d's, also help Patroni."""
         database = database_in(self.restored)
-        search = None
-        if self._member is None or self._member.ends_sessions:
-            search = await self.scanner.search(database, patroni.ENDINGS)
-        if search is None:
+        keeps_leases = self._member is not None and not self._member.ends_sessions
+        if keeps_leases or not found.has_leases:
             return Edits(first_revision=data.first_revision)
         deleted: dict[bytes, bytes] = {}
 
@@ -295,7 +309,7 @@ class RestoreSteps:
                 deleted.update(patroni.prepare_election(keys, cluster, wall_clock()))
 
         edits = await self.run_in_pool(
-            partial(end_sessions, database, search, data.first_revision, before)
+            partial(end_sessions, database, found.search, data.first_revision, before)
         )
         patroni.log_deleted(self._log, deleted)
         if edits.revoked:
@@ -314,7 +328,7 @@ class RestoreSteps:
         return tuple(notes)
 
     async def _start_on_trial(
-        self, request: RestoreRequest, edits: Edits, written_by: str
+        self, request: RestoreRequest, edits: Edits
     ) -> str | None:
         """
         Start etcd on a copy of the restored data, to test it: see Note [Trial start].
@@ -334,15 +348,9 @@ class RestoreSteps:
                 reason=str(error),
             )
             return None
-        if self._member is None:
-            await self.run_in_pool(
-                partial(shutil.copytree, self.restored, self.scratch)
-            )
-        else:
-            await self._tools.restore(  # a database has no checksum
-                database, self.scratch, verified=True, written_by=written_by
-            )
-        async with self.scratch_etcd(old_passwords=False) as client:
+        await self.run_in_pool(partial(shutil.copytree, self.restored, self.scratch))
+        has_peers = self._member is not None and "," in (self._member.cluster or "")
+        async with self.scratch_etcd(alone=has_peers) as client:
             if self._inspect is not None:
                 await self._inspect(client, edits)
             return await self._tools.try_out(client)

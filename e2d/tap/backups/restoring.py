@@ -18,7 +18,7 @@ from zope.interface import implementer
 
 from e2d.config.configuration import Configuration
 from e2d.etcd.process.command_line import EtcdSettings
-from e2d.interfaces import FirstMember, IDaemonReactor, IRestorer, ReportProgress
+from e2d.interfaces import IDaemonReactor, IRestorer, ReportProgress
 from e2d.model import RestoredData, RestoreRequest
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.support.machine.threads import SnapshotThreads
@@ -43,18 +43,12 @@ class LazyRestorer:
     """
     Restores etcd's data, by creating a ``Restorer`` and a thread pool for each call.
 
-    :param work: the directory in which the data is built. A CLI command keeps it locked
-        until the data has been moved into place.
-    :param member: the etcd member to build the data for, instead of the one in the
-        request; see ``Restorer``, also for ``owns_file`` and ``pauses``.
+    :param work: the directory in which the data is built.
     """
 
     _reactor: IDaemonReactor
     _configuration: Configuration
     work: WorkDirectory
-    _member: FirstMember | None = None
-    _owns_file: bool = False
-    _pauses: bool = True
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Use the etcd settings and login of a new configuration for later restores."""
@@ -65,6 +59,7 @@ class LazyRestorer:
     ) -> RestoredData:
         """Build the restored data in a working directory; see `IRestorer.prepare`."""
         with self._restorer() as restorer:
+            await restorer.check()
             return await restorer.prepare(request, progress)
 
     async def check(self) -> None:
@@ -92,9 +87,6 @@ class LazyRestorer:
                 threads=threads,
                 tools=make_tools(configuration, pool, run_in_pool=threads.run),
                 work=self.work,
-                member=self._member,
-                owns_file=self._owns_file,
-                pauses=self._pauses,
                 quota_bytes=EtcdSettings.from_configuration(
                     configuration, self.work.data_directory
                 ).quota_bytes,

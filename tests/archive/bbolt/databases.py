@@ -19,7 +19,7 @@ def reading(content: bytes) -> Callable[[int, int], bytes]:
 def checked(content: bytes) -> PageCheck:
     """Check a whole file."""
     check = PageCheck.of(lambda offset, size: content[offset : offset + size])
-    list(check.pages())
+    list(check.pages(b"key"))
     return check
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import struct
 from functools import reduce
+from itertools import chain, cycle
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -12,8 +13,15 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.bbolt.layout import MAGIC, META, NO_FREELIST, PAGE
+from e2d.archive.bbolt.page_check import PageCheck
 from e2d.archive.errors import ArchiveError
-from tests.archive.bbolt.databases import checked
+from tests.archive.bbolt.databases import (
+    appended,
+    checked,
+    reading,
+    rows_after,
+    rows_of,
+)
 from tests.archive.samples import DATABASE
 
 SIZE = 512
@@ -61,6 +69,14 @@ class PageCheckTests(SynchronousTestCase):
         self.assertEqual(checked(SOUND).keys, 4)
         self.assertGreater(checked(DATABASE).keys, 46)
 
+    def test_rows(self) -> None:
+        """The rows of one bucket are handed on as the reader gives them."""
+        added = rows_after(rows_of(DATABASE), 3000, cycle([8, 200, 9000]).__next__)
+        content = appended(DATABASE, added)
+        for bucket in (b"key", b"meta", b"none"):
+            pages = PageCheck.of(reading(content)).pages(bucket)
+            self.assertEqual(list(chain(*pages)), rows_of(content, bucket))
+
     def test_damaged(self) -> None:
         """Each kind of damage is reported with its page."""
         deep = [branch(number, b"a", number + 1) for number in range(2, 40)]
@@ -79,6 +95,7 @@ class PageCheckTests(SynchronousTestCase):
             (file(free(2)), "2 is neither a leaf nor a branch"),
             (file(leaf(2, b"a"), free(3, 2), freelist=3), "2 is used twice"),
             (file(leaf(2, b"a"), free(3), b"", freelist=3), "4 is neither used nor"),
+            (file(PAGE.pack(2, 2, 0, 1 << 30)), "2 is too long"),
             (file(*deep), "35 is too deep"),
         ]:
             with self.subTest(words), self.assertRaisesRegex(ArchiveError, words):

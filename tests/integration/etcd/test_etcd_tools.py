@@ -184,7 +184,7 @@ class BootTests(ScratchTestCase):
         place, serves = await self.restored(), Deferred[None]()
 
         async def run() -> None:
-            async with self.tools(low_priority=True).boot(place):
+            async with self.tools(low_priority=True).with_memory(10**9).boot(place):
                 REACTOR.callLater(0, serves.callback, None)
                 await Deferred()
 
@@ -194,7 +194,9 @@ class BootTests(ScratchTestCase):
         pid = min(processes_in(Path(place)), key=lambda each: len(arguments_of(each)))
         self.assertEqual(os.getpriority(os.PRIO_PROCESS, pid), 19)
         self.assertEqual(Path(f"/proc/{pid}/oom_score_adj").read_text(), "1000\n")
-        self.assertNotIn("E2D_", Path(f"/proc/{pid}/environ").read_text())
+        environment = Path(f"/proc/{pid}/environ").read_text()
+        self.assertNotIn("E2D_", environment)
+        self.assertIn("GOMEMLIMIT=1000000000\0", environment)
         self.assertIsNone(Processes().user_of_data_dir(self.settings["dataDir"]))
         running.cancel()
         await self.assertFailure(running, CancelledError)

@@ -162,7 +162,7 @@ class CommandTests(Case):
         self.assertEqual(copy(url, source).err, "")
         wrong = copy("s3://no-such-bucket/etcd").err
         self.assertIn("etcd.e2d/", wrong)
-        self.assertIn("correct the URL", wrong)
+        self.assertIn("correct the name in the URL", wrong)
         server.delete_all(bucket)
         self.assertIn("--store-as-of", copy(url, source).err)
         for found in server.client().list_objects_v2(Bucket=bucket)["Contents"]:

@@ -22,15 +22,15 @@ TOOLS, BUMP, INDEX = "etcd.scratch.tools", "archive.bump", "etcd.data.first_inde
 SESSIONS = "snapshots.restoring.sessions"
 SHRINK = "await shrink(client)"
 
-LOSES_KEYS = ("number of keys", BUMP, 'append_to(b"key")', 'replace(b"key")')
-FINISH = "        too_large = await self._start_on_trial(request, edits, written_by)\n"
+LOSES_KEYS = (BUMP, 'append_to(b"key")', 'replace(b"key")')
+FINISH = "        too_large = await self._start_on_trial(request, edits)\n"
 BUMP_AGAIN = """\
         os.rename(database, self.snapshot)
         shutil.rmtree(self.restored)
-        await self._restore(request, self.snapshot, written_by, verified=True)
+        await self._restore(request, self.snapshot, "", verified=True)
 """
 MUTANTS = [
-    LOSES_KEYS,
+    ("out of order", *LOSES_KEYS),
     ("wrong revision", STEPS, "=request.above_revision", "=0"),
     ("wrong Raft index", STEPS, "=request.above_index", "=0"),
     ("wrong compact revision", BUMP, 'b"scheduledCompactRev"', 'b"other"'),
@@ -57,14 +57,15 @@ class MutantCase(ScratchTestCase):
 
     timeout = 900
 
-    async def begin(self, etcd: EtcdLine, *, alarm: bool = True) -> None:
+    async def begin(self, etcd: EtcdLine, *, alarm=True, lock=True) -> None:
         """Put it into a store."""
         self.configure(etcd, quota_backend_bytes="500000")
         client = await self.found()
         self.etcds.etcdctl("user", "add", "app:secret")
         await client.put(b"leased", b"", await client.grant_lease(600))
-        session = await client.grant_lease(600)
-        await client.put(b"lock/%x" % session, b"", session)
+        if lock:
+            session = await client.grant_lease(600)
+            await client.put(b"lock/%x" % session, b"", session)
         await client.put(b"colour", b"green", None)
         await client.put(b"deleted", b"", None)
         await client.delete(b"deleted", None)
@@ -99,8 +100,8 @@ class MutantTests(MutantCase):
 
     async def test_bump(self) -> None:
         """Etcd would serve the data although the bump has lost its keys."""
-        await self.begin(newest())
-        await self.catches(*LOSES_KEYS)
+        await self.begin(newest(), lock=False)  # whose row the restore would miss
+        await self.catches("number of keys", *LOSES_KEYS)
 
     @long
     async def test_each_step(self) -> None:

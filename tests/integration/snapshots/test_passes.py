@@ -1,8 +1,9 @@
-"""How often each kind of restore has etcd and its tool pass over the data."""
+"""How often each kind of restore has e2d, etcd and its tool pass over the data."""
 
 import os
 import shutil
 from collections import Counter
+from pathlib import Path
 
 from attrs import evolve
 
@@ -14,23 +15,34 @@ from e2d.model import GIVEN_FILE, RestoreRequest, SnapshotSource, SurvivorSource
 from e2d.snapshots.opening import make_store
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
+from e2d.snapshots.restoring.key_editor import KeySearch
+from e2d.snapshots.restoring.restorer import Restorer
 from e2d.snapshots.restoring.scanning import Scanner
 from e2d.snapshots.restoring.work_directory import WorkDirectory
+from e2d.support.thread_calls import ThreadCalls
 from e2d.tap.backups.building import make_drill
-from e2d.tap.backups.restoring import LazyRestorer
+from tests.archive.bbolt.databases import rows_of
 from tests.harness.etcd.lines import newest
 from tests.harness.etcd.scratch import REACTOR, ScratchTestCase
+
+ONE_OF_TWO = evolve(
+    SCRATCH_MEMBER,
+    cluster=f"scratch={SCRATCH_MEMBER.peer_url},other=http://127.0.0.1:1",
+)
 
 
 class PassTests(ScratchTestCase):
     """The real programs run, and are counted."""
 
-    async def begin(self, *keys: bytes) -> None:
+    async def begin(self, *keys: bytes, lock: bool = False) -> None:
         """Write a large value to each key, and put a snapshot into a store."""
         self.configure(newest(), backend_batch_interval="1h")  # leaves no free pages
         client = await self.found()
         for key in keys:
             await client.put(key, bytes(200_000), None)
+        if lock:
+            lease = await client.grant_lease(600)
+            await client.put(b"/lock/%x" % lease, b"", lease)
         self.saved = self.save()
         self.settings["snapshot"] = {"file": f"file://{self.saved}"}
         self.started = Counter()
@@ -44,12 +56,22 @@ class PassTests(ScratchTestCase):
             return running(runner, command, *rest)
 
         self.patch(ProgramRunner, "running", counted)
+        self.walked = []
+        search = KeySearch.add
+
+        def noted(found, rows):
+            self.walked += [revision for _key, revision, _row in rows]
+            search(found, rows)
+
+        self.patch(KeySearch, "add", noted)
 
     async def starts(self, work, **expected: int):
-        """The work starts the programs so often."""
+        """The work starts the programs so often, and e2d reads no row twice."""
         self.started.clear()
+        self.walked.clear()
         result = await work
         self.assertEqual(dict(self.started), expected)
+        self.assertEqual(self.walked, sorted(set(self.walked)))
         return result
 
     async def from_file(self, member=None):
@@ -64,8 +86,14 @@ class PassTests(ScratchTestCase):
             generation=0,
             old_serves=True,
         )
-        restorer = LazyRestorer(
-            REACTOR, self.configuration(), work, member, owns_file=member is not None
+        restorer = Restorer(
+            clock=REACTOR,
+            threads=ThreadCalls(self.pool.run),
+            tools=self.tools(),
+            work=work,
+            stored=None,
+            quota_bytes=self.settings["etcd"].get("quotaBackendBytes", 1 << 31),
+            member=member,
         )
         return await restorer.prepare(request, lambda _progress: None)
 
@@ -83,12 +111,12 @@ class PassTests(ScratchTestCase):
         await self.begin(b"a", b"b", b"c", b"d")
         await self.starts(self.prepare(SnapshotSource(ORIGINAL)), etcd=1, etcdutl=1)
         await self.starts(self.from_file(), etcd=1, etcdutl=1, hashes=1)
-        await self.starts(self.from_file(SCRATCH_MEMBER), etcd=1, etcdutl=2)
+        await self.starts(self.from_file(ONE_OF_TWO), etcd=1, etcdutl=1)
         await self.starts(self.drill(is_agent=False), etcd=2, etcdutl=2)
-        await self.starts(self.drill(is_agent=True), etcd=2, etcdutl=3)
+        await self.starts(self.drill(is_agent=True), etcd=2, etcdutl=2)
         self.settings["etcd"]["quotaBackendBytes"] = 1_100_000
-        await self.starts(self.from_file(SCRATCH_MEMBER), etcd=2, etcdutl=3)
-        await self.starts(self.drill(is_agent=True), etcd=3, etcdutl=4)
+        await self.starts(self.from_file(ONE_OF_TWO), etcd=2, etcdutl=2)
+        await self.starts(self.drill(is_agent=True), etcd=3, etcdutl=3)
 
     async def test_with_history(self) -> None:
         """One more etcd shrinks the data as estimated, also behind a script."""
@@ -98,14 +126,22 @@ class PassTests(ScratchTestCase):
         script.chmod(0o755)
         (self.root / "etcdutl").symlink_to(newest().binary("etcdutl"))
         self.settings["etcd"]["binary"] = str(script)
-        data = await self.starts(self.from_file(SCRATCH_MEMBER), etcd=2, etcdutl=3)
+        data = await self.starts(self.from_file(ONE_OF_TWO), etcd=2, etcdutl=2)
         self.assertLess(data.database_bytes, os.path.getsize(self.saved) / 2)
-        live = await Scanner(REACTOR, self.pool.run, pauses=False).live_bytes(
-            self.saved
-        )
-        self.assertApproximates(live, 400_000, 10_000)
+        scanner = Scanner(REACTOR, self.pool.run, pauses=False)
+        found = await scanner.check_pages(self.saved, lambda _done: None)
+        self.assertApproximates(found.live_bytes, 400_000, 10_000)
         self.settings["etcd"]["quotaBackendBytes"] = 1_000_000
         await self.starts(self.from_file(), etcd=2, etcdutl=2, hashes=1)
+
+    async def test_findings(self) -> None:
+        """The walk before a compaction finds the locks and the applications."""
+        await self.begin(*[b"a"] * 10, b"/service/db/initialize", lock=True)
+        data = await self.starts(self.from_file(ONE_OF_TWO), etcd=2, etcdutl=2)
+        self.assertEqual((data.has_kubernetes, data.has_patroni), (False, True))
+        self.assertEqual(data.revoked_leases, 1)
+        rows = rows_of(Path(self.saved).read_bytes())
+        self.assertEqual(self.walked, [revision for revision, _row in rows])
 
     async def test_survivor(self) -> None:
         """One etcd applies the survivor's log, and sends a snapshot."""

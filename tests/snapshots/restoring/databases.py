@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from e2d.archive.bbolt.writer import open_for_writing
-from e2d.archive.rows import REVISION_KEY, lease_row
+from e2d.archive.rows import REVISION_KEY, lease_row, with_keys
 from e2d.etcd.data.wal import protobuf_fields
 from e2d.etcd.data.wal_commit import encode_fields
 from e2d.snapshots.restoring import key_editor, patroni, sessions
@@ -109,8 +109,7 @@ class Model:
         """What the database has after a restore has ended its sessions."""
         self.save(path)
         found = search(patroni.ENDINGS)
-        for row in self.rows:
-            found.add(*row)
+        found.add(with_keys(self.rows))
         edits = end_sessions(path, found, self.revision, before)
         after = self.load(path)
         os.unlink(path)

@@ -29,8 +29,8 @@ class BesideTests(SynchronousTestCase):
         self.step.callback("data")
         self.process.callback(None)
         self.assertNoResult(self.both)
-        self.check.callback(None)
-        self.assertEqual(self.successResultOf(self.both), "data")
+        self.check.callback("found")
+        self.assertEqual(self.successResultOf(self.both), ("found", "data"))
 
     def test_failed_check(self) -> None:
         """The step is cancelled, and its end is awaited."""

@@ -90,11 +90,16 @@ def room_to_write(size_bytes: int) -> Room:
     return evolve(RESERVE, disk_bytes=size_bytes + LOG_BYTES + RESERVE.disk_bytes)
 
 
+def etcd_bytes(keys: int) -> int:
+    """The memory of a scratch etcd with this many key revisions."""
+    return _ETCD_BYTES + keys * _BYTES_PER_KEY
+
+
 def room_to_boot(keys: int) -> Room:
     """The disk space and memory needed to start etcd with this many key revisions."""
     return Room(
         disk_bytes=LOG_BYTES + RESERVE.disk_bytes,
-        memory_bytes=_ETCD_BYTES + keys * _BYTES_PER_KEY + _RESERVED_MEMORY_BYTES,
+        memory_bytes=etcd_bytes(keys) + _RESERVED_MEMORY_BYTES,
     )
 
 

@@ -51,13 +51,14 @@ from e2d.snapshots.restoring.drill.room import (
     DrillSkipped,
     NoEtcdToDrill,
     Room,
+    etcd_bytes,
     room_to_boot,
     room_to_restore,
     room_to_write,
 )
 from e2d.snapshots.restoring.drill.workspace import Workspace
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
-from e2d.snapshots.restoring.scanning import Scanner, check_beside
+from e2d.snapshots.restoring.scanning import Findings, Scanner, check_beside
 from e2d.snapshots.restoring.steps import RestoreSteps
 from e2d.support.deadlines import calling_later
 from e2d.support.files import RunInPool, database_in, explain_error
@@ -389,9 +390,11 @@ class Drill:
             revision = await fetcher.fetch_unsynced(backup, snapshot, on_fetched)
             seconds = self._clock.seconds() - began
             outcome = Outcome(revision)
-            await self._restore_unchanged(
+            found = await self._restore_unchanged(
                 steps, outcome, backup.etcd_version, partial(count, "checking")
             )
+            tools = self._tools.with_memory(etcd_bytes(found.keys))
+            steps = evolve(steps, tools=tools)
 
             report(JobProgress(f"verifying the keys of {backup.title}"))
             async with steps.scratch_etcd(old_passwords=True) as client:
@@ -402,10 +405,7 @@ class Drill:
 
             began = self._clock.seconds()
             data = await evolve(steps, inspect=outcome.note_restored).from_snapshot(
-                _request(backup, outcome),
-                snapshot,
-                backup.etcd_version,
-                check_pages=False,
+                _request(backup, outcome), snapshot, backup.etcd_version, found
             )
             seconds += self._clock.seconds() - began
             await threads.run(partial(outcome.check, database_in(steps.restored), data))
@@ -422,22 +422,24 @@ class Drill:
         outcome: Outcome,
         version: str,
         progress: Callable[[int], None],
-    ) -> None:
+    ) -> Findings:
         """Restore the snapshot for a scratch etcd, and examine it meanwhile."""
 
-        async def check() -> None:
-            keys = await steps.scanner.check_pages(steps.snapshot, progress)
-            await self._require(room_to_boot(keys))
+        async def check() -> Findings:
+            found = await steps.scanner.check_pages(steps.snapshot, progress)
+            await self._require(room_to_boot(found.keys))
             if (await self._run_in_pool(self._free_room)).memory_bytes is None:
                 self._log.warn("Cannot check the memory for a drill: no /proc/meminfo")
             await steps.run_in_pool(partial(outcome.read_original, steps.snapshot))
+            return found
 
         restore = partial(steps.restore_to_scratch, steps.snapshot, version)
         if (parse_line(version) or (0, 0)) < (3, 5):
-            await check()  # first, since that tool needs as much memory as etcd
+            found = await check()  # first, since that tool needs as much memory as etcd
             await restore()
         else:
-            await check_beside(check(), restore())
+            found, _ = await check_beside(check(), restore())
+        return found
 
     def _steps(
         self, directory: str, threads: ThreadCalls, report: ReportProgress

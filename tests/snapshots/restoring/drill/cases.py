@@ -55,6 +55,10 @@ class Tools:
     revision: int = 0
     index: int = 0
 
+    def with_memory(self, _size_bytes: int) -> Tools:
+        """No program runs."""
+        return self
+
     async def check(self, _version: str) -> EtcdVersion:
         """Fail unless they are installed."""
         if not self.installed:
