@@ -141,8 +141,8 @@ class RestoredData:
     :param database_bytes: the size of its database file.
     :param as_of: up to when the source has all writes; None if that is not known.
     :param revoked_leases: how many leases of sessions the restore has revoked.
-    :param has_kubernetes: whether it has Kubernetes' keys; None if that is not known.
-    :param has_patroni: the same for Patroni.
+    :param key_endings: the ends of keys that mark an application, as far as the
+        source's history has them; None if it was not searched.
     """
 
     cluster_id: ClusterID
@@ -154,8 +154,7 @@ class RestoredData:
     database_bytes: int = 0
     as_of: datetime | None = None
     revoked_leases: int = 0
-    has_kubernetes: bool | None = None
-    has_patroni: bool | None = None
+    key_endings: frozenset[bytes] | None = None
 
 
 @frozen

@@ -35,7 +35,7 @@ from attrs import evolve, frozen
 from e2d.advice import Command
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.cli.backups.agent import initial_cluster, last_heartbeat
-from e2d.cli.backups.applications import REVOKE_SESSIONS, Applications
+from e2d.cli.backups.applications import ENDINGS, REVOKE_SESSIONS, Applications
 from e2d.cli.backups.cluster_reset import reset_steps
 from e2d.cli.backups.drilling import stage_printer
 from e2d.cli.backups.logins import read_users
@@ -45,7 +45,6 @@ from e2d.cli.init.distributions import Distribution
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note
 from e2d.cluster.quota import DEFAULT_QUOTA_BYTES, why_too_large
 from e2d.config.configuration import Configuration
-from e2d.config.sections.etcd import EtcdLine
 from e2d.etcd.client.access import own_etcd_address
 from e2d.etcd.data.database import read_applied_index, read_stored_line
 from e2d.etcd.data.first_index import choose_first_index
@@ -217,7 +216,8 @@ class RestoreToDirectory:
                 auth = "on" if read_users(file).auth.enabled else "off"
             os.rename(f"{work.path}/member", f"{directory}/member")
         sync_directory(directory)
-        found = Applications(data.has_kubernetes, data.has_patroni)
+        assert data.key_endings is not None
+        found = Applications(*(end in data.key_endings for end in ENDINGS))
         then = [] if own.ends_sessions else [REVOKE_SESSIONS]
         steps = [
             *_summary(directory, line, data),
@@ -284,6 +284,7 @@ class RestoreToDirectory:
             stored=None,
             quota_bytes=settings.etcd.quota_backend_bytes or DEFAULT_QUOTA_BYTES,
             member=own,
+            given_version=self._backup.etcd_version,
         )
         assert line is not None
         data = await restorer.prepare(request, stage_printer())
@@ -299,8 +300,7 @@ class RestoreToDirectory:
         """
         if line is None or line not in LINES:
             raise Failed("the snapshot names no version of etcd that e2d supports")
-        version = EtcdLine(line_text(line))
-        settings = evolve(settings, etcd=evolve(settings.etcd, version=version))
+        version = line_text(line)
         tools = make_tools(settings, self._pool, run_in_pool=run_in_pool)
         try:
             binary = await tools.check(version)

@@ -58,6 +58,7 @@ class Restorer:
     :param stored: None if no snapshot store is configured.
     :param member: see `RestoreSteps`. Only a command gives one, which need not pause
         as a daemon beside a serving cluster does.
+    :param given_version: the etcd version that wrote that command's file, if known.
     """
 
     _clock: IReactorTime
@@ -67,6 +68,7 @@ class Restorer:
     _stored: StoredBackups | None
     _quota_bytes: int
     _member: FirstMember | None = None
+    _given_version: str = ""
 
     async def prepare(
         self, request: RestoreRequest, progress: ReportProgress
@@ -145,7 +147,7 @@ class Restorer:
     ) -> RestoredData:
         fetched = source.name != GIVEN_FILE
         path = steps.snapshot if fetched else self._work.given_snapshot
-        written_by = ""
+        written_by = self._given_version
         as_of = None
         if fetched:
             if self._stored is None:

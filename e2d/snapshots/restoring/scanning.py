@@ -13,13 +13,20 @@ memory, and which keys must change first.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import (
+    AsyncIterator,
+    Callable,
+    Coroutine,
+    Iterable,
+    Iterator,
+    Sequence,
+)
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from itertools import islice
+from itertools import accumulate
 from typing import Any, TypeVar
 
-from attrs import define, evolve, field, frozen
+from attrs import frozen
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -27,8 +34,9 @@ from twisted.internet.task import deferLater
 
 from e2d.archive.bbolt.page_check import PageCheck
 from e2d.archive.bbolt.reader import BboltError, Read, open_database
+from e2d.archive.bbolt.writer import Row
 from e2d.archive.errors import bad_snapshot
-from e2d.archive.rows import KeyedRow, with_keys
+from e2d.archive.rows import with_keys
 from e2d.cluster.etcd_keys import KUBERNETES_SUFFIX
 from e2d.snapshots.restoring import patroni
 from e2d.snapshots.restoring.key_editor import KeySearch
@@ -40,21 +48,24 @@ _T = TypeVar("_T")
 
 _ENDINGS = (*patroni.ENDINGS, KUBERNETES_SUFFIX)
 
-_BATCH = 2000
-"""How many pages or rows are read at once. They take some hundredths of a second."""
+_BATCH_BYTES = 16 * 1024 * 1024
+"""So much is read at once, which takes some hundredths of a second."""
+
+_STEP_BYTES = 4096
+"""What each page or row counts for beyond its size, so that small ones count too."""
 
 
-@define(eq=False, repr=False)
+@frozen
 class Findings:
     """
     What a walk has found in a database.
 
-    :ivar keys: the number of keys in all buckets; 0 unless the pages were checked.
-    :ivar live_bytes: likewise, its estimated size when compacted and defragmented.
+    :param search: None if the keys were not searched.
+    :param keys: the number of keys in all buckets; 0 unless the pages were checked.
+    :param live_bytes: likewise, its estimated size when compacted and defragmented.
     """
 
-    has_leases: bool
-    search: KeySearch = field(factory=lambda: KeySearch(_ENDINGS))
+    search: KeySearch | None
     keys: int = 0
     live_bytes: int = 0
 
@@ -81,29 +92,26 @@ class Scanner:
         """
         async with self._opened(path) as read:
             check = await self._run_in_pool(lambda: PageCheck.of(read))
-            found = Findings(await self._run_in_pool(partial(_has_leases, read)))
+            search = KeySearch(_ENDINGS)
             size = LiveSize()
-
-            def add(rows: list[KeyedRow]) -> None:
-                size.add(rows)
-                found.search.add(rows)
-
-            pages = map(add, map(with_keys, check.pages(b"key")))
+            work = _feed(check.pages(b"key"), search, size)
             progress(0)
-            while await self._advance(pages):
+            while await self._advance(work):
                 progress(check.checked_bytes)
         live = check.checked_bytes * await self._run_in_pool(size.fraction)
-        return evolve(found, keys=check.keys, live_bytes=round(live))
+        return Findings(search, check.keys, round(live))
 
     async def find_sessions(self, path: str) -> Findings:
         """Only search the keys, and only if the database has a lease."""
         async with self._opened(path) as read:
-            found = Findings(await self._run_in_pool(partial(_has_leases, read)))
             database = await self._run_in_pool(lambda: open_database(read, whole=True))
-            rows = map(found.search.add, map(with_keys, zip(database.pairs(b"key"))))
-            while found.has_leases and await self._advance(rows):
+            if await self._run_in_pool(lambda: database.last_key(b"lease")) is None:
+                return Findings(None)
+            search = KeySearch(_ENDINGS)
+            work = _feed(zip(database.pairs(b"key")), search)
+            while await self._advance(work):
                 pass
-        return found
+        return Findings(search)
 
     @asynccontextmanager
     async def _opened(self, path: str) -> AsyncIterator[Read]:
@@ -113,11 +121,11 @@ class Scanner:
             except BboltError as error:
                 raise bad_snapshot(f"is damaged: {error}") from None
 
-    async def _advance(self, work: Iterator[object]) -> bool:
+    async def _advance(self, work: Iterator[int]) -> bool:
         """Do the next batch, and return whether more may follow."""
         began = self._clock.seconds()
-        done = await self._run_in_pool(lambda: list(islice(work, _BATCH)))
-        if len(done) < _BATCH:
+        is_full = (total >= _BATCH_BYTES for total in accumulate(work))
+        if not await self._run_in_pool(partial(any, is_full)):
             return False
         if self._pauses:
             # A thread of low priority would hold up the reactor by Python's lock.
@@ -125,8 +133,15 @@ class Scanner:
         return True
 
 
-def _has_leases(read: Read) -> bool:
-    return open_database(read, whole=True).last_key(b"lease") is not None
+def _feed(
+    pages: Iterable[Sequence[Row]], *readers: KeySearch | LiveSize
+) -> Iterator[int]:
+    """Give the rows of each page to the readers, and yield its share of a batch."""
+    for page in pages:
+        rows = with_keys(page)
+        for reader in readers:
+            reader.add(rows)
+        yield _STEP_BYTES + sum(len(row) for _revision, row in page)
 
 
 async def check_beside(

@@ -49,7 +49,7 @@ def end_sessions(
     """
     Revoke the leases that hold a lock's key or no key. Blocks.
 
-    :param search: has seen the whole history of this database.
+    :param search: has seen the whole history of this database's snapshot.
     :param revision: the revision of the database. If keys change, it is raised again.
     :param before: makes other changes to the keys that were found.
     :raises ArchiveError: the database is damaged.

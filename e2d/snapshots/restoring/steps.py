@@ -43,7 +43,6 @@ from attrs import evolve, field, frozen
 
 from twisted.logger import Logger
 
-from e2d.cluster.etcd_keys import INITIALIZE_SUFFIX, KUBERNETES_SUFFIX
 from e2d.interfaces import (
     FirstMember,
     IEtcdClient,
@@ -284,22 +283,18 @@ class RestoreSteps:
         data = evolve(
             data, first_revision=edits.first_revision, revoked_leases=len(edits.revoked)
         )
+        if found.search is not None:
+            data = evolve(data, key_endings=frozenset(found.search.seen))
+            found.search.found.clear()  # etcd needs the memory
         size = await self.run_in_pool(partial(os.path.getsize, database))
         too_large = await self._start_on_trial(request, edits)
-        seen = found.search.seen
-        return evolve(
-            data,
-            database_bytes=size,
-            too_large=too_large,
-            has_kubernetes=KUBERNETES_SUFFIX in seen,
-            has_patroni=INITIALIZE_SUFFIX in seen,
-        )
+        return evolve(data, database_bytes=size, too_large=too_large)
 
     async def _end_sessions(self, data: RestoredData, found: Findings) -> Edits:
         """Revoke the leases of sessions; in a cluster of e2d's, also help Patroni."""
         database = database_in(self.restored)
         keeps_leases = self._member is not None and not self._member.ends_sessions
-        if keeps_leases or not found.has_leases:
+        if keeps_leases or found.search is None:
             return Edits(first_revision=data.first_revision)
         deleted: dict[bytes, bytes] = {}
 

@@ -138,7 +138,7 @@ class PassTests(ScratchTestCase):
         """The walk before a compaction finds the locks and the applications."""
         await self.begin(*[b"a"] * 10, b"/service/db/initialize", lock=True)
         data = await self.starts(self.from_file(ONE_OF_TWO), etcd=2, etcdutl=2)
-        self.assertEqual((data.has_kubernetes, data.has_patroni), (False, True))
+        self.assertEqual(data.key_endings, {b"/initialize"})
         self.assertEqual(data.revoked_leases, 1)
         rows = rows_of(Path(self.saved).read_bytes())
         self.assertEqual(self.walked, [revision for revision, _row in rows])

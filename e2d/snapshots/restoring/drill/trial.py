@@ -390,11 +390,13 @@ class Drill:
             revision = await fetcher.fetch_unsynced(backup, snapshot, on_fetched)
             seconds = self._clock.seconds() - began
             outcome = Outcome(revision)
+            began = self._clock.seconds()
             found = await self._restore_unchanged(
                 steps, outcome, backup.etcd_version, partial(count, "checking")
             )
-            tools = self._tools.with_memory(etcd_bytes(found.keys))
-            steps = evolve(steps, tools=tools)
+            # A real restore walks the rows too, but does not pause.
+            seconds += (self._clock.seconds() - began) / (2 if self._pauses else 1)
+            steps = self._with_memory(steps, found)
 
             report(JobProgress(f"verifying the keys of {backup.title}"))
             async with steps.scratch_etcd(old_passwords=True) as client:
@@ -433,13 +435,18 @@ class Drill:
             await steps.run_in_pool(partial(outcome.read_original, steps.snapshot))
             return found
 
-        restore = partial(steps.restore_to_scratch, steps.snapshot, version)
+        path = steps.snapshot
         if (parse_line(version) or (0, 0)) < (3, 5):
             found = await check()  # first, since that tool needs as much memory as etcd
-            await restore()
+            await self._with_memory(steps, found).restore_to_scratch(path, version)
         else:
-            found, _ = await check_beside(check(), restore())
+            found, _ = await check_beside(
+                check(), steps.restore_to_scratch(path, version)
+            )
         return found
+
+    def _with_memory(self, steps: RestoreSteps, found: Findings) -> RestoreSteps:
+        return evolve(steps, tools=self._tools.with_memory(etcd_bytes(found.keys)))
 
     def _steps(
         self, directory: str, threads: ThreadCalls, report: ReportProgress
