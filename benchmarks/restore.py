@@ -149,6 +149,9 @@ def serve_by_node(directory: Path, side: str) -> Figures:
     shutil.copytree(directory / "store", machine / "store")
     shutil.copy(directory / "secret", machine)
     config = configure(machine, file=f"file://{machine}/store/")
+    old, new = (json.loads((e / "e2d.yaml").read_text()) for e in (directory, machine))
+    # e2d restores by itself only at the old address. A kept store has other ports.
+    Path(config).write_text(json.dumps(new | {"peerAddr": old["peerAddr"]}))
     await_boot((directory / "store").stat().st_mtime)
     return first_write([*program(side), "run", "-c", config], directory)
 

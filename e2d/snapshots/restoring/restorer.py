@@ -79,10 +79,13 @@ class Restorer:
         See `IRestorer.prepare`.
         """
         self._work.beside_etcd = request.old_serves
-        pauses = request.old_serves and self._member is None
+        is_own = self._member is None
+        pauses = request.old_serves and is_own
         steps = RestoreSteps(
             run_in_pool=self._threads.run,
-            scanner=Scanner(self._clock, self._threads.run, pauses),
+            scanner=Scanner(
+                self._clock, self._threads.run, pauses, measures=not is_own
+            ),
             tools=self._tools,
             directory=self._work.path,
             require_space=self._work.require_space,

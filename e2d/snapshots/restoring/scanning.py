@@ -62,7 +62,7 @@ class Findings:
 
     :param search: None if the keys were not searched.
     :param keys: the number of keys in all buckets; 0 unless the pages were checked.
-    :param live_bytes: likewise, its estimated size when compacted and defragmented.
+    :param live_bytes: its size when compacted and defragmented; 0 unless measured.
     """
 
     search: KeySearch | None
@@ -78,15 +78,17 @@ class Scanner:
     Its methods raise ``ArchiveError`` for damage, and ``OSError`` if the disk fails.
 
     :param pauses: whether to use at most half a CPU core, as a daemon must.
+    :param measures: whether `check_pages` also measures the history.
     """
 
     _clock: IReactorTime
     _run_in_pool: RunInPool
     _pauses: bool
+    _measures: bool
 
     async def check_pages(self, path: str, progress: Callable[[int], None]) -> Findings:
         """
-        Check each bbolt page, and measure and search the keys meanwhile.
+        Check each bbolt page, and search the keys meanwhile.
 
         :param progress: takes the bytes that are checked so far.
         """
@@ -94,7 +96,7 @@ class Scanner:
             check = await self._run_in_pool(lambda: PageCheck.of(read))
             search = KeySearch(_ENDINGS)
             size = LiveSize()
-            work = _feed(check.pages(b"key"), search, size)
+            work = _feed(check.pages(b"key"), search, size if self._measures else None)
             progress(0)
             while await self._advance(work):
                 progress(check.checked_bytes)
@@ -134,13 +136,14 @@ class Scanner:
 
 
 def _feed(
-    pages: Iterable[Sequence[Row]], *readers: KeySearch | LiveSize
+    pages: Iterable[Sequence[Row]], search: KeySearch, size: LiveSize | None = None
 ) -> Iterator[int]:
-    """Give the rows of each page to the readers, and yield its share of a batch."""
+    """Search and measure the rows of each page, and yield its share of a batch."""
     for page in pages:
         rows = with_keys(page)
-        for reader in readers:
-            reader.add(rows)
+        search.add(rows)
+        if size is not None:
+            size.add(rows)
         yield _STEP_BYTES + sum(len(row) for _revision, row in page)
 
 

@@ -128,7 +128,7 @@ class PassTests(ScratchTestCase):
         self.settings["etcd"]["binary"] = str(script)
         data = await self.starts(self.from_file(ONE_OF_TWO), etcd=2, etcdutl=2)
         self.assertLess(data.database_bytes, os.path.getsize(self.saved) / 2)
-        scanner = Scanner(REACTOR, self.pool.run, pauses=False)
+        scanner = Scanner(REACTOR, self.pool.run, pauses=False, measures=True)
         found = await scanner.check_pages(self.saved, lambda _done: None)
         self.assertApproximates(found.live_bytes, 400_000, 10_000)
         self.settings["etcd"]["quotaBackendBytes"] = 1_000_000

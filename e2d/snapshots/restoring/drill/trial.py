@@ -453,7 +453,7 @@ class Drill:
     ) -> RestoreSteps:
         return RestoreSteps(
             run_in_pool=threads.run,
-            scanner=Scanner(self._clock, threads.run, self._pauses),
+            scanner=Scanner(self._clock, threads.run, self._pauses, self._is_agent),
             tools=self._tools,
             directory=directory,
             require_space=lambda size: self._free_room().require(room_to_write(size)),
