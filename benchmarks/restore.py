@@ -31,7 +31,7 @@ import shutil
 import sys
 import time
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -158,7 +158,7 @@ def serve_by_node(directory: Path, side: str) -> Figures:
 
 def contenders(
     directory: Path, names: list[str], sides: Sequence[str]
-) -> dict[tuple[str, str], Callable[[], Figures]]:
+) -> dict[tuple[str, str], partial[Figures]]:
     """What is timed, by its name and side. The peers have no side."""
     environment = {"PATH": os.environ["PATH"], "XDG_RUNTIME_DIR": str(directory)}
     command = partial(timed, directory=directory, environment=environment)
