@@ -192,9 +192,12 @@ class WithDaemonTests(RestoreTestCase):
         node.serve()
         cluster.write(node, 1)
         command(node, "snapshot", "save")
+        (head,) = self.store.glob("*/*/head.json")
+        until(
+            "the daemon has written it", lambda: json.loads(head.read_text())["voters"]
+        )
         lose(node)
         # The countdown lasts three intervals of the heartbeat, which no key can raise.
-        (head,) = self.store.glob("*/*/head.json")
         head.write_text(json.dumps(json.loads(head.read_text()) | {"interval": 3600}))
         node.start()
         await_code(node, "E2D-W23", "n1 restores in 2 h")
