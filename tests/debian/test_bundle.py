@@ -24,7 +24,12 @@ from tests.debian.bundles import (
 )
 from tests.debian.hosts import APT, SHARED, Host, package, package_of
 from tests.debian.manual import assert_old_pages, commands, configuration
-from tests.harness.nodes.releases import RELEASE_1_2, RELEASE_1_3
+from tests.harness.nodes.releases import (
+    PREVIOUS,
+    PREVIOUS_VERSION,
+    RELEASE_1_2,
+    RELEASE_1_3,
+)
 from tests.options import long, scaled
 
 RELEASE_1_1_0 = "254e059"
@@ -82,6 +87,10 @@ class WithoutPythonTests(BundleTestCase):
     def test_from_1_3_0(self) -> None:
         """The deb of 1.3.0 is upgraded."""
         self.upgrade_from(RELEASE_1_3, "1.3.0")
+
+    def test_from_last_release(self) -> None:
+        """The deb of the last release is upgraded."""
+        self.upgrade_from(PREVIOUS, PREVIOUS_VERSION)
 
     def upgrade_from(self, commit: str, version: str) -> None:
         """The old deb's etcd, data, backups and pages stay."""
@@ -197,6 +206,10 @@ class TakeoverTests(BundleTestCase):
     def test_from_1_3_0(self) -> None:
         """Debian's package of 1.3.0 is replaced."""
         self.upgrade_from(RELEASE_1_3)
+
+    def test_from_last_release(self) -> None:
+        """Debian's package of the last release is replaced."""
+        self.upgrade_from(PREVIOUS)
 
     def upgrade_from(self, commit: str) -> None:
         """No write fails or is lost, and the cluster stays on etcd 3.5."""

@@ -7,7 +7,13 @@ import json
 from e2d import __version__
 from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, package_of
 from tests.debian.manual import assert_old_pages, configuration, follow
-from tests.harness.nodes.releases import LAST, RELEASE_1_2, RELEASE_1_3
+from tests.harness.nodes.releases import (
+    LAST,
+    PREVIOUS,
+    PREVIOUS_VERSION,
+    RELEASE_1_2,
+    RELEASE_1_3,
+)
 from tests.harness.watching import until
 from tests.options import long, scaled
 
@@ -60,6 +66,12 @@ class ClusterTests(DebianTestCase):
         """The package of 1.3.0 is upgraded. Its pages stay."""
         self.upgrade_from(RELEASE_1_3, "1.3.0")
         self.assert_complete()
+
+    def test_from_last_release(self) -> None:
+        """Its package is upgraded with no question asked, and the leader reboots."""
+        self.upgrade_from(PREVIOUS, PREVIOUS_VERSION)
+        self.assert_complete()
+        self.reboot_the_leader()
 
     def assert_complete(self) -> None:
         """No page is missing, and e2d works without the old version's libraries."""

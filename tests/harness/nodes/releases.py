@@ -19,6 +19,8 @@ __all__ = [
     "FIRST",
     "LAST",
     "OLD_WATCH",
+    "PREVIOUS",
+    "PREVIOUS_VERSION",
     "RELEASE_1_2",
     "RELEASE_1_3",
     "RELEASE_1_4",
@@ -39,6 +41,9 @@ RELEASE_1_2 = "fb4ffc6"
 RELEASE_1_3 = "a3f33ebb"
 
 RELEASE_1_4 = "74afada0"
+
+PREVIOUS, PREVIOUS_VERSION = RELEASE_1_4, "1.4.0"
+"""The newest release, from which ``make test-release`` upgrades."""
 
 OLD_WATCH = 3 * 60
 """Seconds that a restore waits if 1.0 or older wrote the last heartbeat."""

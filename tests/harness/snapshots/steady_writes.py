@@ -95,6 +95,10 @@ class SteadyWriter:
         channels = [open_channel("127.0.0.1", node.client, **tls) for node in nodes]
         return cls(channels, keys["etcd"].get("auth"))
 
+    def connect(self, channels: Sequence[GrpcChannel]) -> None:
+        """Use these for the next `writing`, which closes them."""
+        self._channels = channels
+
     @contextmanager
     def writing(self) -> Iterator[None]:
         """Let it write meanwhile."""
