@@ -24,7 +24,7 @@ for_check := $(VENV)/.installed-check
 
 .PHONY: help run demo test test-short test-full test-release test-long deb-test fuzz coverage
 .PHONY: check docs bench package dist deb image clean venv setup wheels
-.PHONY: full-suite short-programs programs long-programs
+.PHONY: full-suite short-programs programs release-programs long-programs
 .DELETE_ON_ERROR:
 
 help:  ## this list
@@ -46,7 +46,7 @@ test-full: setup  ## make check, and all tests but the long ones
 		$(MAKE) --no-print-directory --keep-going --jobs=2 check full-suite
 full-suite: programs
 	@$(run_tests) full
-test-release: $(for_test) long-programs  ## the long tests that a release must pass (as root)
+test-release: setup release-programs  ## the whole check of a release (as root)
 	@$(run_tests) release
 test-long: $(for_test)  ## every test at its full length, and fuzzing (hours)
 	@parts=$$($(run_tests) --parts) && $(MAKE) --no-print-directory --keep-going \
@@ -57,7 +57,7 @@ test-long-%: $(for_test)
 	@$(run_tests) --list long-$* >/dev/null
 	@$(MAKE) --no-print-directory long-programs
 	@echo "== $@" && $(run_tests) long-$*
-deb-test: $(for_test)  ## the packages on Debian machines under systemd (as root)
+deb-test: $(for_test) long-programs  ## the packages on Debian machines under systemd (as root)
 	@scripts/make-debian-root && $(run_tests) debian
 fuzz: $(for_test)  ## fuzz the gossip decoders (RUNS=3000000)
 	@scripts/fuzz $(VENV) $(RUNS)
@@ -98,6 +98,8 @@ short-programs:
 	@$(fetch) gopeer serf nft seaweedfs azurite axe actionlint promtool prometheus debian-13
 programs: $(for_test) short-programs  ## what `scripts/run-tests FOLDER` needs
 	@$(fetch) opentofu bash-static glibc partial-bundle
+release-programs: short-programs
+	@scripts/fetch debian-12 debian-13
 long-programs: short-programs
 	@scripts/fetch-etcd --long >/dev/null
 	@$(fetch) opentofu bash-static glibc bundles glibc-arm64 qemu radosgw kubernetes \

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from tests.options import CORES, LONG
@@ -28,14 +28,11 @@ SMOKE = (
 RECOVERIES = ("tests.simulation.test_recoveries", "tests.simulation.test_maintenance")
 """These simulations form their own part of the long tests."""
 
-SLOWEST_PACKAGED = tuple(
-    f"tests.debian.test_{name}"
-    for name in ("untidy", "aws.", "digitalocean.", "make_package")
+MANUAL_BUILDERS = (
+    "tests.debian.test_build",
+    "tests.integration.packaging.test_manuals",
 )
-"""
-The tests of the package share a process, which builds it once. An interruption repeats
-that process, so these have their own.
-"""
+"""These test what other programs make of the manual, so they depend on every page."""
 
 INSTANT_SECONDS = 0.05
 """A module that took no longer has skipped its tests, and can share a process."""
@@ -59,12 +56,16 @@ class Suite:
     :param jobs: how many of ``processes`` run at once. Real processes wait for most of
         their time, so two fit on a core.
     :param variables: environment variables to set.
+    :param before: commands that must succeed first. They do not get the variables.
+    :param is_timed: whether each module's time is recorded as soon as it has passed.
     """
 
     processes: list[Process]
     background: list[Process] = field(default_factory=list)
     jobs: int = 2 * CORES
     variables: Mapping[str, str] = field(default_factory=dict)
+    before: tuple[Process, ...] = ()
+    is_timed: bool = False
     once: bool = False
     no_skips: bool = False
     limit: float = 15
@@ -107,7 +108,7 @@ def _listed(file: str) -> list[str]:
 
 
 def _durations() -> dict[str, dict[str, float]]:
-    """For ``quick`` and ``full``, the seconds of each module when last recorded."""
+    """For ``quick``, ``full`` and ``long``, the last seconds of each module."""
     with suppress(FileNotFoundError):
         recorded: dict[str, dict[str, float]] = json.loads(DURATIONS.read_bytes())
         return recorded
@@ -115,15 +116,16 @@ def _durations() -> dict[str, dict[str, float]]:
 
 
 def record(suite: str, seconds: Mapping[str, float]) -> None:
-    """Replace the recorded durations of a suite."""
-    rounded = {name: round(value, 1) for name, value in seconds.items()}
-    recorded = {**_durations(), suite: rounded}
+    """Record durations in a suite, and forget the modules that are gone."""
+    recorded = _durations()
+    known = {**recorded.get(suite, {}), **seconds}
+    recorded[suite] = {e: round(known[e], 1) for e in _modules("tests") if e in known}
     DURATIONS.write_text(json.dumps(recorded, indent=1, sort_keys=True) + "\n")
 
 
-def _longest_first(names: Iterable[str]) -> list[Process]:
+def _longest_first(names: Iterable[str], suite: str) -> list[Process]:
     """A process for each name, but one for all modules that skip everything."""
-    seconds = {} if LONG else _durations().get("full", {})
+    seconds = _durations().get(suite, {})
     names = list(names)
     instant = tuple(name for name in names if seconds.get(name, 1) < INSTANT_SECONDS)
 
@@ -176,14 +178,14 @@ def _short() -> Suite:
     real = [name for name in names if name.startswith(REAL)]
     units = tuple(name for name in names if name not in real)
     return Suite(
-        processes=_longest_first(real),
+        processes=_longest_first(real, "full"),
         background=[units] if units else [],
         variables={"E2D_QUICK": "0"},
     )
 
 
 def _full() -> Suite:
-    real = _longest_first(_modules("tests.system", "tests.integration"))
+    real = _longest_first(_modules("tests.system", "tests.integration"), "full")
     return Suite(
         processes=[("tests.debian",), *real],
         background=_share(_units(), "full", 8 * CORES),
@@ -194,14 +196,16 @@ def _full() -> Suite:
 
 def _release() -> Suite:
     names = _listed("release.txt")
-    packaged = tuple(
+    # They share a process, which builds Debian's packages of both releases once.
+    machines = tuple(
         name
         for name in names
-        if name.startswith("tests.debian.") and not name.startswith(SLOWEST_PACKAGED)
+        if name.startswith("tests.debian.") and not name.startswith(MANUAL_BUILDERS)
     )
     return Suite(
-        processes=[packaged, *((name,) for name in names if name not in packaged)],
-        variables={"E2D_LONG": "1", "E2D_SOAK_MINUTES": "12", "LARGE_GB": "0.5"},
+        before=((".ci/run",), ("make", "--no-print-directory", "dist")),
+        processes=[machines, *((name,) for name in names if name not in machines)],
+        variables={"E2D_LONG": "1", "E2D_SOAK_MINUTES": "12", "E2D_DIST": "build"},
         no_skips=True,
         limit=45,
         resume=ROOT / "build/tests/release.json",
@@ -209,19 +213,18 @@ def _release() -> Suite:
 
 
 def _debian() -> Suite:
-    return Suite(
-        processes=[(name,) for name in _modules("tests.debian")],
-        jobs=CORES,
-        variables={"E2D_LONG": "1"},
-        limit=90,
-        resume=ROOT / "build/tests/debian.json",
-    )
+    suite = _long(_modules("tests.debian"), jobs=CORES, limit=90)
+    return replace(suite, resume=ROOT / "build/tests/debian.json")
 
 
 def _long(names: Iterable[str], jobs: int = 2 * CORES, limit: float = 60) -> Suite:
-    processes = [(name,) for name in names]
-    variables = {"E2D_LONG": "1"}
-    return Suite(processes=processes, jobs=jobs, limit=limit, variables=variables)
+    return Suite(
+        processes=_longest_first(names, "long"),
+        jobs=jobs,
+        limit=limit,
+        variables={"E2D_LONG": "1"},
+        is_timed=True,
+    )
 
 
 def long_parts() -> dict[str, Suite]:
@@ -244,8 +247,8 @@ def long_parts() -> dict[str, Suite]:
     }
     for folder in _folders("system"):
         parts.setdefault(folder, _long(_subject(folder)))
-    package = ["tests.debian", *_subject("packaging")]
-    return {**parts, "package": _long(package, jobs=CORES, limit=90)}
+    package = _long(_subject("packaging"), jobs=CORES, limit=90)
+    return {**parts, "package": package, "debian": _debian()}
 
 
 _SUITES = {
@@ -288,4 +291,8 @@ def choose(words: list[str]) -> Suite:
             raise Unknown(f"the long tests have no part {part}: {', '.join(parts)}")
         return parts[part]
     names = dict.fromkeys(name for word in words for name in _expand(word))
-    return Suite(processes=_longest_first(names))
+    return Suite(
+        processes=_longest_first(names, "long" if LONG else "full"),
+        is_timed=LONG and names.keys() <= set(_modules(*REAL)),
+        limit=60 if LONG else 15,
+    )

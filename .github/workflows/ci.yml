@@ -1,5 +1,5 @@
 # Runs what a contributor runs: .ci/run for each change, make test-full every night, and
-# longer targets once a week or on request. See docs/internals/testing.rst.
+# the long tests in parts once a week. See docs/internals/testing.rst.
 name: CI
 
 on:
@@ -12,7 +12,7 @@ on:
   workflow_dispatch:
     inputs:
       targets:
-        description: Targets of make, such as coverage, test-long or test-long-agent
+        description: Targets of make, such as test-release or test-long-agent
         default: test-release
         required: true
 
@@ -25,6 +25,25 @@ concurrency:
 
 jobs:
   test:
+    name: ${{ matrix.targets || '.ci/run' }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # A job ends after six hours, so each part of the long tests has its own.
+        targets: >-
+          ${{ fromJSON(
+          inputs.targets && format('[{0}]', toJSON(inputs.targets))
+          || github.event.schedule == '17 3 * * 0' && '[
+          "test-release", "deb-test", "coverage", "fuzz",
+          "test-long-agent", "test-long-clients", "test-long-clusters",
+          "test-long-commands", "test-long-containers", "test-long-discovery",
+          "test-long-e2db", "test-long-endurance", "test-long-kubernetes",
+          "test-long-large", "test-long-maintenance", "test-long-monitoring",
+          "test-long-package", "test-long-recoveries", "test-long-restores",
+          "test-long-security", "test-long-simulations", "test-long-snapshots",
+          "test-long-upgrades"]'
+          || github.event.schedule && '["test-full"]'
+          || '[""]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ (inputs.targets || github.event.schedule) && 360 || 120 }}
     container:
@@ -38,11 +57,7 @@ jobs:
       E2D_TIME_SCALE: "3"
       LC_ALL: C.UTF-8
       CI_CACHE: /var/cache/e2d-ci
-      TARGETS: >-
-        ${{ inputs.targets
-        || (github.event.schedule == '17 3 * * 0' && 'test-release coverage')
-        || (github.event.schedule && 'test-full')
-        || '' }}
+      TARGETS: ${{ matrix.targets }}
     steps:
       - name: Install Debian's packages
         run: |
@@ -86,11 +101,17 @@ jobs:
           # A runner has too little disk for the full size.
           LARGE_GB: "0.5"
         run: echo "$TARGETS" | xargs make --keep-going
+      - name: Keep the durations
+        if: ${{ !cancelled() && env.TARGETS != '' }}
+        uses: actions/upload-artifact@v6
+        with:
+          name: durations-${{ strategy.job-index }}
+          path: tests/durations.json
       - name: Keep the logs
         if: failure()
         uses: actions/upload-artifact@v6
         with:
-          name: logs
+          name: logs-${{ strategy.job-index }}
           path: |
             build/ci/*.log
             build/tests/*.log

@@ -14,10 +14,11 @@ from tests.packaging.tree import ROOT
 
 def copy_runner(root: Path) -> Path:
     """A copy of ``scripts/run-tests`` for other tests, which need no etcd."""
-    for name in ("scripts/run-tests", "tests/options.py", "tests/suites.py"):
+    modules = (f"tests/{name}.py" for name in ("options", "prose", "suites"))
+    for name in ("scripts/run-tests", *modules):
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, root / name)
-    (root / "tests/__init__.py").touch()
+    (root / "tests/__init__.py").write_text("from . import prose; prose.note_reads()")
     (root / "scripts/fetch-etcd").write_text("print('/nowhere')")
     return root / "scripts/run-tests"
 

@@ -42,7 +42,8 @@ class ResumeTests(SynchronousTestCase):
         self.root = Path(self.mktemp()).absolute()
         copy_runner(self.root)
         shutil.copy(ROOT / ".gitignore", self.root)
-        self.write("e2d/code.py", "")
+        for name in ("e2d/code.py", "NEWS.md", "README.md"):
+            self.write(name, "")
         must(run("git", "init", cwd=self.root))
         must(run("git", "add", ".", cwd=self.root))
 
@@ -78,7 +79,43 @@ class ResumeTests(SynchronousTestCase):
         *_, took, total = self.resume("E2D_TIME_SCALE=7")
         self.assertEqual((self.ran(), total), ("abb", "2 passed, 0 failed, 0 skipped"))
         self.assertRegex(took, r"took 2:\d\d:\d\d; interruptions: 1")
-        self.assertFalse((self.root / "kept").exists())
+        self.resume()
+        self.assertEqual(self.ran(), "abbab")  # a complete run is not resumed
+
+    def test_changed_prose(self):
+        """Only its readers run again, also after a complete run. A copy is no read."""
+        copies = "import shutil; shutil.copy('NEWS.md', 'copy')"
+        self.start(a="Path('NEWS.md').read_text()", b=copies, c="open('README.md')")
+        self.write("NEWS.md", "changed")
+        self.assertEqual(self.resume()[-1], "3 passed, 0 failed, 0 skipped")
+        self.assertEqual(self.ran(), "abca")
+
+    def test_prose_changed_while_running(self):
+        """The run fails only if a test had read it."""
+        edits = "os.system('cat ran >NEWS.md')"
+        lines = self.start(a="Path('README.md').read_text()", b=edits)
+        self.assertEqual(lines[-1], "2 passed, 0 failed, 0 skipped")
+        lines = self.start(a="Path('NEWS.md').read_text()", b=edits)
+        self.assertEqual(lines[-1], "2 passed, 1 failed, 0 skipped")
+
+    def test_release(self):
+        """CI and the build come first, and read all prose. Their failure is final."""
+        self.write("Makefile", "dist:\n\tprintf D >>ran")
+        self.write(".ci/run", "#!/bin/sh\nprintf C$E2D_LONG >>ran; test ! -e broken")
+        (self.root / ".ci/run").chmod(0o755)
+        self.write("tests/release.txt", "tests.debian.test_a")
+        self.write("tests/debian/__init__.py", "")
+        module = MODULE.format(name="a", body="pass").replace(
+            ".parent)", ".parent.parent)"
+        )
+        self.write("tests/debian/test_a.py", module)
+        command = ("env", "-uE2D_LONG", sys.executable, "scripts/run-tests", "release")
+        must(run(*command, cwd=self.root))
+        self.write("NEWS.md", "changed")
+        must(run(*command, cwd=self.root))
+        self.write("broken", "")
+        self.assertEqual(run(*command, cwd=self.root).code, 1)
+        self.assertEqual(self.ran(), "CDaCDC")
 
     def test_ctrl_c(self):
         """A module that ends after Ctrl-C runs again, although it said it passed."""

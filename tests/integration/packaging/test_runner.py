@@ -259,6 +259,17 @@ class ChoiceTests(RunnerTestCase):
         self.assertEqual(len(recorded["full"]), 7)
         self.assertGreater(recorded["full"]["tests.system.slow.test_a"], 0)
 
+    def test_long_durations(self) -> None:
+        """A long run records the modules that pass, and keeps the others' records."""
+        self.write_modules("system/slow", a=PASSES, b=SKIPS, c=self.sometimes("c"))
+        before = {"tests.system.backups.test_a": 7, "tests.system.test_gone": 1}
+        self.durations.write_text(json.dumps({"long": before}))
+        must(self.run_tests("long-slow"))
+        self.assertEqual(
+            list(json.loads(self.durations.read_text())["long"]),
+            ["tests.system.backups.test_a", "tests.system.slow.test_a"],
+        )
+
     def test_unit_tests_fail_at_once(self) -> None:
         """Beside real processes, which get a second try, they get none."""
         self.write_modules("model", a=self.sometimes("unit"))

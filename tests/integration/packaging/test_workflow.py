@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 
@@ -36,9 +37,10 @@ class WorkflowTests(SynchronousTestCase):
         self.assertEqual(set(needed) - set(installed.split()), set())
 
     def test_targets(self) -> None:
-        """The Makefile has the targets that it names."""
-        named = set(re.findall(r"\b(?:test-[a-z-]+|coverage)", WORKFLOW.read_text()))
-        self.assertLessEqual({"test-full", "test-release"}, named)
-        parts = {name for name in named if name.startswith("test-long-")}
-        self.assertLessEqual(parts, {f"test-long-{part}" for part in long_parts()})
+        """The schedule has each suite and each part, and the Makefile has those."""
+        scheduled = re.findall(r"'(\[[^']+\])'", WORKFLOW.read_text())
+        named = {name for text in scheduled[1:] for name in json.loads(text) if name}
+        parts = {f"test-long-{part}" for part in long_parts().keys() - {"debian"}}
+        others = {"test-full", "test-release", "deb-test", "coverage", "fuzz"}
+        self.assertEqual(named, parts | others)
         must(run("make", "-C", ROOT, "--dry-run", *named))
