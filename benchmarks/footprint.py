@@ -50,7 +50,7 @@ from statistics import median
 sys.path.insert(1, str(Path(__file__).parent.parent))
 
 from maintenance import ROOT, run
-from sides import restoring, starting, steady
+from sides import restore_times, starting, steady
 from sides.nodes import NEW, OLD, SIDES, etcd_line, program, surviving
 from start import scratch
 
@@ -112,13 +112,15 @@ def measure(given: argparse.Namespace) -> Iterator[tuple[str, str, float]]:
     for part in given.part:
         with surviving(part), scratch() as directory:
             if part == "recovery":
-                figures = restoring.recoveries(given.scale, given.rounds)
+                figures = restore_times.recoveries(given.scale, given.rounds)
             elif part in starting.PARTS:
                 figures = starting.restarts(part, given.rounds)
             elif part.startswith(FETCH):
                 kind = part.removeprefix(FETCH)
-                kept = restoring.prepared(given.stores or directory, kind, given.scale)
-                figures = restoring.fetches(kept, given.rounds)
+                kept = restore_times.prepared(
+                    given.stores or directory, kind, given.scale
+                )
+                figures = restore_times.fetches(kept, given.rounds)
             else:
                 continue
             for side, figure in figures:
@@ -159,7 +161,7 @@ def main() -> None:
         run(str(ROOT / "scripts" / "build-load"))
     if given.prepare:
         for kind in kinds:
-            print(restoring.prepared(given.stores, kind, given.scale), flush=True)
+            print(restore_times.prepared(given.stores, kind, given.scale), flush=True)
         return
     taken: dict[tuple[str, str], list[float]] = defaultdict(list)
     with suppress(KeyboardInterrupt):

@@ -47,7 +47,7 @@ GUARDED = {
 OWN = {
     "e2d.api.metrics": {"_total"},
     "e2d.cli.backups.cluster_reset": {"_DATA_DIR"},
-    "e2d.cli.backups.restoring": {"_through"},
+    "e2d.cli.backups.restore_by_hand": {"_through"},
     "e2d.cli.backups.swapping": {"_DIR"},
     "e2d.cli.completion": {"_E2D_COMPLETE"},
     "e2d.cli.init.service_needs": {"_proxy"},

@@ -62,7 +62,7 @@ from e2d.interfaces.gossip import (
     MessageUndelivered,
 )
 from e2d.interfaces.reactor import IDaemonReactor
-from e2d.interfaces.restoring import IClaims, IRestorer, JobFailed, ReportProgress
+from e2d.interfaces.restore_jobs import IClaims, IRestorer, JobFailed, ReportProgress
 from e2d.interfaces.snapshot_store import (
     ORIGINAL,
     BlockingReader,

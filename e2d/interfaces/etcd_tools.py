@@ -13,7 +13,7 @@ from attrs import frozen
 from zope.interface import Interface
 
 from e2d.interfaces.etcd_client import IEtcdClient
-from e2d.interfaces.restoring import ReportProgress
+from e2d.interfaces.restore_jobs import ReportProgress
 from e2d.model import EtcdVersion, NodeName, RestoredData, SurvivorSource
 
 

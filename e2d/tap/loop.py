@@ -35,7 +35,7 @@ from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.services import released
 from e2d.support.tree import Feature
-from e2d.tap.backups.restoring import LazyRestorer, make_restorer
+from e2d.tap.backups.lazy_restorer import LazyRestorer, make_restorer
 from e2d.tap.backups.tools import make_tools
 from e2d.tap.configuration import name_from_host, policy_of
 from e2d.tap.process import Process

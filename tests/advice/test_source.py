@@ -230,7 +230,7 @@ _MENTIONS = {
     "cli/init/store.py": {"e2d run"},
     "cli/keys/commands.py": {"e2d keys history"},
     "cli/keys/history.py": {"e2d keys diff"},
-    "cli/keys/restoring.py": {"e2d keys history"},
+    "cli/keys/restore_keys.py": {"e2d keys history"},
     "cli/keys/undo_output.py": {"e2d keys history"},
     "cluster/recovery/choosing.py": {"e2d recover --stop"},
     "cluster/restarts/orders.py": {"e2d defrag"},

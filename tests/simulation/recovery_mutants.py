@@ -23,8 +23,8 @@ _FENCING = "cluster.recovery.fencing"
 _OLD = "cluster.recovery.old_members"
 _ORDERS = "cluster.recovery.orders"
 _PROMISES = "cluster.recovery.promises"
+_PROPOSING = "cluster.recovery.proposing"
 _QUARANTINE = "cluster.recovery.quarantine"
-_RESTORING = "cluster.recovery.restoring"
 _TWINS = "cluster.diagnosis.twins"
 _VIEW = "cluster.recovery.view"
 _WATCHING = "cluster.recovery.watching"
@@ -127,7 +127,7 @@ MUTANTS = (
         _never(_CHOOSING, "peer.alive and cluster_exists(peer, is_over)"),
         _never(_CHOOSING, "restore_forbidden(situation)"),
         (
-            _RESTORING,
+            _PROPOSING,
             "node.data in CAN_PROMISE",
             "node.data in CAN_PROMISE[:1] or view.has_work",
         ),
@@ -160,7 +160,7 @@ MUTANTS = (
     _mutant(
         "a survivor is preferred to a newer backup",
         ("stale_survivor", 0, "unwanted"),
-        (_RESTORING, "prefer_backup(situation, data.revision)", "None"),
+        (_PROPOSING, "prefer_backup(situation, data.revision)", "None"),
     ),
     _mutant(
         "uncommitted entries count against a backup",
@@ -213,7 +213,7 @@ MUTANTS = (
     _mutant(
         "revisions are raised above those of the source only",
         ("majority_back", 0, "revision"),
-        (_RESTORING, "above_revision=view.highest_revision", "above_revision=0"),
+        (_PROPOSING, "above_revision=view.highest_revision", "above_revision=0"),
     ),
     # -- fence
     _mutant(
@@ -255,7 +255,7 @@ MUTANTS = (
     _mutant(
         "the restorer does not wait for promises",
         ("set_back", 0, "promise"),
-        (_RESTORING, "_await_promises(situation, own) or ", ""),
+        (_PROPOSING, "_await_promises(situation, own) or ", ""),
     ),
     _mutant(
         "a node promises while its etcd runs",
@@ -276,7 +276,7 @@ MUTANTS = (
     _mutant(
         "a restore needs no claim",
         ("two_groups", 0, "revision"),
-        (_RESTORING, "else _claim(situation, proposal)", "else None"),
+        (_PROPOSING, "else _claim(situation, proposal)", "else None"),
     ),
     _mutant(
         "a claim whose answer was lost is another's",
@@ -292,7 +292,7 @@ MUTANTS = (
     _mutant(
         "a proposal is never withdrawn",
         ("back_at_the_claim", 0, "unwanted"),
-        _never(_RESTORING, "own is not None and wanted != own"),
+        _never(_PROPOSING, "own is not None and wanted != own"),
     ),
     # -- quarantine
     _mutant(

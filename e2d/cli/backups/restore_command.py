@@ -99,7 +99,7 @@ def restore(
     """
     from e2d.cli.backups.agent import restore_steps
     from e2d.cli.backups.origin import find_origin
-    from e2d.cli.backups.restoring import RestoreByHand
+    from e2d.cli.backups.restore_by_hand import RestoreByHand
     from e2d.cli.backups.to_directory import RestoreToDirectory
     from e2d.cli.backups.users import describe_clients
     from e2d.cli.init.distributions import distribution_of

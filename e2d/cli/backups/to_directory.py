@@ -39,7 +39,7 @@ from e2d.cli.backups.applications import ENDINGS, REVOKE_SESSIONS, Applications
 from e2d.cli.backups.cluster_reset import reset_steps
 from e2d.cli.backups.drilling import stage_printer
 from e2d.cli.backups.logins import read_users
-from e2d.cli.backups.restoring import fetch_given
+from e2d.cli.backups.restore_by_hand import fetch_given
 from e2d.cli.backups.swapping import EtcdSetup, SetupFinder
 from e2d.cli.init.distributions import Distribution
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note

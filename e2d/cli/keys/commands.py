@@ -148,7 +148,7 @@ def restore(**options: Any) -> None:  # noqa: ANN401 - the fields of Restore
     overwritten too, unless they are encrypted.
     """
     from e2d.cli.backups.session import with_session
-    from e2d.cli.keys.restoring import Restore
+    from e2d.cli.keys.restore_keys import Restore
 
     asked = Restore(**options)
     is_cluster = (

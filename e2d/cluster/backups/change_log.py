@@ -34,8 +34,8 @@ from e2d.cluster.diagnosis.settings import (
 )
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.observation import Observation
+from e2d.cluster.recovery.proposing import CLAIM_SECONDS
 from e2d.cluster.recovery.quarantine import is_quarantined
-from e2d.cluster.recovery.restoring import CLAIM_SECONDS
 from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_generation
 from e2d.cluster.recovery.watching import WATCHED_INTERVALS, watched_interval
 from e2d.cluster.situation import Situation

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cli.backups.options import KeyOptions
 from e2d.cli.backups.output import progress_bar
 from e2d.cli.backups.session import Session
-from e2d.cli.keys.restoring import Restore
+from e2d.cli.keys.restore_keys import Restore
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.sources import look_at_cluster
 from simulation.etcd import changes

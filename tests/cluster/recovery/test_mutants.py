@@ -100,7 +100,7 @@ class MutantTests(SynchronousTestCase):
         )
         seen = prepared(store(4, 5, 6, still_for=600), promises=(assumed,))
         seen = with_job(seen, RestoreClaim.of(assumed), result=True, ago=7.0)
-        edit = ("restoring", "CLAIM_SECONDS = 8.0", "CLAIM_SECONDS = 0.0")
+        edit = ("proposing", "CLAIM_SECONDS = 8.0", "CLAIM_SECONDS = 0.0")
         self.caught(edit, "commit", lasting(seen, 600, policy), policy)
 
     def test_one_promise(self):
@@ -130,7 +130,7 @@ class MutantTests(SynchronousTestCase):
         """No member stops before all have heard the order."""
         seen = built(ordered(HEALTHY, snapshot=SOURCE))
         self.caught(
-            ("restoring", "ordered and unwilling", "ordered and False"), PROPOSES, seen
+            ("proposing", "ordered and unwilling", "ordered and False"), PROPOSES, seen
         )
 
     def test_trial_start(self):
@@ -138,7 +138,7 @@ class MutantTests(SynchronousTestCase):
         seen = built(ordered(HEALTHY, snapshot=SOURCE), TOO_LARGE)
         for number in (2, 3):
             seen = with_holder(seen, number, willing=True)
-        edit = ("restoring", " or data.too_large", "")
+        edit = ("proposing", " or data.too_large", "")
         self.caught(edit, PROPOSES, seen)
 
     def test_quota_of_another_node(self):
@@ -147,7 +147,7 @@ class MutantTests(SynchronousTestCase):
         seen = built(ordered(HEALTHY, snapshot=SOURCE), data)
         seen = with_holder(seen, 2, willing=True, quota_bytes=16 << 20)
         seen = with_holder(seen, 3, willing=True, quota_bytes=4 << 20)
-        edit = ("restoring", " or _too_large_elsewhere(situation, data)", "")
+        edit = ("proposing", " or _too_large_elsewhere(situation, data)", "")
         self.caught(edit, PROPOSES, seen)
         self.assertRegex(step(seen, POLICY).what, "on n3.* 15.0 MiB")
 
@@ -168,7 +168,7 @@ class MutantTests(SynchronousTestCase):
         alone = evolve(cluster(1), voter_list=voter_list(1), store=store(1))
         seen = evolve(ordered(alone, snapshot=SOURCE), members=None)
         request = evolve(step(seen, POLICY).request, old_serves=False)
-        edit = ("restoring", "view.local.running and lately", "False")
+        edit = ("proposing", "view.local.running and lately", "False")
         self.caught(edit, PROPOSES, with_job(seen, request, result=TOO_LARGE))
 
     def test_missed_answer(self):
@@ -176,7 +176,7 @@ class MutantTests(SynchronousTestCase):
         alone = evolve(cluster(1), voter_list=voter_list(1), store=store(1))
         seen = built(ordered(alone, snapshot=SOURCE), TOO_LARGE)
         silent = evolve(seen, status=None, members=None, keys=None, data_at_start=HOLDS)
-        edit = ("restoring", "request.old_serves or served", "request.old_serves")
+        edit = ("proposing", "request.old_serves or served", "request.old_serves")
         self.caught(edit, PROPOSES, evolve(silent, lineage=LINEAGE))
 
     def test_nobody_is_named(self):

@@ -5,7 +5,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.instances import InstanceView
-from e2d.cluster.recovery.restoring import restore
+from e2d.cluster.recovery.proposing import restore
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Wait
 from e2d.model.codes import Code

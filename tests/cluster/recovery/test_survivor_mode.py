@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cluster.conditions import QuorumUnheard, SeemsLost
 from e2d.cluster.diagnosis.lost_majority import explain_lost_majority
 from e2d.cluster.recovery.orders import new_order, prefer_backup
-from e2d.cluster.recovery.restoring import restore
+from e2d.cluster.recovery.proposing import restore
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Wait
 from e2d.model import DataKind, OrderKind, RecoveryRecord

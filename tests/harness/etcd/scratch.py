@@ -26,7 +26,7 @@ from e2d.model import (
     SurvivorSource,
 )
 from e2d.support.machine.threads import SnapshotThreads
-from e2d.tap.backups.restoring import make_restorer
+from e2d.tap.backups.lazy_restorer import make_restorer
 from e2d.tap.backups.tools import make_tools
 from tests.harness.cases import TestCase
 from tests.harness.etcd.etcds import EtcdLine, Etcds, Node

@@ -10,7 +10,7 @@ from twisted.internet.defer import CancelledError, Deferred
 
 from e2d.interfaces import ORIGINAL, EtcdRefused, JobFailed
 from e2d.model import GIVEN_FILE, JobProgress, SnapshotSource
-from e2d.tap.backups.restoring import make_restorer
+from e2d.tap.backups.lazy_restorer import make_restorer
 from tests.etcd.original import FIXTURES
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import newest, on_newest_line

@@ -12,7 +12,7 @@ from e2d.archive.bbolt.layout import parse_meta
 from e2d.interfaces import JobFailed
 from e2d.model import GIVEN_FILE, NodeName, RestoreRequest, SnapshotSource
 from e2d.snapshots.restoring.work_directory import WorkDirectory
-from e2d.tap.backups.restoring import LazyRestorer
+from e2d.tap.backups.lazy_restorer import LazyRestorer
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import line_at_hand, newest, on_newest_line
 from tests.harness.etcd.scratch import REACTOR

@@ -1,4 +1,4 @@
-"""Tests of `e2d.cli.keys.restoring` with objects of Kubernetes, on a simulated etcd."""
+"""Tests of `e2d.cli.keys.restore_keys`: Kubernetes objects, on a simulated etcd."""
 
 import json
 
