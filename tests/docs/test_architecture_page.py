@@ -9,7 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parents[2]
 TEXT = (ROOT / "docs/internals/architecture.rst").read_text()
-TEXT += (ROOT / "BEHAVIOURS.md").read_text().replace("`", "``")
+BEHAVIOURS = (ROOT / "docs/BEHAVIOURS.md").read_text()
+TEXT += BEHAVIOURS.replace("`", "``")
 LITERALS = frozenset(" ".join(each.split()) for each in re.findall(r"``(.+?)``", TEXT))
 OURS = re.compile(r"[A-Z]\w+(\.\w+)?|[a-z]+(_[a-z]+)+|_[a-z_]+")
 """Classes, their methods, constants and functions: not keys, such as ``evictAfter``."""
@@ -29,6 +30,12 @@ class ArchitecturePageTests(SynchronousTestCase):
         self.assertIn("cluster/planning.py", paths)
         self.assertIn("tests/hooks/test_service.py", paths)
         self.assertEqual([], sorted(path for path in paths if not exists(path)))
+
+    def test_links(self) -> None:
+        """Every link of ``BEHAVIOURS.md`` leads to a page. Sphinx does not read it."""
+        pages = set(re.findall(r"\]\(([^)#]+)", BEHAVIOURS))
+        self.assertIn("internals/architecture.rst", pages)
+        self.assertEqual([], sorted(p for p in pages if not exists(f"docs/{p}")))
 
     def test_names(self) -> None:
         """Every class, function and constant is defined in the package."""
