@@ -74,5 +74,5 @@ def stop_unguarded(situation: Situation) -> StopEtcd | None:
         return None
     return StopEtcd(
         because="authentication was disabled, so anybody could use etcd; e2d restarts"
-        " it to keep strangers out"
+        " it so that it asks for client certificates again"
     )
