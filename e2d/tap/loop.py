@@ -77,8 +77,9 @@ def make_loop(
     jobs.subscribe(loop.wake)
     policy = policy_of(process.configuration)
     defragmenter = _make_defragmenter(process, etcd)
+    authentication = _make_authentication(process, etcd)
     observer = _make_observer(
-        process, etcd, defragmenter, discovery, ring, backups, rotation
+        process, etcd, defragmenter, authentication, discovery, ring, backups, rotation
     )
     restorer = make_restorer(reactor, process.configuration)
     recovery = RecoveryRunner(
@@ -118,7 +119,7 @@ def make_loop(
         stop_with_failure=process.stop_with_failure,
         recovery=recovery,
         restarts=restarts,
-        enable_auth=_authentication(process, etcd).enable,
+        enable_auth=authentication.enable,
     )
     service = ConvergenceService(
         clock=reactor,
@@ -151,7 +152,7 @@ def _may_act(process: Process, observation: Observation) -> bool:
     return not process.is_replaced
 
 
-def _authentication(process: Process, etcd: Etcd) -> Authentication:
+def _make_authentication(process: Process, etcd: Etcd) -> Authentication:
     return Authentication(
         configuration=process.settings.current,
         call=etcd.client.call,
@@ -184,6 +185,7 @@ def _make_observer(
     process: Process,
     etcd: Etcd,
     defragmenter: Defragmenter,
+    authentication: Authentication,
     discovery: Discovery | None,
     ring: IGossipRing | None,
     backups: Backups | None,
@@ -216,7 +218,7 @@ def _make_observer(
             etcd.reachability.failures, login=etcd.client.login_failure
         ),
         passwords_only=etcd.server.passwords_only,
-        is_auth_off=_authentication(process, etcd).is_off,
+        is_auth_off=authentication.is_off,
         refuses_plaintext=etcd.server.refuses_plaintext,
         ca_file=(lambda: None) if rotation is None else rotation.ca_file,
         store=_no_store if backups is None else backups.store_check.current_answer,
@@ -224,7 +226,7 @@ def _make_observer(
         change_log=(lambda: None) if backups is None else backups.change_log,
         jobs=process.jobs.jobs,
         space=defragmenter.space,
-        auth=_authentication(process, etcd).observe,
+        auth=authentication.observe,
         settings=_SettingsInEffect(process, etcd).current,
         only_line=etcd.server.only_line,
     )
