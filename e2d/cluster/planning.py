@@ -11,9 +11,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import assert_never
 
-from attrs import evolve
-
-from e2d.advice.chart import chart_values
 from e2d.cluster.announcement import health_conditions
 from e2d.cluster.backups.change_log import backup_conditions
 from e2d.cluster.bootstrap.authentication import (
@@ -30,14 +27,11 @@ from e2d.cluster.bootstrap.proposal import (
 from e2d.cluster.conditions import Condition
 from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.causes import explain_by_failure, reach_conditions
+from e2d.cluster.diagnosis.chart import explain_inherited, with_chart_values
 from e2d.cluster.diagnosis.cut_off import cut_off_conditions, explain_cut_off
 from e2d.cluster.diagnosis.leader import leader_conditions
 from e2d.cluster.diagnosis.lost_majority import explain_lost_majority
-from e2d.cluster.diagnosis.quorum import (
-    explain_inherited,
-    no_quorum,
-    quorum_conditions,
-)
+from e2d.cluster.diagnosis.quorum import no_quorum, quorum_conditions
 from e2d.cluster.diagnosis.settings import has_minority_store, settings_conditions
 from e2d.cluster.diagnosis.tcp_gossip import tcp_gossip_conditions
 from e2d.cluster.diagnosis.tls import explain_by_tls
@@ -197,7 +191,7 @@ def _with_cause(decided: Plan, situation: Situation) -> Plan:
     """Add the error that explains why a plan only waits or halts."""
     match decided.steps:
         case (Wait() | Halt() as step,):
-            explained = explain_inherited(step, situation) or _with_values(
+            explained = explain_inherited(step, situation) or with_chart_values(
                 explain_by_failure(step, situation), situation
             )
             return (
@@ -205,13 +199,6 @@ def _with_cause(decided: Plan, situation: Situation) -> Plan:
             )
         case _:
             return decided
-
-
-def _with_values(step: Wait | Halt, situation: Situation) -> Wait | Halt:
-    """In a pod, add to a remedy the values of the Helm chart that it concerns."""
-    remedy = step.remedy or ""
-    values = chart_values(remedy, situation.policy.peer_url)
-    return evolve(step, remedy=remedy + values) if values else step
 
 
 def _allowed(decided: Plan, situation: Situation) -> Plan:

@@ -32,15 +32,13 @@ from collections.abc import Iterable, Sequence
 from attrs import define, evolve, field, frozen
 
 from e2d.advice import Advice, Command
-from e2d.advice.chart import chart_values, is_chart_pod
 from e2d.advice.recovery import gone_option
 from e2d.cluster.conditions import Condition, NoQuorum
-from e2d.cluster.membership.size import odd
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer, data_text
 from e2d.cluster.recovery.fencing import fences, unaccounted
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import Halt, Wait
+from e2d.cluster.steps import Halt
 from e2d.cluster.wording import list_names
 from e2d.model import (
     DataKind,
@@ -183,7 +181,7 @@ def seconds_without_quorum(observation: Observation) -> float:
 
 
 @frozen
-class _VoterPresence:
+class VoterPresence:
     """
     A count of the voters that are up, unreachable, or at a new address.
 
@@ -215,7 +213,7 @@ class _VoterPresence:
         return self.enough and self.here == len(self.moved) > 1
 
 
-def _voter_presence(situation: Situation) -> _VoterPresence | None:
+def voter_presence(situation: Situation) -> VoterPresence | None:
     """
     Count the voters that are up, missing or moved; None if the voters are unknown.
     """
@@ -232,7 +230,7 @@ def _voter_presence(situation: Situation) -> _VoterPresence | None:
         peer_urls[local_id] = own_peer_url(situation)
     voters = voter_list.voters
     here = [voter for voter in voters if voter.member_id in peer_urls]
-    return _VoterPresence(
+    return VoterPresence(
         voters=len(voters),
         missing=tuple(
             _voter_with_urls(voter)
@@ -280,11 +278,11 @@ def missing_voters(situation: Situation) -> str | None:
     """
     The voters that etcd waits for, in a phrase; None if none is known to be missing.
     """
-    presence = _voter_presence(situation)
+    presence = voter_presence(situation)
     if presence is None:
         return None
     if presence.all_moved:
-        return _all_moved_text(presence)
+        return all_moved_text(presence)
     return f"unreachable: {list_names(presence.missing)}" if presence.missing else None
 
 
@@ -292,7 +290,7 @@ def no_quorum(situation: Situation) -> Halt | None:
     """Halt for an operator after ten minutes without a quorum; None before that."""
     if seconds_without_quorum(situation.observation) < situation.policy.quorum_patience:
         return None
-    presence = _voter_presence(situation)
+    presence = voter_presence(situation)
     if presence is None or not presence.enough:
         return _too_few(situation, presence)
     if presence.all_moved:
@@ -311,57 +309,7 @@ def no_quorum(situation: Situation) -> Halt | None:
     )
 
 
-_MOVE_SYMPTOMS = frozenset(
-    {Code.STARTING, Code.NO_QUORUM, Code.NOT_ENOUGH, Code.APART, Code.MIXED_TLS}
-)
-
-
-def explain_inherited(step: Wait | Halt, situation: Situation) -> Wait | Halt | None:
-    """
-    Say what a pod needs to serve on the volumes of another chart; None in other cases.
-
-    The old names no longer resolve, but that error is not the one to repair.
-    """
-    policy = situation.policy
-    if step.code not in _MOVE_SYMPTOMS or not is_chart_pod(policy.peer_url):
-        return None
-    voter_list, presence = newest_voter_list(situation), _voter_presence(situation)
-    if voter_list is None or presence is None or situation.recovery.has_work:
-        return None
-    if any(is_chart_pod(url) for voter in voter_list.voters for url in voter.peer_urls):
-        return None
-    if presence.voters > policy.required_size:
-        return evolve(
-            step,
-            reason=f"the data is of a cluster with {presence.voters} members, but the"
-            f" Helm value replicas is {policy.required_size}",
-            remedy="uninstall the release, which keeps the volumes; once its pods are"
-            f" gone, install it again with replicas={odd(presence.voters)}",
-        )
-    return _advise_recover(step, situation, presence) if presence.all_moved else None
-
-
-def _advise_recover(
-    step: Wait | Halt, situation: Situation, presence: _VoterPresence
-) -> Wait | Halt:
-    policy = situation.policy
-    reason = f"etcd has no quorum: {_all_moved_text(presence)}"
-    remedy: str = Advice("run ", Command("e2d recover"))
-    order = situation.recovery.order
-    if presence.missing:
-        remedy = f"start the pods of {list_names(presence.missing)}"
-    elif order is not None and order.problem:
-        reason = Advice("the restore was cancelled: ", order.problem)
-        values = chart_values(order.problem, policy.peer_url)
-        remedy = f"fix that{values}, and " + remedy
-    elif not policy.store and not policy.restores_from_survivors:
-        remedy += "; e2d does that by itself only with store.url or store.claim"
-    elif policy.restores_from_survivors and order is None:
-        remedy = "e2d restores the cluster automatically; if this lasts, " + remedy
-    return evolve(step, reason=reason, remedy=remedy)
-
-
-def _too_few(situation: Situation, presence: _VoterPresence | None) -> Halt:
+def _too_few(situation: Situation, presence: VoterPresence | None) -> Halt:
     peers = list_names(map(_peer_in_words, situation.peers))
     missing = "" if presence is None else list_names(presence.missing)
     recover = Command("e2d recover", *gone_option(unaccounted(fences(situation))))
@@ -380,7 +328,7 @@ def _too_few(situation: Situation, presence: _VoterPresence | None) -> Halt:
     )
 
 
-def _all_moved(presence: _VoterPresence) -> Halt:
+def _all_moved(presence: VoterPresence) -> Halt:
     back = (
         ". You can also start an unreachable member that still has its old address:"
         f" {list_names(presence.missing)}"
@@ -389,7 +337,7 @@ def _all_moved(presence: _VoterPresence) -> Halt:
         code=Code.APART,
         reason=f"etcd has had no quorum for ten minutes, although {presence.here} of"
         f" the {presence.voters} voters are up and have their data:"
-        f" {_all_moved_text(presence)}",
+        f" {all_moved_text(presence)}",
         remedy=Advice(
             "run ",
             Command("e2d recover"),
@@ -399,14 +347,15 @@ def _all_moved(presence: _VoterPresence) -> Halt:
     )
 
 
-def _all_moved_text(presence: _VoterPresence) -> str:
+def all_moved_text(presence: VoterPresence) -> str:
+    """Say that the voters cannot reach each other, and where each is now."""
     return (
         "all running members have new peer addresses and cannot reach each other:"
         f" {list_names(presence.moved)}"
     )
 
 
-def _moved_and_missing(presence: _VoterPresence) -> str:
+def _moved_and_missing(presence: VoterPresence) -> str:
     text = ""
     if presence.moved:
         text += (
