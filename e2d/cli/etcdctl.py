@@ -101,7 +101,10 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
 
 
 def _keep_auth_on(words: Sequence[str], configuration: Configuration) -> None:
-    if tuple(words[:2]) == ("auth", "disable") and configuration.certs.passwords_only:
+    if (
+        tuple(words[:2]) == ("auth", "disable")
+        and configuration.certs.wants_passwords_only
+    ):
         raise Failed(
             "anybody could then use etcd: first set certs.clientAuth: certificate on"
             " all nodes, and reload e2d"

@@ -76,7 +76,7 @@ def installed_password_refusal(configuration: Configuration) -> str | None:
         password_refusal,
     )
 
-    if not configuration.certs.passwords_only:
+    if not configuration.certs.wants_passwords_only:
         return None
     options = configuration.etcd
     binary = options.binary or bundled_etcds().get(options.line or LINES[-1], "etcd")

@@ -75,13 +75,13 @@ class DeclaredAuth:
 
     :param is_on: whether it is on in this node's database; None if that is unreadable.
     :param problem: why the configured passwords cannot be used to enable it.
-    :param passwords_only: whether ``certs.clientAuth`` is ``password``, and that is
-        safe with this release of etcd.
+    :param allows_passwords_only: whether ``certs.clientAuth`` is ``password``, and that
+        is safe with this release of etcd.
     """
 
     is_on: bool | None
     problem: str | None = None
-    passwords_only: bool = False
+    allows_passwords_only: bool = False
 
 
 @frozen(kw_only=True)
@@ -187,7 +187,7 @@ class Observation:
     :param linked_since: the members whose traffic reaches the leader, and since when
         without interruption.
     :param certificates: faults of this node's certificates.
-    :param passwords_only: the running etcd has TLS, but asks for no certificate.
+    :param runs_passwords_only: the running etcd has TLS, but asks for no certificate.
     :param is_unguarded: it also has authentication off, so anybody gets in.
     :param refuses_plaintext: etcd is to serve both schemes, and serves only TLS.
     :param ca_file: None without TLS, and before it was read.
@@ -267,7 +267,7 @@ class Observation:
     may_have_missed_stops: bool = False
     linked_since: Mapping[MemberID, float] = field(factory=dict)
     certificates: tuple[CertificateFinding, ...] = ()
-    passwords_only: bool = False
+    runs_passwords_only: bool = False
     is_unguarded: bool = False
     refuses_plaintext: bool = False
     ca_file: CAFile | None = None

@@ -43,8 +43,8 @@ from e2d.cluster.steps import (
     Wait,
 )
 from e2d.cluster.trust.client_auth import (
+    allows_passwords_only,
     joins_with_passwords_only,
-    wants_passwords_only,
 )
 from e2d.model import (
     Absent,
@@ -243,7 +243,7 @@ def restart_member(situation: Situation) -> RestartMember | None:
         name=situation.observation.local_name,
         member_id=data.member_id,
         quarantined=quarantined,
-        passwords_only=not quarantined and wants_passwords_only(situation.observation),
+        passwords_only=not quarantined and allows_passwords_only(situation.observation),
         checked=not (
             just_defragmented(situation.observation) or is_compared(situation)
         ),

@@ -266,7 +266,7 @@ def _check_auth(node: Configuration, report: _Report) -> None:
         report.findings.error(
             place, "etcd.auth.user", "`etcd.auth` has no user", "give `user`"
         )
-    if node.certs.passwords_only and not report.settings.get("etcd.auth.enable"):
+    if node.certs.wants_passwords_only and not report.settings.get("etcd.auth.enable"):
         report.error(
             "certs.clientAuth",
             "`certs.clientAuth: password` needs `etcd.auth.enable`, or anybody could"

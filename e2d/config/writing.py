@@ -159,7 +159,7 @@ def _unwritten(configuration: Configuration) -> Iterator[str]:
         yield "portable"  # e2d 1.1 would refuse the key
     if not (configuration.etcd.auth and configuration.etcd.auth.enable):  # likewise
         yield "etcd.auth.enable"
-    if not configuration.certs.passwords_only:  # e2d 1.4 would refuse the key
+    if not configuration.certs.wants_passwords_only:  # e2d 1.4 would refuse the key
         yield "certs.clientAuth"
     if configuration.snapshot.copy == Copy():  # e2d 1.1 would refuse these
         yield from (path for path in KEYS if path.startswith("snapshot.copy."))

@@ -116,7 +116,7 @@ class Observer:
     :param boot_id: identifies this boot of the machine; None: not known.
     :param ring: None where this node does not gossip.
     :param certificates: the problems of this node's certificates.
-    :param passwords_only: whether the running etcd asks clients for no certificate.
+    :param runs_passwords_only: whether the running etcd asks for no certificate.
     :param is_auth_off: reads whether authentication is off, even if it is not declared.
     :param refuses_plaintext: whether etcd serves only TLS although it should also serve
         plain text, as in `Observation`.
@@ -153,7 +153,7 @@ class Observer:
     _boot_id: str | None = None
     _ring: IGossipRing | None = None
     _certificates: Callable[[], tuple[CertificateFinding, ...]] = tuple
-    _passwords_only: Callable[[], bool] = lambda: False
+    _runs_passwords_only: Callable[[], bool] = lambda: False
     _is_auth_off: Callable[[], Awaitable[bool]] = lambda: succeed(False)
     _refuses_plaintext: Callable[[], bool] = lambda: False
     _ignores_new_clients: Callable[[], bool] = lambda: False
@@ -287,7 +287,7 @@ class Observer:
             password_error=self._password_error(),
             failures=evolve(self._failures(), gossip=ring.failures if ring else {}),
             certificates=self._certificates(),
-            passwords_only=self._passwords_only(),
+            runs_passwords_only=self._runs_passwords_only(),
             is_unguarded=await self._is_unguarded(auth),
             refuses_plaintext=self._refuses_plaintext(),
             ca_file=self._ca_file(),
@@ -544,7 +544,7 @@ class Observer:
         return kept or self._last_name or self._fresh_name
 
     async def _is_unguarded(self, auth: DeclaredAuth | None) -> bool:
-        if not self._passwords_only():
+        if not self._runs_passwords_only():
             return False
         # The configuration may have changed since etcd was started.
         return await self._is_auth_off() if auth is None else auth.is_on is False

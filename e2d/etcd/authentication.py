@@ -55,7 +55,9 @@ class Authentication:
         auth = self._configuration().etcd.auth
         if auth is None or not auth.enable:
             return None
-        declared = partial(DeclaredAuth, passwords_only=self._allows_passwords_only())
+        declared = partial(
+            DeclaredAuth, allows_passwords_only=self._allows_passwords_only()
+        )
         try:
             is_on = await self._run_in_pool(self._is_on)
             if is_on is False:

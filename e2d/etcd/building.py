@@ -252,7 +252,7 @@ def _make_gateway_user(
         lambda situation, _plan: user.observe(
             situation.observation.child,
             # Without certificates from clients, the gateway's names no user either.
-            has_gateway=launcher.has_gateway and not launcher.passwords_only,
+            has_gateway=launcher.has_gateway and not launcher.runs_passwords_only,
         )
     )
     return user

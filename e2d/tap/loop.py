@@ -217,7 +217,7 @@ def _make_observer(
         failures=lambda: evolve(
             etcd.reachability.failures, login=etcd.client.login_failure
         ),
-        passwords_only=etcd.server.passwords_only,
+        runs_passwords_only=etcd.server.runs_passwords_only,
         is_auth_off=authentication.is_off,
         refuses_plaintext=etcd.server.refuses_plaintext,
         ca_file=(lambda: None) if rotation is None else rotation.ca_file,

@@ -81,7 +81,7 @@ class InitTests(SynchronousTestCase):
         self.assertNotIn(password.read_text(), said)
         self.assertEqual(os.listdir(self.out / "keep/client"), ["ca.crt"])
         node = self.written("--passwords")
-        self.assertTrue(node.certs.passwords_only and node.etcd.auth.enable)
+        self.assertTrue(node.certs.wants_passwords_only and node.etcd.auth.enable)
         self.assertEqual(node.etcd.auth.root_password_file, "/x/pki/password")
 
     def test_purpose(self):

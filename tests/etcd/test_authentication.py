@@ -95,7 +95,7 @@ class ClientAuthKeyTests(SynchronousTestCase):
         wanted = configured("enable: true, rootPasswordFile: /r", PASSWORDS)
         for node, applies in ((wanted, True), (evolve(wanted, ca_cert=None), False)):
             settings = EtcdSettings.from_configuration(node, "/data")
-            self.assertIs(settings.passwords_only, applies)
+            self.assertIs(settings.wants_passwords_only, applies)
 
     def test_client_without_certificate(self) -> None:
         """The commands on a client's machine need one only if etcd does."""
@@ -192,7 +192,7 @@ def stored(machine: Machine, key: bytes) -> bytes | None:
     return item.value if item else None
 
 
-def passwords_only(machine: Machine) -> bool:
+def runs_passwords_only(machine: Machine) -> bool:
     """Whether an etcd runs there that asks for no certificate."""
     return bool(machine.process and machine.process._start.passwords_only)
 
@@ -247,7 +247,7 @@ class ClusterCase(SynchronousTestCase):
         configuration = partial(self.configuration_of, parts["server"]._machine)
         return Authentication(
             configuration=configuration,
-            allows_passwords_only=lambda: configuration().certs.passwords_only,
+            allows_passwords_only=lambda: configuration().certs.wants_passwords_only,
             call=call,
             is_on=lambda: bool(stored(parts["server"]._machine, b"auth")),
             read_user=self.entries.get,
@@ -260,7 +260,7 @@ class ClusterCase(SynchronousTestCase):
             "observer": lambda **p: Observer(
                 **p,
                 auth=self.authentication(p).observe,
-                passwords_only=partial(passwords_only, p["server"]._machine),
+                runs_passwords_only=partial(runs_passwords_only, p["server"]._machine),
             ),
             "step_runner": lambda **p: runner(
                 **p, enable_auth=self.authentication(p).enable
@@ -408,13 +408,13 @@ class PasswordsOnlyTests(ClusterCase):
         """That holds in a quarantine, too."""
         self.fewest_open = min(self.fewest_open, len(self.open_machines()))
         for machine in (host.machine for host in self.simulation.hosts):
-            if passwords_only(machine) and machine.process.serving:
+            if runs_passwords_only(machine) and machine.process.serving:
                 self.assertTrue(stored(machine, b"auth"), "open to anybody")
 
     def assert_all(self, *, without_certificates: bool) -> None:
         """Soon all members serve in this way."""
         self.assert_opens()
-        ways = {passwords_only(machine) for machine in self.open_machines()}
+        ways = {runs_passwords_only(machine) for machine in self.open_machines()}
         self.assertEqual(ways, {without_certificates})
 
     def replace_last(self) -> None:
@@ -465,7 +465,9 @@ class PasswordsOnlyTests(ClusterCase):
     @slow
     def test_joins_without_authentication(self) -> None:
         """It asks for certificates until it has enabled authentication."""
-        self.assertTrue(passwords_only(self.join_without_authentication(StepRunner)))
+        self.assertTrue(
+            runs_passwords_only(self.join_without_authentication(StepRunner))
+        )
 
     @slow
     def test_mutant(self) -> None:

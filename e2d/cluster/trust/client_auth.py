@@ -17,9 +17,9 @@ _PROMOTION_SECONDS = 10.0
 """Seconds for which a new learner keeps running, since it may be about to vote."""
 
 
-def wants_passwords_only(observation: Observation) -> bool:
-    """Whether the configuration says that clients need no certificate."""
-    return observation.auth is not None and observation.auth.passwords_only
+def allows_passwords_only(observation: Observation) -> bool:
+    """Whether the configuration and etcd's release let clients omit a certificate."""
+    return observation.auth is not None and observation.auth.allows_passwords_only
 
 
 def joins_with_passwords_only(joining: Joining, situation: Situation) -> bool:
@@ -31,7 +31,7 @@ def joins_with_passwords_only(joining: Joining, situation: Situation) -> bool:
     offers = (
         peer.state.invitation for peer in situation.peers if peer.alive and peer.state
     )
-    return wants_passwords_only(situation.observation) and any(
+    return allows_passwords_only(situation.observation) and any(
         offer is not None and offer.joining == joining and offer.has_auth
         for offer in offers
     )
@@ -40,11 +40,11 @@ def joins_with_passwords_only(joining: Joining, situation: Situation) -> bool:
 def is_client_auth_outdated(situation: Situation) -> bool:
     """Whether a restart would bring etcd into line with ``certs.clientAuth``."""
     observation = situation.observation
-    is_wanted = wants_passwords_only(observation)
-    if observation.passwords_only:
-        return not is_wanted
+    is_allowed = allows_passwords_only(observation)
+    if observation.runs_passwords_only:
+        return not is_allowed
     is_open = observation.status is not None and not is_quarantined(situation)
-    return is_wanted and is_open and not observation.lacks_auth
+    return is_allowed and is_open and not observation.lacks_auth
 
 
 def restart_spare(situation: Situation) -> StopEtcd | None:

@@ -191,8 +191,8 @@ class Certificates:
         return self.json_gateway or self.migration is not None
 
     @property
-    def passwords_only(self) -> bool:
-        """Whether clients need a password, and no certificate."""
+    def wants_passwords_only(self) -> bool:
+        """Whether clients are to need a password, and no certificate."""
         return self.client_auth is ClientAuth.PASSWORD
 
     @property

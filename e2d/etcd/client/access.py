@@ -45,7 +45,7 @@ def client_tls(configuration: Configuration) -> ClientTLS | None:
         cert=None if client is None else client.cert,
         key=None if client is None else client.key,
         fallback=None if peer is None else (peer.cert, peer.key),
-        is_optional=certs.passwords_only,
+        is_optional=certs.wants_passwords_only,
         server_cert=None if certs.server is None else certs.server.cert,
         advertised_host=configuration.client.advertise.host,
     )

@@ -148,7 +148,8 @@ class EtcdSettings:
     :param cluster_size: ``requiredClusterSize``.
     :param spares: ``membership.spares``.
     :param migration: the stage of a switch to TLS; None if none is under way.
-    :param passwords_only: whether TLS is on, and ``certs.clientAuth`` is ``password``.
+    :param wants_passwords_only: whether TLS is on, and ``certs.clientAuth`` is
+        ``password``.
     :param wants_gateway: whether the configuration asks for the JSON gateway.
     :param gateway: False switches that off; see `e2d.etcd.process.gateway`.
     :param restricts_peers: see `e2d.cluster.trust.peer_names`.
@@ -165,7 +166,7 @@ class EtcdSettings:
     cluster_size: int
     spares: int = 0
     migration: TLSStage | None = None
-    passwords_only: bool = False
+    wants_passwords_only: bool = False
     wants_gateway: bool = False
     gateway: bool = True
     restricts_peers: bool = False
@@ -200,7 +201,7 @@ class EtcdSettings:
             cluster_size=configuration.required_cluster_size,
             spares=configuration.membership.spares,
             migration=stage if stage.is_mixed else None,
-            passwords_only=certs.passwords_only and ca is not None,
+            wants_passwords_only=certs.wants_passwords_only and ca is not None,
             wants_gateway=certs.serves_json,
         )
 

@@ -223,14 +223,18 @@ class Launcher:
         return peer_access_in(self._command, self.settings) if self._command else None
 
     @property
-    def passwords_only(self) -> bool:
+    def runs_passwords_only(self) -> bool:
         """Whether the running etcd has TLS, but asks clients for no certificate."""
         return passwords_only_in(self._command or ())
 
     @property
     def password_refusal(self) -> str | None:
         """Why etcd asks for certificates although the settings say otherwise."""
-        return password_refusal(self.version) if self.settings.passwords_only else None
+        return (
+            password_refusal(self.version)
+            if self.settings.wants_passwords_only
+            else None
+        )
 
     @property
     def has_gateway(self) -> bool:

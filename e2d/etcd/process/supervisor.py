@@ -185,13 +185,15 @@ class EtcdSupervisor:
         """The running etcd's ``--max-learners``, or else the value for a start now."""
         return self._launcher.max_learners
 
-    def passwords_only(self) -> bool:
+    def runs_passwords_only(self) -> bool:
         """Whether the running etcd has TLS, but asks clients for no certificate."""
-        return self._launcher.passwords_only
+        return self._launcher.runs_passwords_only
 
     def allows_passwords_only(self) -> bool:
-        """Whether the settings ask for that, and etcd's release is safe for it."""
-        return self._settings.passwords_only and not self._launcher.password_refusal
+        """Whether the settings want passwords only, and etcd's release is safe then."""
+        return (
+            self._settings.wants_passwords_only and not self._launcher.password_refusal
+        )
 
     def refuses_plaintext(self) -> bool:
         """

@@ -82,7 +82,7 @@ class Server(WorldServer):
 
     running_quota_bytes = WorldServer.quota_bytes
     has_crashed = refuses_plaintext = staticmethod(lambda: False)
-    passwords_only = allows_passwords_only = staticmethod(lambda: False)
+    runs_passwords_only = allows_passwords_only = staticmethod(lambda: False)
     quarantine_address = trusted_cas = only_line = staticmethod(lambda: None)
     election_seconds = staticmethod(lambda: 1.0)
     binary = staticmethod(lambda: "etcd")
