@@ -5,6 +5,11 @@ A cluster is fenced when a majority of its voters is accounted for: there is a r
 why each of them will not run again. See "Fencing" in docs/internals/safety.rst.
 `e2d.cluster.recovery.watching` decides how long their heartbeats are then watched.
 
+The accident to prevent is a split brain. A restore makes a cluster with a new ID, so
+Raft does not keep the old voters from electing a leader and acknowledging writes beside
+it. "Accounting for a voter" in docs/internals/recovery-protocol.rst lists the evidence,
+and "Two clusters" in docs/reference/limits.rst the cases in which it misleads.
+
 Note [Which clusters]
 
 The newest generation that is known to have existed is fenced, and each later one that
@@ -148,7 +153,13 @@ class Fence:
         counted = frozenset(accounts)
         listed = sum(voter.account not in counted for voter in self.listed)
         possible = sum(voter.account not in counted for voter in self.possible)
+        # Both numbers count voters that may still run. Exactly half is too many: it has
+        # no quorum, but the two halves of a split cluster could each restore.
+        # The cluster may never have grown: one listed voter is a quorum by itself, even
+        # if the nodes for both free slots are here. An empty list has no such quorum.
         of_listed = not self.listed or 2 * listed < len(self.listed)
+        # Or it has grown, and the later voters have a quorum without the listed ones.
+        # Only these two sizes are tested, and none between them.
         return of_listed and 2 * (listed + possible) < self.size
 
     @property
@@ -165,7 +176,13 @@ class Fence:
 
 
 def is_assumed(all_fences: Sequence[Fence]) -> bool:
-    """Whether an old cluster is only assumed to be gone, and could serve again."""
+    """
+    Whether an old cluster is only assumed to be gone, and could serve again.
+
+    If so, the restore's claim stops the old members that read it: see Note [Whose word
+    stops a member] in `e2d.cluster.recovery.old_members`. Having no fence proves
+    nothing: it only means that no old voter is known.
+    """
     return not all_fences or any(
         fence.is_one_address or not fence.holds(PROVED) for fence in all_fences
     )
@@ -175,11 +192,18 @@ def may_return(situation: Situation) -> bool:
     """
     Whether old voters may have booted just before this node's claim, and so be coming
     back unaware of the restore.
+
+    Such a voter has found no claim in the store, and starts etcd. The commit then waits
+    for `e2d.cluster.recovery.proposing.CLAIM_SECONDS`.
     """
     all_fences = fences(situation)
+    # Voters that nobody knows may be anywhere. And an answer of discovery from before
+    # the claim misses an instance that has booted with an old disk since.
     # See Note [A disk may outlive its instance] in `e2d.cluster.instances`.
     if not all_fences or not situation.observation.instances.is_after_claim:
         return True
+    # A cluster that ``--keep`` gives up outside the ring may be a clone, with the same
+    # IDs as the one here. Then the voters that are here say nothing about it.
     return bool(situation.recovery.far_rivals) or not all(
         _has_ended(fence, situation.observation.instances.unreachable)
         for fence in all_fences
@@ -187,10 +211,20 @@ def may_return(situation: Situation) -> bool:
 
 
 def _has_ended(fence: Fence, unreachable: Sequence[str]) -> bool:
+    """
+    Whether no machine is left on which a voter of an old cluster could be booting.
+
+    :param unreachable: the instances that discovery lists without a reachable node.
+    """
+    # A machine that is silent, or that an operator named, may only be switched off.
     ended = {*PROVED, Account.GONE}
     # If every listed instance is reachable, no unknown instance has become a voter.
+    # That needs a sign that discovery covers this cluster, such as a voter that it
+    # reports as gone: without a provider, no instance is unreachable either.
     in_cloud = any(voter.account is Account.GONE for voter in fence.listed)
     known = fence.listed if in_cloud and not unreachable else fence.voters
+    # A majority is enough to restore, but to skip the wait takes every known voter. The
+    # free slots still count towards the majority, and one address is too weak a sign.
     accounted = all(voter.account in ended for voter in known)
     return accounted and fence.holds(ended) and not fence.is_one_address
 
@@ -204,6 +238,8 @@ def fences(situation: Situation) -> tuple[Fence, ...]:
     restore. See Note [Which clusters].
     """
     view = situation.recovery
+    # Earlier generations were fenced when they were replaced. Their machines may be
+    # long gone without a trace, and would block every later restore.
     newest = max(
         (view.committed_generation, *(cluster.generation for cluster in view.stored))
     )
@@ -212,11 +248,14 @@ def fences(situation: Situation) -> tuple[Fence, ...]:
         for cluster in view.stored
         if cluster.generation >= newest
     }
+    # A restorer that vanished may have committed, and is a quorum by itself.
     proposed = {
         proposal.cluster_id: proposal
         for proposal in view.proposals
         if proposal.generation >= newest
     }
+    # A node that knows its data to be replaced does not run it. But if an operator goes
+    # back to that data, an absent voter may have a newer log than those that are here.
     replaced = () if view.committed is None else view.committed.replaces
     source = None if view.order is None else view.order.cluster_id
     held = [
@@ -231,6 +270,9 @@ def fences(situation: Situation) -> tuple[Fence, ...]:
             situation, cluster_id, stored.get(cluster_id), proposed.get(cluster_id)
         )
     )
+    # A backup may have no readable heartbeat. Without the snapshot's list there would
+    # be nobody to wait for, and empty nodes would restore beside a living cluster.
+    # An order does without that list: its snapshot may be of any age or cluster.
     covered = stored.keys() <= {fence.cluster_id for fence in all_fences}
     if view.has_work or (covered and (stored or view.committed)):
         return all_fences
@@ -243,6 +285,12 @@ def _fences_of(
     stored: StoredCluster | None,
     proposal: RestoreProposal | None,
 ) -> Iterator[Fence]:
+    """
+    Yield a fence for each list of one cluster's voters: see Note [Which clusters].
+
+    If neither data nor a heartbeat has a list, one is inferred, so that a cluster that
+    is known to exist does not go unfenced.
+    """
     by_data = fence_by_data(situation, cluster_id)
     nodes = [
         _VoterEntry(name=node.name, peer_urls=(node.peer_url,), node_id=node.node_id)
@@ -252,12 +300,15 @@ def _fences_of(
     if by_data is not None:
         yield by_data
     if stored is not None and stored.voters:
+        # A survivor's list is trusted to show whether the cluster grew. Otherwise the
+        # survivor would wait for the holders of slots that were never filled.
         size = 0 if by_data is not None else stored.size or 0
         yield _fence(situation, cluster_id, _voter_entries(stored.voters), size, nodes)
     elif by_data is None and proposal is not None:
         # The first node is the restorer, the only one that was surely a voter.
         yield _fence(situation, cluster_id, nodes[:1], proposal.size, nodes)
     elif by_data is None and holders:
+        # The nodes that are here may be a minority, so assume the configured size.
         voters = [_VoterEntry(name=node.name, node_id=node.node_id) for node in holders]
         yield _fence(situation, cluster_id, voters, situation.policy.required_size)
 
@@ -265,6 +316,9 @@ def _fences_of(
 def fence_by_data(situation: Situation, cluster_id: ClusterID) -> Fence | None:
     """
     A cluster's voters, according to the live node with the newest Raft log.
+
+    A node that missed a change of the membership has an older list. A majority of that
+    list need not overlap with a quorum of the present one.
 
     :return: None if no node has reported them.
     """
@@ -292,6 +346,8 @@ def _fence_by_snapshot(situation: Situation) -> Iterator[Fence]:
         voters = [
             member for member in job.result.old_members if member.role is EtcdRole.VOTER
         ]
+        # The size 1 turns an empty list into one unknown voter, for which time can
+        # account. A fence without any voter would never hold.
         yield _fence(situation, None, _voter_entries(voters), 1)
 
 
@@ -319,6 +375,9 @@ def _fence(
     :param candidates: nodes that may have become voters if fewer than ``size`` are
         listed; see Note [A cluster that was growing].
     """
+    # A candidate that is listed already must not count twice. Any other may have taken
+    # a free slot, so all of them count. The remaining slots get names, so that they can
+    # be timed and given to ``--gone``.
     taken = {url for voter in listed for url in voter.peer_urls}
     free = size - len(listed)
     possible = [
@@ -327,6 +386,7 @@ def _fence(
     possible += [
         _VoterEntry(name=f"unknown-{n + 1}") for n in range(free - len(possible))
     ]
+    # An unreachable instance that is no voter's own may run a "gone" voter's disk.
     # See Note [A disk may outlive its instance] in `e2d.cluster.instances`.
     instances = situation.observation.instances
     voter_instances = {
@@ -353,11 +413,21 @@ def _old_voter(
     *,
     gone_counts: bool,
 ) -> OldVoter:
+    """
+    Find the reason why one voter will not run again. Proofs come before assumptions.
+
+    :param gone_counts: False while a terminated instance's disk may be in use on
+        another instance.
+    """
     view = situation.recovery
+    # Among the holders of this cluster's data a name is enough: the member may have
+    # been replaced under its name, with a new ID, since the list was written.
     for node in view.holders(cluster_id):
         if _is_same(node, voter) or node.name == voter.name:
             moved = node.peer_url not in voter.peer_urls
             return OldVoter(voter.name, Account.PRESENT, moved)
+    # For other nodes it is not: a new machine may get the name of one that is only cut
+    # off. It takes the voter's own records, or the URL at which its peers call it.
     for node in view.nodes:
         in_place = _is_same(node, voter) or node.peer_url in voter.peer_urls
         if in_place and node.data in _ACCOUNT_BY_DATA:
@@ -371,6 +441,8 @@ def _old_voter(
     named = view.order is not None and voter.name in view.order.gone
     urls = voter.peer_urls if voter.name == f"{voter.member_id or 0:x}" else ()
 
+    # An instance that is ending or newly forgotten may still serve, so that is no
+    # account. It only tells the callers what to wait for, and when to begin the watch.
     def is_gone_with(more: frozenset[str]) -> bool:
         later = evolve(instances, gone=instances.gone | more)
         return (
@@ -400,6 +472,11 @@ Missing and unreadable disks are left out, since they may still have the voter's
 
 
 def _is_same(node: RecoveryNode, voter: _VoterEntry) -> bool:
+    """
+    Whether a node's disk is the voter's, at whatever address.
+
+    etcd's lists identify a voter by its member ID, and a proposal by its node ID.
+    """
     same_member = node.member is not None and node.member.member_id == voter.member_id
     return same_member or node.node_id == voter.node_id
 
@@ -471,13 +548,16 @@ def fencing_conditions(situation: Situation) -> Sequence[Condition]:
     cluster has been unreachable.
 
     There are none with quorum, without ``recovery.after``, or while this node cannot
-    receive gossip.
+    receive gossip. Silence from before the loss of quorum must not shorten the wait,
+    and to a node that cannot listen every voter seems silent.
     """
     observation = situation.observation
     policy = situation.policy
     not_listening = bool(policy.discovery_keys) and observation.listening_since is None
     if policy.recovery_after is None or not_listening or observation.quorum:
         return ()
+    # Voters that are assumed gone are timed too. Otherwise a voter's timer would be
+    # reset as soon as its silence had lasted long enough to count.
     return tuple(map(VoterUnheard, unproved(fences(situation))))
 
 
@@ -494,5 +574,7 @@ def silence_left(situation: Situation, name: str) -> float | None:
     if after is None or situation.policy.store is None:
         return None
     silent_for = situation.observation.lasted(VoterUnheard(name)) or 0.0
+    # A cluster behind a partition is silent here, but its heartbeat moves. A store that
+    # could not be read would hide that, so only the time of watching it counts.
     still = (view.store.watched_for, *(cluster.still_for for cluster in view.stored))
     return max(0.0, after - min(silent_for, *still))
