@@ -23,7 +23,7 @@ for_test := $(VENV)/.installed-test
 for_check := $(VENV)/.installed-check
 
 .PHONY: help run demo test test-short test-full test-release test-long deb-test fuzz coverage
-.PHONY: check docs bench package dist deb image clean venv setup wheels
+.PHONY: check docs diagrams bench package dist deb image clean venv setup wheels
 .PHONY: full-suite short-programs programs release-programs long-programs
 .DELETE_ON_ERROR:
 
@@ -71,6 +71,8 @@ check: $(for_check)  ## style, types, layers, documentation
 docs: $(for_check)  ## build/docs and build/apidocs; warnings are errors
 	$(bin)/python -m sphinx -E -W --keep-going -q -b html docs build/docs
 	$(bin)/python -m pydoctor -q -W
+diagrams:  ## the SVG files of the manual, from their sources (needs Graphviz)
+	@scripts/draw-diagrams
 bench: $(for_test) short-programs  ## each promise about speed, measured side by side
 	@scripts/fetch rclone patroni radosgw
 	@$(call with_etcd,--all) && for script in benchmarks/*.py; do \
