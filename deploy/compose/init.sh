@@ -28,7 +28,7 @@ The commands above need e2d on this machine. Run those below in deploy/compose.
 
 To test the backups, and then that escrow.key decrypts them:
      docker compose exec etcd-0 e2d snapshot verify --drill
-     docker compose exec -T etcd-0 sh -c 'k=$(mktemp); trap "rm $k" EXIT; cat >$k; e2d snapshot verify --open-with $k' <keep/escrow.key
+     docker compose exec -T etcd-0 sh -c 'k=$(mktemp); trap "rm $k" EXIT; cat >$k; e2d snapshot verify --key $k' <keep/escrow.key
 
 If the host is lost, copy this directory to deploy/compose/keep on a new one.
 Then run init, which uses these keys:

@@ -97,9 +97,9 @@ def _misreading(path: str, *, signs: bool) -> str | None:
     line = SecretLine.of(content)
     flags = ["--unsigned"] if signs else []
     replace = Advice(
-        "keep a copy of the file as OLD, write a new secret in UTF-8 into it on all"
-        " nodes, and run ",
-        Command("e2d snapshot rekey --key OLD", *flags),
+        "keep a copy of the file as KEYFILE, write a new secret in UTF-8 into the"
+        " original on all nodes, and run ",
+        Command("e2d snapshot rekey --key KEYFILE", *flags),
     )
     if line.text and not first_line(content):
         return Advice("has an empty first line, which is no secret: ", replace)

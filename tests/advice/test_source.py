@@ -179,7 +179,7 @@ _TEMPLATES = {
     "e2d recover": [[], ["--gone", "n2,n3"]],
     "e2d recover --keep": [["n1"], ["n1", "--now"], ["n1", "--gone", "n2"]],
     "e2d snapshot fetch": [["--revision", "5", "--output", "a.db"]],
-    "e2d snapshot rekey --key OLD": [[], ["--unsigned"]],
+    "e2d snapshot rekey --key KEYFILE": [[], ["--unsigned"]],
     "e2d snapshot restore": [[], ["1", "--now"], ["--revision", "5", "--gone", "n2"]],
 }
 """The words that can follow, for each command that is given a list of them."""

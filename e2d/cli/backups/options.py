@@ -68,6 +68,7 @@ def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return path_option(
         "--key",
         "--open-with",
+        metavar="KEYFILE",
         multiple=True,
         help="A file with a key or passphrase that decrypts backups. Can be repeated.",
     )(decorated)

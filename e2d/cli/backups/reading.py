@@ -148,7 +148,7 @@ def verify(
     snapshot fetch, etcdctl snapshot save, a store or Go e2d. The default is the newest
     snapshot, with all later changes in the change log.
 
-    Use --open-with to test whether a key that is kept elsewhere decrypts it alone.
+    Use --key to test whether a key that is kept elsewhere decrypts it alone.
     """
     has_warned = False
 

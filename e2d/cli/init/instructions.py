@@ -210,7 +210,7 @@ escrow.key  Decrypts the backups without the CA's key. No node needs it.
 
 To test the backups:
 {_pasted(_VERIFY, "--drill")}
-{_pasted(_VERIFY, "--open-with", "escrow.key")}
+{_pasted(_VERIFY, "--key", "escrow.key")}
 """
 
 
