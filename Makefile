@@ -24,7 +24,7 @@ for_check := $(VENV)/.installed-check
 
 .PHONY: help run demo test test-short test-full test-release test-long deb-test fuzz coverage
 .PHONY: check docs diagrams bench package dist deb image clean venv setup wheels
-.PHONY: full-suite short-programs programs release-programs long-programs
+.PHONY: full-suite short-programs programs long-programs
 .DELETE_ON_ERROR:
 
 help:  ## this list
@@ -46,8 +46,9 @@ test-full: setup  ## make check, and all tests but the long ones
 		$(MAKE) --no-print-directory --keep-going --jobs=2 check full-suite
 full-suite: programs
 	@$(run_tests) full
-test-release: setup release-programs  ## the whole check of a release (as root)
-	@$(run_tests) release
+test-release: setup  ## the whole check of a release (as root)
+	@[ "$$(id -u)" = 0 ] || { echo "make test-release needs root" >&2; exit 1; }
+	@E2D_TIME_SCALE=$${E2D_TIME_SCALE:-3} $(run_tests) release
 test-long: $(for_test)  ## every test at its full length, and fuzzing (hours)
 	@parts=$$($(run_tests) --parts) && $(MAKE) --no-print-directory --keep-going \
 		RUNS=1000000 $$(printf 'test-long-%s ' $$parts) fuzz
@@ -100,8 +101,6 @@ short-programs:
 	@$(fetch) gopeer serf nft seaweedfs azurite axe actionlint promtool prometheus debian-13
 programs: $(for_test) short-programs  ## what `scripts/run-tests FOLDER` needs
 	@$(fetch) opentofu bash-static glibc partial-bundle
-release-programs: short-programs
-	@scripts/fetch debian-12 debian-13
 long-programs: short-programs
 	@scripts/fetch-etcd --long >/dev/null
 	@$(fetch) opentofu bash-static glibc bundles glibc-arm64 qemu radosgw kubernetes \

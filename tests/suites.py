@@ -34,6 +34,9 @@ MANUAL_BUILDERS = (
 )
 """These test what other programs make of the manual, so they depend on every page."""
 
+RELEASE_FILES = "build/release"
+"""Only the release check builds there, so a resumed run finds its own packages."""
+
 INSTANT_SECONDS = 0.05
 """A module that took no longer has skipped its tests, and can share a process."""
 
@@ -203,9 +206,18 @@ def _release() -> Suite:
         if name.startswith("tests.debian.") and not name.startswith(MANUAL_BUILDERS)
     )
     return Suite(
-        before=((".ci/run",), ("make", "--no-print-directory", "dist")),
+        before=(
+            ("env", "-uMAKEFLAGS", ".ci/run"),
+            ("scripts/fetch", "debian-12"),
+            ("scripts/build-dist", f"--dest={RELEASE_FILES}"),
+        ),
         processes=[machines, *((name,) for name in names if name not in machines)],
-        variables={"E2D_LONG": "1", "E2D_SOAK_MINUTES": "12", "E2D_DIST": "build"},
+        variables={
+            "E2D_LONG": "1",
+            "E2D_SOAK_MINUTES": "12",
+            "E2D_DIST": RELEASE_FILES,
+        },
+        once=True,
         no_skips=True,
         limit=45,
         resume=ROOT / "build/tests/release.json",

@@ -25,7 +25,7 @@ concurrency:
 
 jobs:
   test:
-    name: ${{ matrix.targets || '.ci/run' }}
+    name: ${{ matrix.targets || 'test' }}
     strategy:
       fail-fast: false
       matrix:

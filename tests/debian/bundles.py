@@ -46,8 +46,9 @@ def deb(name: str = "e2d") -> str:
 def deb_of(commit: str) -> str:
     """The self-contained deb of an earlier release."""
     file = old_deb(commit)
-    shutil.copy(file, workshop())
-    return f"{SHARED}/{file.name}"
+    (workshop() / f"{commit}-deb").mkdir(exist_ok=True)  # its name may be that of ours
+    shutil.copy(file, workshop() / f"{commit}-deb")
+    return f"{SHARED}/{commit}-deb/{file.name}"
 
 
 def rpm(name: str = "e2d") -> str:

@@ -100,9 +100,14 @@ class ResumeTests(SynchronousTestCase):
 
     def test_release(self):
         """CI and the build come first, and read all prose. Their failure is final."""
-        self.write("Makefile", "dist:\n\tprintf D >>ran")
-        self.write(".ci/run", "#!/bin/sh\nprintf C$E2D_LONG >>ran; test ! -e broken")
-        (self.root / ".ci/run").chmod(0o755)
+        scripts = {
+            ".ci/run": "printf C$E2D_LONG >>ran; test ! -e broken",
+            "scripts/fetch": "",
+            "scripts/build-dist": "printf D >>ran",
+        }
+        for name, line in scripts.items():
+            self.write(name, f"#!/bin/sh\n{line}")
+            (self.root / name).chmod(0o755)
         self.write("tests/release.txt", "tests.debian.test_a")
         self.write("tests/debian/__init__.py", "")
         module = MODULE.format(name="a", body="pass").replace(

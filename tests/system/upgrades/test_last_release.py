@@ -60,8 +60,11 @@ class LastReleaseTests(LogCase):
 
     def await_version(self, node, version) -> None:
         """All nodes serve, and this one runs a version."""
+        until(
+            f"{node.name} runs {version}",
+            lambda: (now := node.view()) and now["node"]["e2d_version"] == version,
+        )
         self.ring.await_voters(*self.ring.nodes)
-        self.assertEqual(node.status()["node"]["e2d_version"], version)
 
     @step
     def last_release_forms_a_cluster(self) -> None:
@@ -100,7 +103,7 @@ class LastReleaseTests(LogCase):
                     member = status and status["cluster"]["member"]
                     if not member or member["leader"] in {None, lost}:
                         return False
-                    if not node.ready():
+                    if not status["cluster"]["quorum"]:
                         unready.add(node.name)
                         return False
                 return True
@@ -119,9 +122,15 @@ class LastReleaseTests(LogCase):
             with self.writing():
                 rotate(self.new[0], stage)
         self.assertEqual(trusted(self.nodes), {new})
-        self.ring.await_looks(3, *self.new)
-        for node in self.new:
-            self.assertNotIn("refused", str(node.status()["warnings"]))
+        self.ring.await_looks(1, *self.nodes)
+        before = self.rejected()
+        self.ring.await_looks(2, *self.nodes)
+        self.assertEqual(self.rejected(), before)
+
+    def rejected(self) -> list[int]:
+        """How many connections each member has rejected for their certificates."""
+        logs = (node.data / "e2d/etcd.log" for node in self.nodes)
+        return [log.read_text().count("rejected connection") for log in logs]
 
     @step
     def everything_is_lost(self) -> None:
