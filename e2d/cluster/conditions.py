@@ -11,7 +11,7 @@ from attrs import frozen
 
 from e2d.cluster.steps import RemovalReason
 from e2d.model import Address, MemberID, NodeID
-from e2d.model.peer_state import Difference
+from e2d.model.summary import Difference
 
 
 @frozen

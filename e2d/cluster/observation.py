@@ -45,8 +45,8 @@ from e2d.model import (
 )
 from e2d.model.etcd import MinorVersion
 from e2d.model.maintenance import ReportedRestart, Space
-from e2d.model.peer_state import Confirmation, Setting
-from e2d.model.summary import GivenUp
+from e2d.model.peer_state import Confirmation
+from e2d.model.summary import GivenUp, Setting
 from e2d.model.trust import CAFile
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from e2d.config.keys import (
 from e2d.config.kinds import PATH, Written
 from e2d.config.secret import MASK, Secret
 from e2d.config.sections.snapshot import Copy, StoreUrl, without_query
-from e2d.model.peer_state import MAX_SETTING_TEXT, NOT_SET, Setting
+from e2d.model.summary import MAX_SETTING_TEXT, NOT_SET, Setting
 
 _SECRET_DIGITS = 4
 """Enough of a digest to notice another secret, and too little to confirm a guess."""

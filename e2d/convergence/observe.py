@@ -84,7 +84,8 @@ from e2d.model import (
 )
 from e2d.model.etcd import MinorVersion
 from e2d.model.maintenance import Space
-from e2d.model.peer_state import Confirmation, Setting
+from e2d.model.peer_state import Confirmation
+from e2d.model.summary import Setting
 from e2d.model.trust import CAFile
 
 _PROPOSAL_ID_BYTES = 16

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from enum import Enum
-from typing import NamedTuple
 
 from attrs import frozen
 
@@ -13,7 +12,7 @@ from e2d.model.gossip import MemberRef
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 from e2d.model.maintenance import MaintenanceReport
 from e2d.model.recovery import RecoveryState
-from e2d.model.summary import NodeSummary
+from e2d.model.summary import MAX_SETTING_TEXT, NodeSummary, Setting
 from e2d.model.trust import TrustReport
 
 MAX_CONFIRMATIONS = 24
@@ -64,38 +63,7 @@ def _confirmation(values: object) -> Confirmation | None:
 LINE_PENDING = (0, 0)
 """Stands for etcd's minor version in the moment until the program has told it."""
 
-NOT_SET = "not set"
-MAX_SETTING_TEXT = 200
 _MAX_SETTINGS = 200
-
-
-class Setting(NamedTuple):
-    """
-    A node's value of a configuration key on which all nodes should agree.
-
-    :param text: the value as a file has it, or a description with a digest.
-    :param keeps: of a key about retention, the value as a number; else 0.
-    """
-
-    key: str
-    text: str
-    keeps: int = 0
-
-
-@frozen
-class SettingValue:
-    """One value of a setting, and the nodes that have it."""
-
-    value: str
-    nodes: tuple[str, ...]
-
-
-@frozen
-class Difference:
-    """A configuration key in which nodes differ; the most common value comes first."""
-
-    key: str
-    values: tuple[SettingValue, ...]
 
 
 def read_settings(values: object) -> tuple[Setting, ...]:

@@ -1,11 +1,11 @@
-"""Values that a node reports and gossips only for display in the status."""
+"""Values that a node reports and gossips for the status, and its settings."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import field, frozen
 
@@ -16,6 +16,8 @@ from e2d.model.identities import Address
 if TYPE_CHECKING:
     from e2d.model.disk import Pause
 
+NOT_SET = "not set"
+MAX_SETTING_TEXT = 200
 MAX_WARNINGS = 6
 MAX_JOBS = 5
 MAX_OUTLOOKS = 4
@@ -400,3 +402,32 @@ class RingTraffic:
     streams_failed: Mapping[str, int]
     suspicions: int
     refutations: int
+
+
+class Setting(NamedTuple):
+    """
+    A node's value of a configuration key on which all nodes should agree.
+
+    :param text: the value as a file has it, or a description with a digest.
+    :param keeps: of a key about retention, the value as a number; else 0.
+    """
+
+    key: str
+    text: str
+    keeps: int = 0
+
+
+@frozen
+class SettingValue:
+    """One value of a setting, and the nodes that have it."""
+
+    value: str
+    nodes: tuple[str, ...]
+
+
+@frozen
+class Difference:
+    """A configuration key in which nodes differ; the most common value comes first."""
+
+    key: str
+    values: tuple[SettingValue, ...]

@@ -21,8 +21,7 @@ from attrs import field, frozen
 from e2d.advice.target import Target
 from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID
 from e2d.model.limits import Usage
-from e2d.model.peer_state import Difference
-from e2d.model.summary import LossCost, NodeSummary
+from e2d.model.summary import Difference, LossCost, NodeSummary
 from e2d.status.ring_report import RingReport
 from e2d.status.warnings import StatusWarning
 

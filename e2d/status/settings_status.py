@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from e2d.cluster.wording import list_names
 from e2d.model.codes import Code
-from e2d.model.peer_state import Difference
+from e2d.model.summary import Difference
 from e2d.status.report import SettingsReport
 from e2d.status.warnings import StatusWarning
 

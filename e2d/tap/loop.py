@@ -29,7 +29,7 @@ from e2d.etcd.process.procfs import Processes
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import IGossipRing
 from e2d.model import Absent, HoldsMember, JobKind, NodeName
-from e2d.model.peer_state import Setting
+from e2d.model.summary import Setting
 from e2d.support.jobs import JobRunner
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import SnapshotThreads

@@ -16,7 +16,7 @@ from e2d.cluster.policy import Policy
 from e2d.cluster.restarts.rules import restart_under_way
 from e2d.cluster.situation import Situation
 from e2d.model import MemberID
-from e2d.model.peer_state import Difference, Setting, SettingValue
+from e2d.model.summary import Difference, Setting, SettingValue
 
 STORE_KEYS = ("snapshot.file", "snapshot.s3.endpoint")
 

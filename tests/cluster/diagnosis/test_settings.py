@@ -16,8 +16,7 @@ from e2d.cluster.membership.size import size_warning
 from e2d.cluster.restarts.steps import RestartReason
 from e2d.cluster.situation import Situation
 from e2d.model import DataKind
-from e2d.model.peer_state import Setting
-from e2d.model.summary import STORE_MAY_BE_MOVING, LossCost
+from e2d.model.summary import STORE_MAY_BE_MOVING, LossCost, Setting
 from e2d.status.report import SettingsReport
 from e2d.status.settings_status import describe_difference, settings_rows
 from tests.cluster.builders import (

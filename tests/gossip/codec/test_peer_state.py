@@ -23,8 +23,8 @@ from e2d.model import (
     PeerState,
 )
 from e2d.model.maintenance import MaintenanceReport, ReportedRestart
-from e2d.model.peer_state import Admission, Confirmation, Setting
-from e2d.model.summary import NodeSummary
+from e2d.model.peer_state import Admission, Confirmation
+from e2d.model.summary import NodeSummary, Setting
 from tests.gossip.samples import INVITATION, PEER_STATE, PROPOSAL, peer_states
 from tests.options import examples, slow
 
