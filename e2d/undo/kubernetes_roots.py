@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.rows import Selection, key_in
+from e2d.cluster.etcd_keys import KUBERNETES_SUFFIX
 from e2d.interfaces import IEtcdClient
 from e2d.model import Revision
 from e2d.model.changes import Change
@@ -14,7 +15,7 @@ from e2d.undo.kubernetes.keys import ROOTS
 from e2d.undo.sources import Backups
 
 _NAMESPACES = b"namespaces/"
-MARKER = _NAMESPACES + b"kube-system"
+MARKER = KUBERNETES_SUFFIX.removeprefix(b"/")
 """
 The key, relative to a prefix, which shows that Kubernetes uses that prefix.
 
@@ -116,7 +117,7 @@ async def stored_roots(backups: Backups, generation: int | None) -> set[bytes]:
     def take(changes: Sequence[Change]) -> None:
         for key in (key_in(change.row) for change in changes):
             roots.update(root for root in ROOTS if key.startswith(root + _NAMESPACES))
-            if key.endswith(b"/" + MARKER) and not key.startswith(ROOTS):
+            if key.endswith(KUBERNETES_SUFFIX) and not key.startswith(ROOTS):
                 roots.add(key.removesuffix(MARKER))
 
     wanted = Selection(_NAMESPACES, is_prefix=True)

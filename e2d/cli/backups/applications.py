@@ -76,7 +76,8 @@ once, with your etcdctl options in ETCDCTL_ variables. It frees the locks at onc
     done)""".lstrip().replace("MARK", str(MARK_SECONDS))
 """For data in which e2d could not end the sessions itself; see `is_lock_key`."""
 
-ENDINGS = KUBERNETES, PATRONI = KUBERNETES_SUFFIX, INITIALIZE_SUFFIX
+KUBERNETES = KUBERNETES_SUFFIX
+PATRONI = INITIALIZE_SUFFIX
 """The ends of the keys by which the applications are recognized."""
 
 

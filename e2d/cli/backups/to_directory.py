@@ -35,7 +35,12 @@ from attrs import evolve, frozen
 from e2d.advice import Command
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.cli.backups.agent import initial_cluster, last_heartbeat
-from e2d.cli.backups.applications import ENDINGS, REVOKE_SESSIONS, Applications
+from e2d.cli.backups.applications import (
+    KUBERNETES,
+    PATRONI,
+    REVOKE_SESSIONS,
+    Applications,
+)
 from e2d.cli.backups.cluster_reset import reset_steps
 from e2d.cli.backups.drilling import stage_printer
 from e2d.cli.backups.logins import read_users
@@ -217,7 +222,10 @@ class RestoreToDirectory:
             os.rename(f"{work.path}/member", f"{directory}/member")
         sync_directory(directory)
         assert data.key_endings is not None
-        found = Applications(*(end in data.key_endings for end in ENDINGS))
+        found = Applications(
+            kubernetes=KUBERNETES in data.key_endings,
+            patroni=PATRONI in data.key_endings,
+        )
         then = [] if own.ends_sessions else [REVOKE_SESSIONS]
         steps = [
             *_summary(directory, line, data),

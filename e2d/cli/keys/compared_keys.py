@@ -13,6 +13,7 @@ from e2d.archive.rows import Selection
 from e2d.cli.backups.session import Session
 from e2d.cli.key_access import word
 from e2d.cli.terminal import WrongUsage, print_note
+from e2d.cluster.etcd_keys import KUBERNETES_SUFFIX
 from e2d.cluster.maintenance.prefixes import escape_key
 from e2d.interfaces import EtcdDenied, EtcdRefused
 from e2d.model import Revision
@@ -181,7 +182,7 @@ class ComparedKeys:
         names an unknown namespace.
         """
         for key in filter(selection.has, {*objects.then, *objects.now}):
-            if key.endswith(b"/" + MARKER, len(selection.key)):
+            if key.endswith(KUBERNETES_SUFFIX, len(selection.key)):
                 other = escape_key(key.removesuffix(MARKER))
                 raise WrongUsage(
                     f"another cluster has its keys below {word(selection.key)}: add "

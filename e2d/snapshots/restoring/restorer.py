@@ -79,12 +79,12 @@ class Restorer:
         See `IRestorer.prepare`.
         """
         self._work.beside_etcd = request.old_serves
-        is_own = self._member is None
-        pauses = request.old_serves and is_own
+        is_command = self._member is not None
+        pauses = request.old_serves and not is_command
         steps = RestoreSteps(
             run_in_pool=self._threads.run,
             scanner=Scanner(
-                self._clock, self._threads.run, pauses, measures=not is_own
+                self._clock, self._threads.run, pauses, measures=is_command
             ),
             tools=self._tools,
             directory=self._work.path,
