@@ -43,9 +43,12 @@ def _is_disk_low(report: Report, _codes: _Codes) -> bool:
 
 
 def _is_quota_watched(report: Report, codes: _Codes) -> bool:
-    """A node's own warning leaves out the history that it is about to compact."""
-    has_warning = Code.NO_SPACE in codes or Code.NEARLY_FULL in codes
-    return report.space.quota_bytes is not None or has_warning
+    """
+    A node's own warning leaves out the history that it is about to compact.
+
+    An agent has that warning too, but only this one raises an alert there.
+    """
+    return report.space.quota_bytes is not None or Code.NO_SPACE in codes
 
 
 def _is_append_only(_report: Report, codes: _Codes) -> bool:

@@ -56,7 +56,7 @@ class RuleTests(SynchronousTestCase):
         self.assertFalse(self.warned("quota_bytes", quota_bytes=100))
         self.assertFalse(self.warned("quota_bytes", others=coded(Code.NO_SPACE, "x")))
         nearly_full = coded(Code.NEARLY_FULL, "x")
-        self.assertFalse(self.warned("quota_bytes", others=nearly_full))
+        self.assertTrue(self.warned("quota_bytes", others=nearly_full))
 
     def test_append_only(self) -> None:
         """A store that denies removals has its own warning."""
