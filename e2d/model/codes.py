@@ -155,7 +155,8 @@ class Code(Enum):
     # Each node checks the roles itself, and e2d 1.3 would take this for a failure.
     WIDE_ROLE = "E2D-W71", _setting(is_gossiped=False)
     RUNNING_OUT = "E2D-W75", _setting(in_headline=True, is_relayed=True, is_logged=True)
-    SETTINGS_DIFFER = "E2D-W78", _setting(is_logged=True)
+    # Each node compares the settings itself, and e2d 1.4 would take this for a failure.
+    SETTINGS_DIFFER = "E2D-W78", _setting(is_gossiped=False, is_logged=True)
 
     # -- waits and halts ------------------------------------------------------------
 

@@ -56,9 +56,10 @@ class SummaryTests(SynchronousTestCase):
             summary.warnings[:3], ("E2D-W38: x", "E2D-W43: x", "E2D-W33: 0")
         )
 
-    def test_wide_role(self):
-        """That warning is not sent, since e2d 1.3 would take it for a failure."""
-        self.assertEqual(summary_of(warning("x", Code.WIDE_ROLE)).warnings, ())
+    def test_new_settings(self):
+        """These warnings are not sent: an older e2d would take them for failures."""
+        for code in Code.WIDE_ROLE, Code.SETTINGS_DIFFER:
+            self.assertEqual(summary_of(warning("x", code)).warnings, ())
 
     def test_job(self):
         """Its progress is a percentage, which changes less often than its bytes."""
