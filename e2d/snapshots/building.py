@@ -351,6 +351,7 @@ class BackupBuilder:
             open_store=cache(open_store),
             unmounted=unmounted,
             inventory=self._duties.inventory,
+            has_gateways=self._duties.has_gateways,
             run_in_pool=run,
         )
 

@@ -27,6 +27,8 @@ The gossiped store identifiers which mean that a node takes no snapshots.
 An older e2d sent ``snapshot.file`` for any store.
 """
 
+_STORES_IN_A_MOVE = 2
+
 ROLLOUT_SECONDS = 600.0
 """
 Seconds for which nodes may differ in the same way before that is a warning.
@@ -115,18 +117,38 @@ def has_minority_store(situation: Situation) -> bool:
     The store that etcd's inventory names wins a tie. It also gets the votes of the
     nodes that are awaited: an outdated node may serve before it hears of the others.
     """
-    membership, own = situation.membership, situation.policy.store_id
-    if membership is None or own is None:
+    own, votes = situation.policy.store_id, _votes(situation)
+    if own is None or votes.keys() <= {own} or has_gateways(situation):
         return False
-    voters = membership.voters
-    stores = [_store_of(view, situation.policy) for view in voters]
-    if set(stores) == {own}:
-        return False
-    recorded, awaited = _recorded_store(situation.observation.keys), _awaited(situation)
-    stores += [recorded for view in voters if view.member_id in awaited]
-    votes = Counter(store for store in stores if store not in NO_STORE_MARKS)
+    recorded = _recorded_store(situation.observation.keys)
     ranks = {store: (count, store == recorded) for store, count in votes.items()}
-    return max(ranks.values(), default=(0, False)) > ranks.get(own, (0, False))
+    return max(ranks.values()) > ranks.get(own, (0, False))
+
+
+def has_gateways(situation: Situation) -> bool:
+    """
+    Whether the voters reach one store, each through an endpoint of its own.
+
+    That is assumed if they have one URL and three or more endpoints, none of which has
+    a majority. A move or an outdated file gives only two.
+    """
+    votes = _votes(situation)
+    if len(votes) <= _STORES_IN_A_MOVE or 2 * max(votes.values()) > votes.total():
+        return False
+    keys = {difference.key for difference in differences(situation)}
+    return keys.intersection(STORE_KEYS) == {"snapshot.s3.endpoint"}
+
+
+def _votes(situation: Situation) -> Counter[str | None]:
+    voters = situation.membership.voters if situation.membership else ()
+    awaited = _awaited(situation)
+    stores = (
+        _recorded_store(situation.observation.keys)
+        if view.member_id in awaited
+        else _store_of(view, situation.policy)
+        for view in voters
+    )
+    return Counter(store for store in stores if store not in NO_STORE_MARKS)
 
 
 def _store_of(view: MemberView, policy: Policy) -> str | None:

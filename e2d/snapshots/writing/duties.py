@@ -19,6 +19,7 @@ from e2d.cluster.backups.snapshots import (
     should_take_snapshots,
 )
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
+from e2d.cluster.diagnosis.settings import has_gateways
 from e2d.cluster.etcd_keys import SizeInForce
 from e2d.cluster.instances import InstanceView
 from e2d.cluster.recovery.quarantine import is_quarantined
@@ -169,6 +170,11 @@ class SnapshotDuties:
         keys = last.observation.keys if last else None
         folder = self.served_folder()
         return Inventory.decode(keys.inventory, folder) if keys and folder else None
+
+    def has_gateways(self) -> bool:
+        """Whether the voters reach one store through different endpoints."""
+        last = self._loop.last_situation()
+        return last is not None and has_gateways(last)
 
     def may_prune(self) -> bool:
         """Whether old snapshots may be removed from the store now."""

@@ -103,6 +103,7 @@ class FormerStores(InterruptibleService):
     :param open_store: makes a store from its URL and settings.
     :param unmounted: returns why a URL's disk seems not to be mounted, or None. Blocks.
     :param inventory: returns the cluster's inventory; None if it is not known.
+    :param has_gateways: returns whether each voter has its own endpoint for one store.
     :param run_in_pool: runs calls that may hang.
     """
 
@@ -113,6 +114,7 @@ class FormerStores(InterruptibleService):
     _open_store: Callable[[str, S3Options], ISnapshotStore]
     _unmounted: Callable[[str], str | None]
     _inventory: Callable[[], Inventory | None]
+    _has_gateways: Callable[[], bool]
     _run_in_pool: RunInPool
     _log: Logger = field(factory=Logger)
     _looks: dict[str, _Look] = field(factory=dict, init=False)
@@ -154,7 +156,8 @@ class FormerStores(InterruptibleService):
             return self._repeater.rest(POLL_SECONDS)
         own = store_id(self._store.url, self._s3)
         try:
-            stores = await self._run_in_pool(partial(self._remember, inventory, own))
+            remember = partial(self._remember, inventory, own, self._has_gateways())
+            stores = await self._run_in_pool(remember)
             formers = stores.keys() - {own} if inventory.store == own else set()
             problems = await self._settle_all(sorted(formers), stores, inventory)
         except (OSError, ValueError) as error:
@@ -184,13 +187,15 @@ class FormerStores(InterruptibleService):
                 await self._run_in_pool(partial(self._save, inventory, stores))
         return problems
 
-    def _remember(self, inventory: Inventory, own: str) -> _Addresses:
+    def _remember(self, inventory: Inventory, own: str, gateways: bool) -> _Addresses:
         """Read the record, and add the store that the cluster uses. Blocks."""
         record = check.Fields(read_json(self._path, _MAX_RECORD_BYTES) or {})
         known: _Addresses = {}
         if record.document.get("lineage") == inventory.folder.lineage:
             known = record.required("stores", check.typed(dict, "a JSON object"))
         stores = dict(known) or {inventory.store: None}
+        if gateways:  # an unknown address is another node's way to the same store
+            stores = {key: address for key, address in stores.items() if address}
         if inventory.store == own:
             s3 = asdict(self._s3) | {"sse": self._s3.sse and self._s3.sse.value}
             url = self._store.url  # without its query, it may name another place

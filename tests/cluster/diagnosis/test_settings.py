@@ -50,15 +50,15 @@ def having(key: str, *values, leader: int = 1):
     return seen
 
 
-def with_stores(*others, recorded: str | None = None, leader: int = 1):
+def with_stores(*others, recorded=None, leader=1, key="snapshot.file"):
     """Node 1 has store "a". A capital letter is the store of an older e2d."""
-    seen = having("snapshot.file", "a", *others, leader=leader)
+    seen = having(key, "a", *others, leader=leader)
     for number, store in enumerate(others, 2):
         is_new = store is not None and store.islower()
         mark = store and f"mark of {store.lower()}"
         state = says(DataKind.HOLDS, member_ref(number), store=mark)
         if is_new:
-            told = (Setting("snapshot.file", store),)
+            told = (Setting(key, store),)
             state = evolve(state, settings=told, store_id=store)
         seen = with_node(seen, holder(number), state)
     inventory = recorded and json.dumps({"store": recorded}).encode()
@@ -181,6 +181,20 @@ class StoreTests(SynchronousTestCase):
         """The other two decide."""
         seen = dead(with_stores("a", "b", recorded="b"), 3)
         self.assertFalse(settings.has_minority_store(Situation(seen, STORED)))
+
+    def test_gateways(self) -> None:
+        """With an endpoint for each node, any of them backs up, as in e2d 1.4."""
+        seen = with_stores("b", "c", recorded="c", key="snapshot.s3.endpoint")
+        for view in seen, dead(seen, 3):
+            situation = Situation(lasting(view, 1, STORED), STORED)
+            self.assertFalse(settings.has_minority_store(situation))
+
+    def test_outdated_endpoint(self) -> None:
+        """One of two endpoints gives way, whether or not a voter is away."""
+        seen = with_stores("b", "b", recorded="b", key="snapshot.s3.endpoint")
+        for view, seconds in (seen, 1), (dead(seen, 3), 1), (dead(seen, 3), 1800):
+            situation = Situation(lasting(view, seconds, STORED), STORED)
+            self.assertTrue(settings.has_minority_store(situation))
 
     def test_older_nodes_vote(self) -> None:
         """They tell only a mark of their store."""

@@ -52,6 +52,7 @@ class MovingCase(SynchronousTestCase):
         self.opened = []
         self.unmounted = {}
         self.service = None
+        self.has_gateways = False
         self.folder = self.old.names()[0].folder
         self.recorded_store = store_id("s3://old/", OLD_S3)
         self.start(self.old.store, OLD_S3)
@@ -76,6 +77,7 @@ class MovingCase(SynchronousTestCase):
             inventory=lambda: Inventory(
                 store=self.recorded_store, folder=folder, rules=Rules(1, 0, 0, 0, 0)
             ),
+            has_gateways=lambda: self.has_gateways,
             run_in_pool=at_once,
         )
         self.service.startService()
@@ -266,6 +268,23 @@ class WarningTests(MovingCase):
         self.move()
         self.assertRegex(self.warnings(), "no record of its address.* left.json ")
         self.assertNotIn("writable", self.warnings())
+
+    def test_gateways(self):
+        """The former writer's endpoint for the same store is no former store."""
+        self.record.unlink()
+        self.start(self.old.store)
+        self.has_gateways = True
+        self.old.pass_seconds(WATCH_SECONDS)
+        self.has_gateways = False  # the absent writer's vote now goes to this endpoint
+        self.recorded_store = store_id("s3://old/", S3Options())
+        self.old.pass_seconds(SETTLED)
+        self.assert_unmarked()
+
+    def test_move_with_gateways(self):
+        """A store that this node has used itself is still marked."""
+        self.has_gateways = True
+        self.move()
+        self.assertEqual(self.survey().left_for, "s3://new/")
 
     def test_removal_denied(self):
         """A cancelled mark that cannot be removed is reported until it is gone."""

@@ -2,10 +2,20 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 from tests.harness.etcd.lines import line_at_hand
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL
-from tests.harness.snapshots.restores import RestoreTestCase, await_code, command
+from tests.harness.snapshots.restores import (
+    RestoreTestCase,
+    await_code,
+    command,
+    save,
+    start,
+)
+from tests.harness.stores.s3_proxy import FaultyProxy
+from tests.harness.stores.s3_server import CREDENTIALS
 from tests.harness.stories import step
 from tests.harness.watching import until
 from tests.options import long
@@ -104,3 +114,31 @@ class OutdatedTests(RestoreTestCase):
         node.configure(etcd=current)
         node.start()
         self.nodes.await_voters("n1", "n2", "n4")
+
+
+class GatewayTests(RestoreTestCase):
+    """Each node reaches the same bucket through an endpoint of its own."""
+
+    def test_any_node_stops(self) -> None:
+        """No node counts as outdated, so the backups go on."""
+        snapshot = self.bucket()
+        cluster = self.backed_up(snapshot=snapshot)
+        cluster.variables = CREDENTIALS
+        nodes = cluster.prepare(3)
+        for node in nodes:
+            gateway = FaultyProxy.to(snapshot["s3"]["endpoint"])
+            self.addCleanup(gateway.stop)
+            s3 = snapshot["s3"] | {"endpoint": gateway.endpoint}
+            node.configure(snapshot=snapshot | {"s3": s3})
+        start(*nodes)
+        cluster.await_voters("n1", "n2", "n3")
+        save(cluster, nodes[0])
+        for stopped, other in pairwise([*nodes, nodes[0]]):
+            stopped.stop()
+            save(cluster, other)
+            stopped.start()
+            cluster.await_voters("n1", "n2", "n3")
+        for node in nodes:
+            until(
+                "it promises again", lambda n=node: "would cost" in n.e2d("status").out
+            )
