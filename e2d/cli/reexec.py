@@ -24,6 +24,9 @@ Seconds to wait for the new daemon after ``e2d reexec``. About one second is eno
 unless the machine is very busy.
 """
 
+READY_SECONDS = 10.0
+"""Seconds to wait for the new daemon to see that its etcd is still serving."""
+
 
 @click.command()
 @daemon_options
@@ -38,10 +41,13 @@ def reexec(where: DaemonLocation) -> None:
 
 
 async def _reexec(daemon: DaemonClient) -> str:
-    started_at = (await daemon.status()).node.started_at
+    before = await daemon.status()
 
     def judge(status: Status) -> str | Pending:
-        if status.node.started_at == started_at:
+        if status.node.started_at == before.node.started_at:
+            return Pending()
+        uptime = (status.at - status.node.started_at).total_seconds()
+        if before.ready and not status.ready and 0 <= uptime < READY_SECONDS:
             return Pending()
         return f"e2d {status.node.e2d_version} has taken over; etcd was not touched"
 

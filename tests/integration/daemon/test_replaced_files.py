@@ -118,6 +118,7 @@ class ReplacedFilesTests(AgentTestCase):
         with own.joinpath("e2d/__init__.py").open("a") as file:
             file.write('__version__ = "99.0.0"\n')
         self.assertIn("99.0.0 has taken over", node.e2d("reexec").out)
+        self.assertEqual(node.get("/readyz")[0], 200)
         self.assertEqual(node.etcd_pid(), etcd)
 
     def test_agent_under_twistd(self) -> None:
