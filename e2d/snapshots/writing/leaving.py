@@ -24,7 +24,7 @@ from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
-from attrs import asdict, define, field, fields_dict
+from attrs import asdict, define, evolve, field, fields_dict
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
@@ -131,7 +131,8 @@ class FormerStores(InterruptibleService):
         text = _NOT_MARKED.format(error)
         remedy = (
             f"delete {self._path} if this cluster is a copy whose original uses that"
-            " store, or if the store is gone for good; otherwise "
+            " store, or if that store is gone for good, or is the present one at"
+            " another address; otherwise "
         )
         if isinstance(problem, _Ahead):
             text = f"the former snapshot store {problem} has newer data than this"
@@ -155,15 +156,18 @@ class FormerStores(InterruptibleService):
         if (inventory := self._inventory()) is None:
             return self._repeater.rest(POLL_SECONDS)
         own = store_id(self._store.url, self._s3)
+        gets_backups = inventory.store == own
+        if gateways := self._has_gateways():  # the writer's store is this node's too
+            inventory = evolve(inventory, store=own)
         try:
-            remember = partial(self._remember, inventory, own, self._has_gateways())
+            remember = partial(self._remember, inventory, own, gateways)
             stores = await self._run_in_pool(remember)
             formers = stores.keys() - {own} if inventory.store == own else set()
             problems = await self._settle_all(sorted(formers), stores, inventory)
         except (OSError, ValueError) as error:
             self._problems = [self._not_marked(f"{self._path}: {error}")]
             return WATCH_SECONDS
-        if inventory.store == own:
+        if gets_backups:
             problems += await self._remove_own_mark()
         self._problems = problems
         is_settled = inventory.store == own and len(stores) == 1 and not problems

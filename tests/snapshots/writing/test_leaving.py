@@ -281,9 +281,13 @@ class WarningTests(MovingCase):
         self.assert_unmarked()
 
     def test_move_with_gateways(self):
-        """A store that this node has used itself is still marked."""
-        self.has_gateways = True
-        self.move()
+        """A node marks the former store, though it has never been the writer."""
+        self.record.unlink()
+        self.has_gateways, self.recorded_store = True, "the writer's"
+        self.start(self.old.store, OLD_S3)
+        self.old.appointed, self.new.appointed = False, True
+        self.start(self.new.store)
+        self.old.pass_seconds(SETTLED)
         self.assertEqual(self.survey().left_for, "s3://new/")
 
     def test_removal_denied(self):
