@@ -87,7 +87,8 @@ class SetBackTests(RestoreTestCase):
         os.kill(node.process.pid, signal.SIGHUP)
         until("it has reloaded", lambda: "in their files" in self.preview(node))
         done = command(node, "recover", "--now", "--yes")
-        self.assertNotIn("WARNING", done.err)
+        # So soon after the loss, --now may warn that the old cluster still runs.
+        self.assertNotRegex(done.err, "WARNING(?!: the cluster to be replaced may)")
         node.options = ("--user=root:new",)
         self.assert_restored(cluster, node)
         self.assertIn(f"root now has the password from {file}", node.log())
