@@ -45,6 +45,12 @@ The modules whose child runs another program. Their forks are safe if gRPC has n
 handlers. Python reports them only with ``preexec_fn``, or under gevent.
 """
 
+_LAST_SAFE_SUBPROCESS = (1, 78)
+"""
+Later versions of gRPC start polling in the child at once, and can abort it when
+``subprocess`` closes their descriptors: https://github.com/grpc/grpc/issues/43055
+"""
+
 
 @cache
 def prepare_for_forks() -> object:
@@ -67,6 +73,8 @@ def prepare_for_forks() -> object:
     elif setting in _ON_IN_PYTHON and version < (1, 82):
         warn = partial(_warn, f"{_VARIABLE} is set, and gRPC is older than 1.82")
     else:
+        if version > _LAST_SAFE_SUBPROCESS:
+            os.register_at_fork(before=_warn_of_subprocess)
         return grpc.server(None)
     os.register_at_fork(before=warn)
     return None
@@ -85,9 +93,23 @@ def _has_own_core() -> bool:
         return False
 
 
-def _warn(reason: str, safe_modules: frozenset[str] = frozenset()) -> None:
+def _is_called_from(modules: frozenset[str]) -> bool:
     stack = traceback.walk_stack(inspect.currentframe())
-    if any(frame.f_globals.get("__name__") in safe_modules for frame, _ in stack):
+    return any(frame.f_globals.get("__name__") in modules for frame, _ in stack)
+
+
+def _warn_of_subprocess() -> None:
+    if _is_called_from(_SUBPROCESS):
+        warnings.warn(
+            "gRPC can abort a subprocess that is started with preexec_fn or under"
+            f" gevent, after e2db has connected: set {_VARIABLE}=0",
+            RuntimeWarning,
+            stacklevel=2,
+        )
+
+
+def _warn(reason: str, safe_modules: frozenset[str] = frozenset()) -> None:
+    if _is_called_from(safe_modules):
         return
     warnings.warn(
         f"a fork after e2db has connected can hang or crash, because {reason}: fork"

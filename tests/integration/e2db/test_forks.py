@@ -26,8 +26,8 @@ def fork(work=lambda: None):
         os._exit(0)
     print(os.waitpid(child, 0)[1], end="")
 
-def run_subprocess():
-    subprocess.run(["true"], check=True, preexec_fn=os.getpid)
+def run_subprocess(is_safe=True):
+    subprocess.run(["true"], check=is_safe, preexec_fn=os.getpid)
 """
 
 _OFF = "os.environ['GRPC_ENABLE_FORK_SUPPORT'] = 'False'"
@@ -102,9 +102,18 @@ class ForkTests(ConcurrentTestCase):
         """Without fork support, ``subprocess`` is safe and does not warn."""
         self.assertEqual("", self.output_of(_OFF, "db = connected(); run_subprocess()"))
 
+    def test_subprocess_with_support(self) -> None:
+        """A new gRPC can abort that child, also after the last connection is closed."""
+        source = """
+            grpc.__version__ = "1.81.1"
+            connected().close()
+            run_subprocess(False)
+        """
+        self.assertRegex(self.output_of(source), "RuntimeWarning.*abort.*_SUPPORT=0")
+
     def test_old_grpc(self) -> None:
         """The fork handlers of gRPC 1.51 can hang, so even ``subprocess`` warns."""
-        source = "grpc.__version__ = '1.51.1'; db = connected(); run_subprocess()"
+        source = "grpc.__version__ = '1.51.1'; db = connected(); run_subprocess(False)"
         self.assertRegex(self.output_of(source), "RuntimeWarning.*1.53")
 
     def test_python_handlers(self) -> None:
