@@ -10,12 +10,13 @@ usual=${usual:-e2d}
 # Docker creates a directory that it is told to mount.
 rmdir node 2>/dev/null || true
 
+has_data=
 # Up to e2d 1.5, init put the keys into config/.
 for used in node config/pki /var/lib/e2d/*; do
     [ -e "$used" ] || continue
     case $used in
         */e2d-temporary-*) continue ;; # left by a killed command
-        /*) [ ! -e keep ] || continue ;; # only node/ is lost, and is made from keep/
+        /*) if [ -e keep ]; then has_data=yes; continue; fi ;; # node/ is made from keep/
     esac
     echo "$used already exists, and init is only for a new cluster."
     owner=$(sed -n 's/^# project: //p' node/compose.env 2>/dev/null || echo "$usual")
@@ -67,4 +68,10 @@ selected=$(grep -s E2D_CONFIG= .env | tail -n 1)
 # shellcheck disable=SC2086 # a list of names
 chown -R --reference=. $yours
 chown -R e2d: node/pki
+if [ "$has_data" ]; then
+    echo "warning: the volumes of the project $project already have data, and init cannot check"
+    echo "that keep/ belongs to it. With another cluster's keys, the nodes would serve that data"
+    echo "to the other cluster's clients, and could not decrypt its backups. If in doubt, move"
+    echo "node/ and keep/ away instead of starting them, and see 'docker compose ls --all'."
+fi >&2
 exit $code

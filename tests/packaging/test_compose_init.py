@@ -66,20 +66,32 @@ class VolumeTests(SynchronousTestCase):
         self.assertEqual(self.refusal("e2d-temporary-00000000-0123456789abcdef"), "")
 
 
-class InterruptTests(SynchronousTestCase):
-    """Programs that press Ctrl-C stand in for ``e2d init`` and ``chown``."""
+class FinishingTests(SynchronousTestCase):
+    """Other programs stand in for ``e2d init``, and for ``chown``, which needs root."""
 
-    def test_selected(self) -> None:
-        """Once node/ is written, Compose does not start the nodes without TLS."""
+    def checkout(self, *directories: str, **programs: str) -> Path:
+        """A checkout with these directories, and these shell scripts in ``bin``."""
         top = Path(self.mktemp()).absolute()
-        (top / "bin").mkdir(parents=True)
-        programs = {
-            "e2d": "mkdir node; kill -INT 0",
-            "chown": "kill -INT 0; echo >>given",
-        }
+        for name in ("bin", *directories):
+            (top / name).mkdir(parents=True)
         for name, text in programs.items():
             (top / "bin" / name).write_text(f"#!/bin/sh\n{text}\n")
             (top / "bin" / name).chmod(0o755)
+        return top
+
+    def test_unchecked_keys(self) -> None:
+        """Nothing shows whether ``keep/`` belongs to a volume's data."""
+        for volume, warns in (("volume/data", True), ("volume", False)):
+            top = self.checkout("keep", volume, e2d="mkdir node", chown="")
+            done = run_script(top, top / "bin", "e2d")
+            self.assertEqual(done.returncode, 0, done)
+            self.assertEqual("cannot check" in done.stderr, warns, done)
+
+    def test_interrupted(self) -> None:
+        """Once node/ is written, Compose does not start the nodes without TLS."""
+        top = self.checkout(
+            e2d="mkdir node; kill -INT 0", chown="kill -INT 0; echo >>given"
+        )
         done = run_script(top, top / "bin", "e2d")
         self.assertEqual(done.returncode, 130)
         self.assertIn("E2D_CONFIG=./node", (top / ".env").read_text())

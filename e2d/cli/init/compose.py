@@ -16,9 +16,9 @@ from e2d.support.temporary import temporary_directory
 
 REUSED = (
     "keep/ was already here, so its settings apply, whatever the options say.",
-    "The nodes wait for the backups of its cluster. Name its store again, in",
-    "node/e2d.yaml or as E2D_BACKUPS in .env. If that cluster never ran, delete",
-    "the line 'requireSnapshot: true' from node/e2d.yaml.",
+    "Nodes with empty volumes wait for the backups of its cluster. Name its store",
+    "again, in node/e2d.yaml or as E2D_BACKUPS in .env. If that cluster never ran,",
+    "delete the line 'requireSnapshot: true' from node/e2d.yaml.",
 )
 
 _UNFIT = "Put the right keep/ here, or move it away to create a new cluster"
