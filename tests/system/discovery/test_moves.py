@@ -8,6 +8,7 @@ from attrs import evolve
 
 from tests.harness.etcd.lines import line_at_hand, on_each_line
 from tests.harness.machines.network import Network, change_network, namespaces_missing
+from tests.harness.nodes.certificates import give_ca, start
 from tests.harness.nodes.cluster_node import Places
 from tests.harness.nodes.clusters import FORMING, POLL, ClusterTestCase
 from tests.harness.nodes.releases import RELEASE_1_5, install
@@ -28,7 +29,7 @@ class MoveTests(ClusterTestCase):
 
     skip = namespaces_missing()
 
-    def found(self, size, **keys):
+    def found(self, size, *, tls=False, **keys):
         """A cluster with some keys in it, and its nodes, the leader first."""
         network = Network()
         self.addCleanup(network.close)
@@ -44,8 +45,9 @@ class MoveTests(ClusterTestCase):
                 discovery={"initialPeers": hosts} if size > 1 else None,
                 network="eth0",
             )
-            node.start()
-        self.nodes.await_voters(*self.nodes.nodes)
+        if tls:
+            give_ca(list(self.nodes.nodes.values()))
+        start(self.nodes)
         self.nodes.write(self.nodes["n1"])
         return self.nodes.leader_first()
 
@@ -143,9 +145,7 @@ class MoveTests(ClusterTestCase):
     @long
     def test_exchange_while_running(self):
         """The leader and a follower get each other's address, and new certificates."""
-        tls = self.tls()
-        key = str(tls.authority.write_key())
-        nodes = self.found(3, tls=tls, caKey=key, certs=None)
+        nodes = self.found(3, tls=True)
         before = [node.identity() for node in nodes]
         self.rotate(nodes[:2])
         self.await_whole(nodes)
