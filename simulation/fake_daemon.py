@@ -403,7 +403,7 @@ class FakeSnapshotControl:
     def record_last(self) -> None:
         """It has recorded all."""
 
-    async def save_changes(self) -> tuple[LastSnapshot, bool]:
+    async def save_changes(self, *, prune: bool = True) -> tuple[LastSnapshot, bool]:
         """Count the request."""
         self.asked += 1
         if self.refusal is not None:

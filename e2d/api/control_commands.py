@@ -26,6 +26,7 @@ from e2d.api.request_parsing import (
     parse_recovery,
     parse_restart_order,
     parse_size,
+    parse_snapshot,
     parse_stage,
     parse_wait,
 )
@@ -212,7 +213,7 @@ def snapshot_commands(
     """
 
     async def save(body: bytes, _by: str) -> Document:
-        parse_empty(body)
+        prune = parse_snapshot(body)
         if snapshots is None:
             return {"taken": False, "newest": None}
         if is_outvoted():
@@ -220,7 +221,7 @@ def snapshot_commands(
                 "this node's store is not known to be the cluster's: most members have"
                 " another one, or another S3 endpoint. Run the command on one of them"
             )
-        newest, taken = await snapshots.save_changes()
+        newest, taken = await snapshots.save_changes(prune=prune)
         return {"taken": taken, "newest": to_json(Snapshot.of(newest))}
 
     return {"/snapshot": Command("take a snapshot", save)}

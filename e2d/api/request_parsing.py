@@ -100,6 +100,12 @@ def parse_caller(body: bytes) -> int:
         return fields.required("caller", check.integer)
 
 
+def parse_snapshot(body: bytes) -> bool:
+    """Parse whether a requested snapshot may cause the removal of older ones."""
+    with _request(body, "prune") as fields:
+        return fields.get("prune", check.boolean, default=True)
+
+
 def parse_pause(body: bytes, *, now_at: datetime, by: str) -> Pause:
     """
     Parse a request to pause e2d.

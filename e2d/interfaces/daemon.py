@@ -295,11 +295,12 @@ class IDefragControl(IRestartControl):
 class ISnapshotControl(Interface):
     """Takes snapshots when an operator asks for them."""
 
-    async def save_changes() -> tuple[LastSnapshot, bool]:
+    async def save_changes(*, prune: bool = True) -> tuple[LastSnapshot, bool]:
         """
         Take a snapshot of this node's etcd, unless nothing changed since the newest
         one.
 
+        :param prune: if not, older snapshots stay until the next one is taken.
         :return: the newest snapshot in the store, and whether it was taken now.
         :raises SnapshotFailed: there is no snapshot with all changes.
         """

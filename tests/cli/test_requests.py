@@ -70,7 +70,8 @@ class RequestTests(SynchronousTestCase):
         self.sent.append((route, body or None))
         raise _Sent(route)
 
-    async def _save(self) -> None:
+    async def _save(self, *, prune) -> None:
+        self.assertTrue(prune)
         self.sent.append(SAVE)
 
     async def _no_lines(self, *_arguments):

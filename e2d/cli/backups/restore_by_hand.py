@@ -170,7 +170,8 @@ class RestoreByHand:
         discard = self._work.remove_given
         try:
             if (await daemon.status()).ready:
-                await save_snapshot_first(daemon)
+                # The backup may be the oldest one that the retention keeps.
+                await save_snapshot_first(daemon, prune=False)
         except (click.ClickException, CancelledError):
             discard()
             raise

@@ -204,13 +204,15 @@ def _read_locations(config: str | None) -> tuple[str, str | None]:
     return os.path.abspath(configuration.data_dir), configuration.api.socket
 
 
-async def save_snapshot_first(daemon: DaemonClient) -> None:
+async def save_snapshot_first(daemon: DaemonClient, *, prune: bool = True) -> None:
     """
     Have the daemon back up etcd's changes since the last snapshot, before a risky
     command.
 
     If that fails or takes too long, print a warning and return. Do nothing if the
     daemon has no store for snapshots.
+
+    :param prune: whether the new snapshot may cause the removal of older ones.
     """
     from e2d.cli.daemon.client import SAVE_TIMEOUT_SECONDS
 
@@ -219,7 +221,7 @@ async def save_snapshot_first(daemon: DaemonClient) -> None:
     most = f"this takes {SAVE_TIMEOUT_SECONDS:.0f} s at most"
     click.echo(f"saving the changes since the last snapshot first; {most}", err=True)
     try:
-        await daemon.save_changes()
+        await daemon.save_changes(prune=prune)
     except click.ClickException as error:
         reason = printable(error.message)
         click.echo(f"warning: continuing without a new snapshot: {reason}", err=True)

@@ -17,7 +17,7 @@ from e2d.cli.daemon import exchange
 from e2d.cli.daemon.answers import RecoveryAnswer, RestartOrder
 from e2d.cli.daemon.exchange import ANSWER_TIMEOUT_SECONDS, NoAnswer
 from e2d.cli.daemon.following import await_answer
-from e2d.cli.terminal import understood
+from e2d.cli.terminal import WrongUsage, understood
 from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import IDaemonReactor
 from e2d.status.document import Status
@@ -128,15 +128,21 @@ class DaemonClient:
         answer = await self.post(f"{task}/withdraw", body)
         return understood(bool, answer.get("cancelled"))
 
-    async def save_changes(self) -> None:
+    async def save_changes(self, *, prune: bool = True) -> None:
         """
         Ask the daemon to back up what has changed in etcd since the last snapshot.
 
+        :param prune: whether the new snapshot may cause the removal of older ones.
         :raises click.ClickException: it failed or took too long.
         """
-        request = exchange.format_request("POST", "snapshot")
+        body = None if prune else {"prune": False}
+        request = exchange.format_request("POST", "snapshot", body)
         try:
             await self._ask_once(request, SAVE_TIMEOUT_SECONDS)
+        except WrongUsage:
+            if prune:
+                raise
+            await self.save_changes()  # up to 1.5, the request has no options
         except NoAnswer as error:
             raise click.ClickException(str(error)) from None
 

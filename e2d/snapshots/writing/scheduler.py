@@ -236,10 +236,10 @@ class SnapshotService(Service):
         snapshot, _ = await self._run_exclusively(lambda: self._serve(reason, revision))
         return snapshot
 
-    async def save_changes(self) -> tuple[LastSnapshot, bool]:
+    async def save_changes(self, *, prune: bool = True) -> tuple[LastSnapshot, bool]:
         """See `ISnapshotControl.save_changes`."""
         snapshot, is_new = await self._run_exclusively(
-            lambda: self._serve(Reason.OPERATOR)
+            lambda: self._serve(Reason.OPERATOR, prune=prune)
         )
         assert snapshot is not None
         return snapshot, is_new
@@ -254,7 +254,7 @@ class SnapshotService(Service):
         reading.addErrback(lambda failure: failure.trap(SnapshotFailed))  # type: ignore[unused-awaitable]
 
     async def _serve(
-        self, request: Reason, revision: int = 0
+        self, request: Reason, revision: int = 0, *, prune: bool = True
     ) -> tuple[LastSnapshot | None, bool]:
         has_keys = request is not Reason.KEYS or await self._taker.unlogged.look()
         state = await self._taker.read_state()
@@ -265,7 +265,9 @@ class SnapshotService(Service):
         if decision is Reason.HASHED_DRILL:
             state = await self._taker.with_hash(state)
         taken = await self._take(request, decision, state)
-        if decision is Reason.HASHED_DRILL:
+        if not prune:
+            self._pruning.begin(None)
+        elif decision is Reason.HASHED_DRILL:
             await self._pruning.run()  # an idle cluster may take no other snapshots
         else:
             self._wake()  # to prune: there may be many within one interval

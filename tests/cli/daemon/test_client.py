@@ -51,6 +51,20 @@ class SavingTests(SynchronousTestCase):
         error = self.failureResultOf(self.saving, click.ClickException)
         self.assertIn("older", str(error.value))
 
+    def test_older_daemon(self) -> None:
+        """A daemon that refuses the option still takes the snapshot."""
+        daemon = DaemonClient("/run/e2d.sock", self.clock)
+        saving = Deferred.fromCoroutine(daemon.save_changes(prune=False))
+        for code, body in ((b"400", b'{"prune": false}'), (b"200", b"")):
+            self.assertNoResult(saving)
+            protocol = self.clock.unixClients[-1][1].buildProtocol(None)
+            protocol.makeConnection(transport := StringTransport())
+            self.clock.advance(0)
+            self.assertEqual(transport.value().partition(b"\r\n\r\n")[2], body)
+            protocol.dataReceived(b"HTTP/1.0 %s -\r\n\r\n{}" % code)
+            protocol.connectionLost(None)
+        self.successResultOf(saving)
+
     def test_interrupted(self) -> None:
         """Ctrl-C is no failure of the snapshot, after which a command would go on."""
         self.saving.cancel()

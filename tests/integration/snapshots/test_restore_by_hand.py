@@ -163,6 +163,23 @@ class WithDaemonTests(RestoreTestCase):
         self.assertIn("pod runs twice", command(node, "recover", "--now", "--yes").err)
         self.assertIn("Kubernetes", node.e2d("status").out)
 
+    def test_oldest_kept(self) -> None:
+        """The snapshot that is taken first does not push the chosen one out."""
+        retention = {"last": 1, "hourly": 0, "daily": 0}
+        snapshot = {**self.directory(), "interval": "1h", "retention": retention}
+        cluster = self.backed_up(
+            requiredClusterSize=1,
+            snapshot={**snapshot, "continuous": {"enabled": False}},
+        )
+        node = cluster.add("n1", discovery=None)
+        node.serve()
+        cluster.write(node, 1)
+        command(node, "snapshot", "save")
+        version, written = newest_version(node), dict(cluster.written)
+        cluster.write(node, 1)
+        command(node, "snapshot", "restore", version, "--yes")
+        self.assertEqual(node.all("scene/"), written)
+
     @long
     def test_stopped(self) -> None:
         """E2D-W24: the status shows the job, and ``--stop`` leaves all as it was."""
