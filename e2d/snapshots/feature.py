@@ -308,11 +308,11 @@ class Backups(Feature):
                 risk = "; if the copy is unreadable, a total loss needs an operator"
                 problem = evolve(problem, text=problem.text + risk)
             yield from coded(Code.COPY, problem.after("snapshot.copy: "))
-        if self.snapshots.report().blind:
+        if self.taker.only_seals:
             yield from choices(Code.PUBLIC_KEYS, _CANNOT_RESTORE)
 
     def _failures(self) -> Iterator[StatusWarning]:
-        yield from coded(Code.BACKUP, *self._backup_problems(self.snapshots.report()))
+        yield from coded(Code.BACKUP, *self._backup_problems())
         if problem := self.snapshots.prune_problem:
             text = "old snapshots were not removed: "
             yield from coded(Code.RETENTION, problem.after(text))
@@ -322,7 +322,7 @@ class Backups(Feature):
         if changes and (problem := changes.merge_problem):
             text = "the objects of the change log were not merged: "
             yield from coded(Code.RETENTION, problem.after(text))
-        if changes and (gaps := changes.report().gaps or 0) > 1:
+        if changes and (gaps := changes.gaps) > 1:
             stop = "stop that job, or let it compact an older revision"
             yield StatusWarning(Code.RETENTION, _GAPS.format(gaps), remedy=stop)
         if self._drills is not None:
@@ -337,9 +337,9 @@ class Backups(Feature):
         )
         return next(problems, None)
 
-    def _backup_problems(self, own: SnapshotReport) -> Iterator[Problem | str | None]:
-        if own.unrestorable is not None:
-            yield Advice("the newest backup cannot be restored: ", own.unrestorable)
+    def _backup_problems(self) -> Iterator[Problem | str | None]:
+        if (why := self.taker.unlogged.unrestorable) is not None:
+            yield Advice("the newest backup cannot be restored: ", why)
         situation = self._loop.last_situation()
         yield None if situation is None else encryption_wait(situation)
         unwritten = self._heartbeats.problem
@@ -359,7 +359,7 @@ class Backups(Feature):
             yield snapshots_are_late(
                 situation.observation, snapshot_interval(situation)
             )
-        if situation is not None and not own.blind:
+        if situation is not None and not self.taker.only_seals:
             yield _doubt(situation)
 
 

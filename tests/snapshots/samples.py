@@ -21,6 +21,7 @@ def parts(log=None, situation=None, copy=None, **own):
         report=lambda: log,
         state=lambda: ChangeLogState(2),
         is_writing=False,
+        gaps=log and (log.gaps or 0),
         problem=log and _problem(log.problem),
         merge_problem=log and _problem(log.merge_problem),
     )
@@ -31,7 +32,11 @@ def parts(log=None, situation=None, copy=None, **own):
         timeline=None,
         clean_up=None,
         reconnect=None,
-        taker=SimpleNamespace(inventory=None),
+        taker=SimpleNamespace(
+            inventory=None,
+            only_seals=report.blind,
+            unlogged=SimpleNamespace(unrestorable=report.unrestorable),
+        ),
         loop=SimpleNamespace(last_situation=lambda: situation),
         snapshots=SimpleNamespace(
             report=lambda: report,

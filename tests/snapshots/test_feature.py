@@ -33,7 +33,11 @@ class BackupsTests(SynchronousTestCase):
         """While the store hangs, the old writer's lag beats the snapshot's age."""
         situation = Situation(saved_before(HEALTHY, 100), POLICY)
         changes = SimpleNamespace(
-            report=ChangeLogReport, is_writing=True, problem=None, merge_problem=None
+            report=ChangeLogReport,
+            is_writing=True,
+            problem=None,
+            merge_problem=None,
+            gaps=0,
         )
 
         def lag(heard):

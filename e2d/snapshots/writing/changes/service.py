@@ -241,8 +241,13 @@ class ChangeLogService(Service):
             lag_seconds=None if stored is None else self._lag(stored),
             problem=printed(self.problem),
             merge_problem=printed(self.merge_problem),
-            gaps=self._upkeep.recent_gaps(),
+            gaps=self.gaps,
         )
+
+    @property
+    def gaps(self) -> int:
+        """The number of recent gaps in the log that this node writes."""
+        return 0 if self._writing is None else self._upkeep.recent_gaps()
 
     @property
     def merge_problem(self) -> Problem | None:
