@@ -50,3 +50,8 @@ class Problem:
 def printed(problem: Problem | None) -> str | None:
     """The line of a problem, for a field of a report; None if there is no problem."""
     return None if problem is None else str(problem)
+
+
+def retried(error: Problem, name: str = "that error") -> str:
+    """The remedy for an error after which e2d tries again."""
+    return (error.remedy or f"fix the cause of {name}") + "; e2d retries"

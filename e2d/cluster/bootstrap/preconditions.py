@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from e2d.advice import Advice, Command, on_nodes
+from e2d.advice.problem import retried
 from e2d.cluster.bootstrap.rivals import (
     cluster_exists,
     rival_proposal,
@@ -314,11 +315,10 @@ def _wait_for_discovery(situation: Situation) -> Wait | None:
         situation, DiscoveryFails()
     ):
         error = observation.failed_discovery[0]
-        remedy = error.remedy or "fix the cause of the discovery error"
         return Wait(
             code=Code.LISTENING,
             reason=f"{waiting}; discovery failed: {error.text}",
-            remedy=remedy + "; e2d retries",
+            remedy=retried(error, "the discovery error"),
         )
     silent = [
         seed

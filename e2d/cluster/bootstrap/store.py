@@ -12,7 +12,7 @@ second bootstrap.
 from __future__ import annotations
 
 from e2d.advice import Advice, joined
-from e2d.advice.problem import Problem
+from e2d.advice.problem import Problem, retried
 from e2d.advice.recovery import restore_command
 from e2d.cluster.jobs import job_for, start_when_due
 from e2d.cluster.peers import bootstrap_records
@@ -49,13 +49,8 @@ def _snapshot_required(store: StoreAnswer | None) -> Halt:
         " is created"
     )
     if store is not None and (error := store.error):
-        return Halt(
-            code=Code.SNAPSHOT_REQUIRED,
-            reason=Advice(
-                "cannot check the snapshot store: ", error.text, f"; {required}"
-            ),
-            remedy=(error.remedy or "fix the cause of that error") + "; e2d retries",
-        )
+        reason = "cannot check the snapshot store: " + error.text + f"; {required}"
+        return Halt(code=Code.SNAPSHOT_REQUIRED, reason=reason, remedy=retried(error))
     is_empty = store is not None and store.state is StoreState.EMPTY
     return Halt(
         code=Code.SNAPSHOT_REQUIRED,
@@ -141,11 +136,8 @@ def _store_forbids(situation: Situation) -> Halt | Wait | None:
 
 def _unclear(unchecked: str, error: Problem) -> Halt:
     """The halt for a store's error, with that error's remedy."""
-    return Halt(
-        code=Code.STORE_UNCLEAR,
-        reason=f"{unchecked}, so no new cluster is created: " + error.text,
-        remedy=(error.remedy or "fix the cause of that error") + "; e2d retries",
-    )
+    reason = f"{unchecked}, so no new cluster is created: " + error.text
+    return Halt(code=Code.STORE_UNCLEAR, reason=reason, remedy=retried(error))
 
 
 def _has_just_joined(situation: Situation) -> bool:
