@@ -45,6 +45,13 @@ class WaitTests(SynchronousTestCase):
         self.assertNotEqual(result.exit_code, 0)
         self.assertIn("not running", result.output)
 
+    def test_no_alarm_left(self) -> None:
+        """A wait that ends early stops its timer, which would kill the process."""
+        self.addCleanup(signal.setitimer, signal.ITIMER_REAL, 0)
+        self.patch(time, "sleep", lambda _: signal.raise_signal(signal.SIGINT))
+        self.wait("1m")
+        self.assertEqual(signal.getitimer(signal.ITIMER_REAL), (0, 0))
+
     def test_no_daemon(self) -> None:
         """The time limit gives exit code 1, also without a daemon."""
         result = self.wait("10ms")

@@ -4,9 +4,17 @@ Tests of `e2d.etcd.corruption`.
 ``tests.system.clusters.test_repair_advice`` damages real data.
 """
 
+from types import SimpleNamespace
+
+from attrs import evolve
+
+from twisted.internet.task import Clock, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.etcd.corruption import compare
+from e2d.cluster.situation import Situation
+from e2d.etcd.corruption import CorruptionCheck, compare
+from e2d.model import Alarm
+from tests.cluster.builders import THREE, cluster
 
 GOOD, BAD = (1, 7), (2, 7)
 
@@ -41,3 +49,32 @@ class CompareTests(SynchronousTestCase):
         """Hashes from different compactions differ anyway."""
         self.assertIn("no comparable hash from c", text(GOOD, GOOD, (2, 8)))
         self.assertIn("cannot be compared", text(GOOD))
+
+
+class RestTests(SynchronousTestCase):
+    """`CorruptionCheck`. The test case is the client of all three members."""
+
+    async def status(self):
+        """The member has the alarm."""
+        return SimpleNamespace(errors=[Alarm.CORRUPT])
+
+    async def hash_kv(self, _revision):
+        """Hashing takes a second."""
+        self.asked_at.append(self.clock.seconds())
+        return await deferLater(self.clock, 1, lambda: GOOD)
+
+    def test_rest(self):
+        """A comparison that took 3 s is repeated after 90 s."""
+        self.clock, self.asked_at = Clock(), []
+        self.clock.advance(1000)
+        seen = Situation(evolve(cluster(), alarms=(("1", Alarm.CORRUPT),)), THREE)
+        check = CorruptionCheck(
+            clock=self.clock,
+            loop=SimpleNamespace(last_situation=lambda: seen),
+            peers=SimpleNamespace(client=lambda _urls: self),
+        )
+        check.startService()
+        self.addCleanup(check.stopService)
+        self.clock.pump([0] + [1] * 100)
+        self.assertEqual(len(self.asked_at), 6)
+        self.assertIn(self.asked_at[3] - self.asked_at[0], range(90, 96))

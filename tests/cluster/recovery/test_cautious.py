@@ -5,6 +5,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.recovery import cautious
+from e2d.cluster.recovery.orders import can_open
 from e2d.cluster.situation import Situation
 from e2d.config.writing import shared_settings
 from e2d.model import DataKind
@@ -61,6 +62,11 @@ class CautiousTests(SynchronousTestCase):
         (state,) = (peer.state for peer in spare.peers if peer.name == "n2")
         empty = with_node(pending(2, 3), holder(2), state)
         self.assertEqual(followed(Situation(empty, BOLD)), (False, False, None))
+
+    def test_alone(self) -> None:
+        """One node of three is enough for a restore only if it serves at once."""
+        self.assertTrue(can_open(Situation(pending(), BOLD)))
+        self.assertFalse(can_open(Situation(pending(), THREE)))
 
     def test_longest_wait(self) -> None:
         """A shorter one changes nothing."""

@@ -71,6 +71,17 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
         left = self.successResultOf(self.store.objects())
         self.assertEqual(left, (StoredObject("a/2", 1),))
 
+    def test_removal_is_synced(self) -> None:
+        """Each directory that has lost files is synced once."""
+        names = ["a/1", "a/2", "b/1"]
+        for name in names:
+            self.successResultOf(self.store.write(name, b"x"))
+        synced = []
+        self.patch(os, "fsync", lambda file: synced.append(os.fstat(file).st_ino))
+        self.successResultOf(self.store.remove_at_once(names))
+        inodes = [(self.root / name).stat().st_ino for name in "ab"]
+        self.assertCountEqual(synced, inodes)
+
     def test_original(self) -> None:
         """The file at the URL itself is the original e2d's snapshot."""
         self.file.write_bytes(b"abc")
