@@ -8,7 +8,7 @@ SYSTEM_PREFIX=/opt/e2d
 UNITS=/usr/lib/systemd/system
 CONFIGURATION=/etc/e2d/e2d.yaml
 SOCKET=/run/e2d/e2d.sock
-# A release's files have at most 130 MB.
+# A release's files have at most 140 MB.
 DOWNLOAD_MB=200
 DOWNLOAD_SECONDS=1800
 SILENCE_SECONDS=30
