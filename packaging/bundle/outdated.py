@@ -2,7 +2,8 @@
 Lists each pinned version that has a newer release, and each that could not be checked.
 
 It asks through go, micromamba, pip, npm and git, so their settings for mirrors apply.
-It fails if a bundled etcd, Python or C library is behind, or a source gives no answer.
+It fails if a bundled etcd, Python, C library or wheel with its own TLS is behind, or a
+source gives no answer.
 """
 
 from __future__ import annotations
@@ -20,6 +21,9 @@ from bundling.machine import GO
 from bundling.stages import MACHINES, ROOT, Failed, run
 
 _SERVER = "go.etcd.io/etcd/server/v3"
+_WHEELS_WITH_TLS = ("cryptography", "grpcio", "obstore")
+"""These contain OpenSSL, BoringSSL and rustls."""
+
 _RELEASE = re.compile(r"\d+(\.\d+)*(\.post\d+)?")
 
 
@@ -114,7 +118,8 @@ def _others() -> Iterator[Pin]:
     wheels += _found(r'from_pypi \S+ "([\w-]+)\S*==(\S+)"', "scripts/fetch")
     names = tuple(name for name, _ in wheels)
     for name, version in wheels:
-        yield Pin(name, version, partial(_pypi, names, name))
+        releases = partial(_pypi, names, name)
+        yield Pin(name, version, releases, is_urgent=name in _WHEELS_WITH_TLS)
     for name, version in _found(r"(nfpm)_version=v(\S+)", "scripts/build-packages"):
         yield Pin(name, version, partial(_module, "github.com/goreleaser/nfpm/v2"))
     for name, version in _found(r" ([a-z][a-z-]+)=(\d+\.[\d.]+|\d\d)", "scripts/fetch"):

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import re
 import runpy
 import shutil
 import sys
+from zipfile import ZipFile
 
 from twisted.trial.unittest import SkipTest
 
@@ -35,7 +37,7 @@ class OutdatedTests(ScriptTestCase):
         must(run(*git, "-c", "user.email=a@b", "commit", "--allow-empty", "-m", "A"))
         must(run(*git, "tag", tag))
 
-    def report(self) -> str:
+    def report(self, wheels: str = "") -> str:
         """The output of the command, which must fail."""
         variables = {
             "PATH": f"{self.directory}/bin:/usr/bin:/bin",
@@ -46,7 +48,7 @@ class OutdatedTests(ScriptTestCase):
             "GIT_CONFIG_KEY_0": f"url.{self.directory}/.insteadOf",
             "GIT_CONFIG_VALUE_0": "https://github.com/",
             "PIP_NO_INDEX": "1",
-            "PIP_FIND_LINKS": "",
+            "PIP_FIND_LINKS": wheels,
         }
         make = ("make", "-C", ROOT, f"PYTHON={sys.executable}", "outdated")
         done = run(*make, env=variables)
@@ -79,3 +81,18 @@ class OutdatedTests(ScriptTestCase):
             r"  debian \(image\) .* not checked.*",
         ):
             self.assertRegex(report, f"(?m)^{line}$")
+
+    def test_wheels(self) -> None:
+        """Of the wheels, only one with its own TLS library gets a star."""
+        constraints = (ROOT / "tests/constraints.txt").read_text()
+        for name in (*re.findall(r"(?m)^(\S+)==", constraints), "patroni"):
+            stem = f"{name.replace('-', '_')}-9999"
+            with ZipFile(self.directory / f"{stem}-py3-none-any.whl", "w") as wheel:
+                metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: 9999\n"
+                wheel.writestr(f"{stem}.dist-info/METADATA", metadata)
+                wheel.writestr(f"{stem}.dist-info/WHEEL", "Wheel-Version: 1.0\n")
+        for program in ("go", "micromamba", "npm"):
+            self.command(program, "exit 1")
+        report = self.report(str(self.directory))
+        self.assertRegex(report, r"(?m)^\* cryptography .* newer: 9999$")
+        self.assertRegex(report, r"(?m)^  attrs .* newer: 9999$")
