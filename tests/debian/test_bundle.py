@@ -120,6 +120,7 @@ class WithoutPythonTests(BundleTestCase):
         host.install(deb())
         self.start_alone(host)
         host.sh("/usr/local/bin/etcdctl get kept; /usr/local/bin/etcdutl version")
+        host.sh("grep CycloneDX /opt/e2d/current/sbom.cdx.json")
         host.install("procps")
         self.replace(host, f"{APT} install {next_build('e2d.deb')}", NEXT_BUILD)
         self.assertEqual(host.sh("ls /opt/e2d/releases"), NEXT_BUILD)

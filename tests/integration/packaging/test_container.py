@@ -40,6 +40,8 @@ class ContainerTests(PodmanTestCase):
         """It is healthy without root, and SIGTERM ends it with 0."""
         self.start()
         self.assertEqual(set(self.output("podman top e2d user").split()[1:]), {"e2d"})
+        bill = self.output("podman exec e2d cat /opt/e2d/current/sbom.cdx.json")
+        self.assertIn("CycloneDX", bill)
         self.assertNotIn("breadcrumb", self.output(script("use-container")))
         self.assertEqual(self.output("podman wait e2d"), "0")
 

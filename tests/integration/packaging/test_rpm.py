@@ -78,6 +78,7 @@ class RpmTests(PodmanTestCase):
         )
         self.assertEqual(self.inside(f"grep -rlF {ROOT}/build /opt/e2d || :"), "")
         self.assertEqual(self.inside("stat -c %U:%a /var/lib/e2d"), "e2d:700")
+        self.assertIn("CycloneDX", self.inside("cat /opt/e2d/current/sbom.cdx.json"))
 
     def test_links_of_the_news(self) -> None:
         """Each leads to a file of the package."""
