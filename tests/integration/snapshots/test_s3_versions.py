@@ -129,7 +129,7 @@ class VersionTests(ProxiedTestCase):
         """Any other error does not count as an empty past."""
         self.proxy.faults = {"versions": repeat(refuse(400, "ExpiredToken"))}
         found = await look_elsewhere(self.store, None, Clock())
-        self.assertIn("ExpiredToken", found.failure.text)
+        self.assertIn("ExpiredToken", found.failure)
 
     @driven
     async def test_marker_in_header(self) -> None:
