@@ -10,13 +10,14 @@ from math import inf
 
 from attrs import define, evolve, field
 
+from e2d.cluster.announcement import RETRY_SECONDS
 from e2d.cluster.peers import Peer
 from e2d.model import GossipMember, GossipState
 from e2d.model.codes import Code
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning, Paused
 from e2d.status.document import target_of
 from e2d.status.node_status import plan_in_force
-from e2d.status.report import OtherNode, Report
+from e2d.status.report import OtherNode, PlanReport, Report
 from e2d.status.warnings import display_order
 
 RESEND_SECONDS = 60.0
@@ -118,6 +119,7 @@ class SteadySummary:
     _made_at: float = field(default=-inf, init=False)
     _code: str | None = field(default=None, init=False)
     _code_since: float = field(default=0.0, init=False)
+    _failure: tuple[PlanReport, float] | None = field(default=None, init=False)
 
     def update(self, report: Report, now: float) -> NodeSummary:
         """
@@ -125,6 +127,7 @@ class SteadySummary:
 
         :param now: seconds of the reactor's clock.
         """
+        report = evolve(report, plan=self._steady_plan(report, now))
         if report.plan.code != self._code:
             self._code = report.plan.code
             self._code_since = now
@@ -139,6 +142,18 @@ class SteadySummary:
         self._summary = new
         self._made_at = now
         return new
+
+    def _steady_plan(self, report: Report, now: float) -> PlanReport:
+        """The plan, or why etcd failed last if it is only being tried again."""
+        plan = report.plan
+        if plan.code in (Code.BACKING_OFF.value, Code.GAVE_UP.value):
+            self._failure = plan, now
+        elif report.child.state == "serving":
+            self._failure = None
+        elif self._failure and plan.code in (None, Code.STARTING.value):
+            failure, seen_at = self._failure
+            return failure if now - seen_at < RETRY_SECONDS else plan
+        return plan
 
 
 def _is_current(old: NodeSummary, new: NodeSummary, age: float) -> bool:

@@ -31,6 +31,17 @@ class SummaryTests(SynchronousTestCase):
         """The text that may name keys is not sent."""
         self.assertEqual(summary_of(warning("late")).warnings, ("E2D-W38: late",))
 
+    def test_retry(self):
+        """Why etcd failed is still said while it starts again, unless that lasts."""
+        steady = SteadySummary()
+        failure = steady.update(failed_report(), 0.0).warnings
+        self.assertNotEqual(failure, ())
+        self.assertEqual(steady.update(starting_report(), 29.0).warnings, failure)
+        self.assertEqual(steady.update(starting_report(), 30.0).warnings, ())
+        steady.update(failed_report(), 40.0)
+        steady.update(serving_report(), 41.0)
+        self.assertEqual(steady.update(starting_report(), 42.0).warnings, ())
+
     def test_plans(self):
         """Only a plan that needs an operator is sent."""
         starting = NodeSummary(
