@@ -64,7 +64,9 @@ def data_disk_full(scene) -> None:
     serve(node, with_mounts(f"mount -t tmpfs -o size=400m,mode=700 none {node.data}"))
     # etcd would go on with the segment that it has allocated in advance.
     spare = f"mv {node.data}/member/wal/*.tmp {node.data}"
-    in_mounts(node, f"{spare}; ! cat /dev/zero >{node.data}/filler")
+    # At its start, it frees the rest of the current segment and allocates it again.
+    rest = f"fallocate --punch-hole -o 1M -l 63M {node.data}/member/wal/*.wal"
+    in_mounts(node, f"{spare}; {rest}; ! cat /dev/zero >{node.data}/filler")
     node.kill_etcd()
 
 
