@@ -99,7 +99,8 @@ class CopyCheck:
         own = [member for member in data.members if member.member_id == data.member_id]
         urls = [url for member in own for url in member.peer_urls]
         if not urls:
-            self._warn("the member's peer URL cannot be read from the data")
+            if not data.removed:  # such data is set aside, and never started
+                self._warn("the member's peer URL cannot be read from the data")
             return None
         # A switch to TLS is no move.
         here = [url for url in urls if address_in(url) == address_in(self._peer_url)]

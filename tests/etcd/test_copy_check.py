@@ -154,3 +154,10 @@ class CopyCheckTests(SynchronousTestCase):
             self.assertIsNone(self.turn(data=evolve(DATA, members=())))
         self.assertEqual(self.levels(), [LogLevel.warn])
         self.assertEqual(self.asked, [])
+
+    def test_removed(self):
+        """That a removed member is missing from its own list needs no warning."""
+        self.start()
+        removed = evolve(DATA, members=DATA.members[:1], removed=True)
+        self.assertIsNone(self.turn(data=removed))
+        self.assertEqual(self.levels(), [])
