@@ -370,6 +370,7 @@ class BackupBuilder:
             client=self._client,
             store=self._stores.main,
             route=self._route(),
+            folder=self._duties.served_folder,
             inventory=self._duties.inventory,
             gateways=self._duties.gateways,
             written_through=self._duties.written_through,

@@ -27,6 +27,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
 from e2d.archive.manifest import ClusterHeartbeat, Route
+from e2d.archive.names import ClusterFolder
 from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.etcd_keys import GATEWAYS, encode_gateways
 from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
@@ -50,7 +51,8 @@ class GatewayCheck(InterruptibleService):
     Keeps this node's entry in `GATEWAYS` true. With one endpoint, it reads nothing.
 
     :param route: this node's way to ``store``.
-    :param inventory: returns the cluster's inventory; None if it is not known.
+    :param folder: returns the cluster's folder; None if it is not known.
+    :param inventory: returns the cluster's inventory; None before its first snapshot.
     :param gateways: returns the present content of `GATEWAYS`.
     :param written_through: returns the `StoredCluster` field of that name. The
         inventory may still name the endpoint of an earlier writer.
@@ -61,6 +63,7 @@ class GatewayCheck(InterruptibleService):
     _client: IEtcdClient
     _store: ISnapshotStore
     _route: Route
+    _folder: Callable[[], ClusterFolder | None]
     _inventory: Callable[[], Inventory | None]
     _gateways: Callable[[], tuple[str, ...]]
     _written_through: Callable[[], str | None]
@@ -76,12 +79,12 @@ class GatewayCheck(InterruptibleService):
         return succeed(None)
 
     async def _turn(self) -> float:
-        inventory = self._inventory()
-        if inventory is None or self._is_only_endpoint(inventory) or self._is_writer():
+        folder = self._folder()
+        if folder is None or self._is_only_endpoint() or self._is_writer():
             self._begin_again()
             return self._repeater.rest(POLL_SECONDS)
         try:
-            heartbeat = await BackupStore(self._store).heartbeat(inventory.folder)
+            heartbeat = await BackupStore(self._store).heartbeat(folder)
         except StoreError:  # other warnings are about this store
             self._begin_again()
             return HEARTBEAT_SECONDS
@@ -92,9 +95,9 @@ class GatewayCheck(InterruptibleService):
         self._still_seconds += pause
         return pause
 
-    def _is_only_endpoint(self, inventory: Inventory) -> bool:
-        own = self._route.store_id
-        used = {inventory.store, self._written_through() or own}
+    def _is_only_endpoint(self) -> bool:
+        own, inventory = self._route.store_id, self._inventory()
+        used = {inventory.store if inventory else own, self._written_through() or own}
         return used == {own} and own not in self._gateways()
 
     def _begin_again(self) -> None:

@@ -53,7 +53,8 @@ class GatewayTests(SynchronousTestCase):
             client=self.writer.etcd,
             store=self.store,
             route=Route(url_id=url, store_id=own),
-            inventory=lambda: inventory,
+            folder=lambda: folder,
+            inventory=lambda: recorded and inventory,
             gateways=self.known,
             written_through=lambda: answer.clusters[-1].written_through,
             is_writer=lambda: self.is_writer,
@@ -82,6 +83,11 @@ class GatewayTests(SynchronousTestCase):
         """The usual cluster pays nothing."""
         self.start(own=A, seconds=LONG)
         self.assertEqual((self.store.calls, self.known()), ([], ()))
+
+    def test_no_snapshot_yet(self):
+        """A restored cluster has a heartbeat before it has an inventory."""
+        self.start(recorded=None)
+        self.assertEqual(set(self.known()), {A, B})
 
     def test_former_writer(self):
         """The inventory still names this node's endpoint, since it wrote briefly."""
