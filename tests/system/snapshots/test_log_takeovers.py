@@ -5,6 +5,7 @@ Each test prints the longest time that a write has waited for the store. Gossip 
 health checks have their default timings for that.
 """
 
+import json
 import re
 import time
 from collections import Counter
@@ -47,7 +48,13 @@ class TakeoverTests(LogCase):
         self.stored(self.put(self.ring, self.nodes[0]), *self.nodes)
         # The heartbeats that follow the founding are over by then.
         self.ring.await_looks(2, *self.nodes)
+        until("all endpoints are known as one store", self.are_one_store, FORMING, 2)
         self.client = SteadyWriter.to(self.nodes)
+
+    def are_one_store(self) -> bool:
+        """Each node has its own proxy, and takes over only once that is recognized."""
+        value = self.nodes[0].ctl("get", "/.e2d/gateways", "--print-value-only").strip()
+        return bool(value) and len(json.loads(value)["stores"]) == len(self.nodes)
 
     def log_writer(self):
         """Wait until the store has a new write, and return the node that stored it."""
