@@ -48,6 +48,13 @@ Seconds that etcd may run without answering before the node counts as failed.
 A process that waits for its disk cannot even be killed.
 """
 
+RETRY_SECONDS = 30.0
+"""
+Seconds for which a failed node still counts as failed while etcd is starting again.
+
+Otherwise each retry would restart the wait for ``evictAfter``. A start that lasts
+longer may be reading a large database, or waiting for a quorum.
+"""
 
 STOP_SECONDS = 60.0
 """
@@ -128,6 +135,9 @@ def _status(observation: Observation, before: Announcement | None) -> NodeStatus
         case Serving(answering=True):
             is_learner = _is_learner(observation, before)
             return NodeStatus.LEARNING if is_learner else NodeStatus.RUNNING
+        case Starting() if before and before.status is NodeStatus.FAILED:
+            is_retry = observation.now - child.since < RETRY_SECONDS
+            return NodeStatus.FAILED if is_retry else NodeStatus.PENDING
         case Serving() | Starting() | Absent():
             return NodeStatus.PENDING
         case Stopping():

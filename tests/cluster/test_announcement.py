@@ -112,6 +112,16 @@ class AnnouncementTests(SynchronousTestCase):
                 assert announced is not None
                 self.assertIs(announced.status, status, child)
 
+    def test_retry(self) -> None:
+        """After e2d has given up, another start changes nothing until it lasts."""
+        before = said(evolve(WELL, child=failed(gave_up=True)))
+        for child, status in (
+            (Starting(pid=1, since=NOW - 29.9), NodeStatus.FAILED),
+            (Starting(pid=1, since=NOW - 30.0), NodeStatus.PENDING),
+            (SERVING, NodeStatus.RUNNING),
+        ):
+            self.assertIs(said(evolve(WELL, child=child), before).status, status, child)
+
     def test_a_learner(self) -> None:
         """It is no running member before it has a vote, as far as is known."""
         learner = evolve(WELL, status=evolve(STATUS, role=EtcdRole.LEARNER))

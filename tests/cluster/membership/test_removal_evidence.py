@@ -308,7 +308,7 @@ class UnfitTests(RemovalTests):
         for state in (NodeStatus.PENDING, NodeStatus.RUNNING, None):
             seen = with_node(
                 self.failing,
-                holder(3, state=NodeStatus.RUNNING),
+                holder(3, state=state),
                 says(DataKind.HOLDS, member_ref(3)),
             )
             self.assertEqual(self.kept(seen), "", state)

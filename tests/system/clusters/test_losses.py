@@ -7,6 +7,7 @@ import signal
 
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_newest_line
+from tests.harness.faults.node import starve
 from tests.harness.manual.advice import follow
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import (
@@ -44,6 +45,22 @@ class FiveNodesTests(ClusterTestCase):
             each.start()
         cluster.await_voters(*stayed, "n6", "n7", seconds=RESEATING)
         cluster.check(*added)
+
+
+class FailingEtcdTests(ClusterTestCase):
+    """One etcd fails at each start."""
+
+    @long
+    def test_removed(self) -> None:
+        """It is removed, although its e2d retries more often than ``evictAfter``."""
+        cluster = self.cluster(evictAfter="70s")
+        cluster.found()
+        cluster.write(cluster["n1"])
+        leader, failing, _ = cluster.leader_first()
+        starve(failing)
+        until("it gives up", lambda: "E2D-H01" in failing.log(), scaled(200), POLL)
+        cluster.await_removal(failing.name, on=[leader], seconds=scaled(150))
+        cluster.check(leader)
 
 
 class ColdStartTests(ClusterTestCase):
