@@ -251,7 +251,7 @@ class ClusterTests(ClusterTestCase):
             node.start()
             await_warning(nodes, shown=True)
         for node in nodes:
-            self.assertIn("vanished", node.e2d("status").out.splitlines()[0])
+            self.assertIn("has lost", node.e2d("status").out.splitlines()[0])
         heartbeat = shutil.ignore_patterns("head.json")
         shutil.copytree(real, emptied, ignore=heartbeat, dirs_exist_ok=True)
         await_warning(nodes, shown=False)
