@@ -158,9 +158,9 @@ class GenerationCheck:
             if folder != self.checked:
                 return False
             heartbeat = await self._readable_heartbeat(folder)
-            if self.heartbeat and (
-                not heartbeat or heartbeat.revision < self.heartbeat.revision
-            ):
+            known = self.heartbeat
+            is_gone = heartbeat is None and (known or own_beat)
+            if is_gone or (heartbeat and known and heartbeat.revision < known.revision):
                 self.setbacks += 1
             live = await self._live_state()
             is_quiet = (

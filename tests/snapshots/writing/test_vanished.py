@@ -156,6 +156,16 @@ class LossTests(Case):
         self.assertEqual(self.logging.restorable(), self.logging.history.store.revision)
         self.assert_quiet()
 
+    def test_first_heartbeat_is_gone(self) -> None:
+        """It was written, but never read back."""
+        self.saving.heartbeats.startService()
+        self.saving.pass_seconds(1)
+        self.assertIsNone(self.saving.taker.generations.heartbeat)
+        self.remove("")
+        result(self.saving.heartbeats.beat())
+        self.saving.pass_seconds(3)
+        self.assertIsNotNone(self.loss())
+
     def test_heartbeat_is_gone(self) -> None:
         """The next heartbeat makes the writer look."""
         self.saving.heartbeats.startService()
