@@ -410,8 +410,9 @@ def _initial_lag(
 
     :param heard: the lag that the last writer has reported, if any.
     """
-    behind = unsaved_for(observation)
+    age = max(0.0, (now_at - observation.now_at).total_seconds())
+    behind = unsaved_for(observation) + age
     last = observation.keys and observation.keys.snapshot
     if last and not own_snapshot(observation):  # just restored
         behind = (now_at - last.taken_at).total_seconds()
-    return min(behind, heard) if behind and heard is not None else behind
+    return behind if heard is None else min(behind, heard)

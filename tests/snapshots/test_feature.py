@@ -49,6 +49,10 @@ class BackupsTests(SynchronousTestCase):
 
         self.assertGreater(lag(None), 25.0)
         self.assertEqual(lag(25.0), 25.0)
+        before = lag(None)
+        earlier = situation.observation.now_at - timedelta(seconds=3)
+        situation = Situation(evolve(situation.observation, now_at=earlier), POLICY)
+        self.assertEqual(lag(None), before, "the age of the observation counts too")
 
     def test_copy(self) -> None:
         """The warning says what an unreadable copy means for a restore."""
