@@ -6,6 +6,7 @@ All times are of ``time.perf_counter``.
 
 from __future__ import annotations
 
+import json
 import re
 import threading
 import time
@@ -180,12 +181,17 @@ class WatchedStore:
         def note(path: str) -> None:
             found = _HOLDS.search(path)
             if found and asked.kind in {"write", "complete"}:
+                # A snapshot may have later revisions than its name says.
+                is_manifest = path.endswith(".json")
+                last = (
+                    json.loads(asked.content)["revision"] if is_manifest else found[2]
+                )
                 self.arrivals.append(
                     _Arrival(
                         at=time.perf_counter(),
                         node=node,
                         cluster_id=int(found[1], 16),
-                        revision=int(found[2]),
+                        revision=int(last),
                     )
                 )
 
