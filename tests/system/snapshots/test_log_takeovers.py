@@ -196,11 +196,19 @@ class TakeoverTests(LogCase):
 
     def test_requests(self) -> None:
         """A tick costs one PUT if there are changes, and otherwise nothing."""
+        begin = len(self.watched.requests)
+
+        def is_compared() -> bool:
+            later = self.watched.requests[begin:]
+            return any(kind == "read" and "/changes/" in url for kind, url in later)
+
         with self.client.writing():
             self.log_writer()
-            busy = Counter(k for k, url in self.requests_in(20) if "/changes/" in url)
+            until("the first revisions were compared with etcd's", is_compared, FORMING)
+            requests = [each for each in self.requests_in(20) if "/changes/" in each[1]]
+        busy = Counter(kind for kind, _ in requests)
         self.assertTrue(0 < busy["write"] <= 22, busy)
-        self.assertLessEqual(busy["list"], 2, "those of one merge")
+        self.assertLessEqual(busy["list"], 2, f"those of one merge: {requests}")
 
         def merged():
             idle = self.requests_in(65)
