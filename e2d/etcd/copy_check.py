@@ -99,7 +99,7 @@ class CopyCheck:
         own = [member for member in data.members if member.member_id == data.member_id]
         urls = [url for member in own for url in member.peer_urls]
         if not urls:
-            if not data.removed:  # such data is set aside, and never started
+            if not data.removed:  # such data is never started
                 self._warn("the member's peer URL cannot be read from the data")
             return None
         # A switch to TLS is no move.

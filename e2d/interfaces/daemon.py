@@ -300,7 +300,7 @@ class ISnapshotControl(Interface):
         Take a snapshot of this node's etcd, unless nothing changed since the newest
         one.
 
-        :param prune: if not, older snapshots stay until the next one is taken.
+        :param prune: whether a new snapshot starts the removal of older ones.
         :return: the newest snapshot in the store, and whether it was taken now.
         :raises SnapshotFailed: there is no snapshot with all changes.
         """

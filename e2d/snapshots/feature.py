@@ -402,7 +402,7 @@ class Rechecks:
 
 def _initial_lag(
     observation: Observation, heard: float | None, now_at: datetime
-) -> float | None:
+) -> float:
     """
     The lag of a new writer of the change log, in seconds, until the store has answered.
 

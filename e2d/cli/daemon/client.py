@@ -36,6 +36,11 @@ Seconds to wait for a membership request to be written to etcd, which may be ele
 leader.
 """
 
+_MAY_PRUNE = (
+    "warning: the running e2d is older than this command, so the new snapshot may push"
+    " the oldest one out of snapshot.retention"
+)
+
 SAVE_TIMEOUT_SECONDS = 30.0
 """
 Seconds to wait for the snapshot before a risky command, which the operator wants to run
@@ -142,7 +147,8 @@ class DaemonClient:
         except WrongUsage:
             if prune:
                 raise
-            await self.save_changes()  # up to 1.5, the request has no options
+            click.echo(_MAY_PRUNE, err=True)  # up to 1.5, the request has no options
+            await self.save_changes()
         except NoAnswer as error:
             raise click.ClickException(str(error)) from None
 

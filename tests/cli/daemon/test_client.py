@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import sys
+from io import StringIO
+
 import click
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -52,7 +55,8 @@ class SavingTests(SynchronousTestCase):
         self.assertIn("older", str(error.value))
 
     def test_older_daemon(self) -> None:
-        """A daemon that refuses the option still takes the snapshot."""
+        """A daemon that refuses the option still takes the snapshot, with a warning."""
+        self.patch(sys, "stderr", said := StringIO())
         daemon = DaemonClient("/run/e2d.sock", self.clock)
         saving = Deferred.fromCoroutine(daemon.save_changes(prune=False))
         for code, body in ((b"400", b'{"prune": false}'), (b"200", b"")):
@@ -64,6 +68,7 @@ class SavingTests(SynchronousTestCase):
             protocol.dataReceived(b"HTTP/1.0 %s -\r\n\r\n{}" % code)
             protocol.connectionLost(None)
         self.successResultOf(saving)
+        self.assertIn("retention", said.getvalue())
 
     def test_interrupted(self) -> None:
         """Ctrl-C is no failure of the snapshot, after which a command would go on."""
