@@ -102,6 +102,22 @@ class AgentTests(AgentTestCase):
         self.real = mount(self.store, "real")
         return self.guarded(*members)
 
+    def await_heartbeat(self) -> None:
+        """
+        Wait for a heartbeat that follows a pause, so that the next is seconds away.
+
+        A writer reads the heartbeat, and then replaces it. If the store changes in
+        between, only the next review finds that, after ten minutes.
+        """
+        (head,) = self.real.rglob("head.json")
+        times = [head.stat().st_mtime]
+
+        def follows_pause() -> bool:
+            times.append(head.stat().st_mtime)
+            return times[-1] - times[-2] > 5
+
+        until("a regular heartbeat", follows_pause, SECONDS, 0.1)
+
     def test_missing_mount(self) -> None:
         """The agent warns while it backs up to the local disk, until it is accepted."""
         (agent,) = self.begin()
@@ -133,6 +149,7 @@ class AgentTests(AgentTestCase):
     def test_mounted_again(self) -> None:
         """The real store gets all that was written meanwhile, with default settings."""
         (agent,) = self.begin()
+        self.await_heartbeat()
         local = mount(self.store, "local")
         await_warning([agent], shown=True)
         until("a local snapshot", lambda: list(local.rglob("0*.json")), SECONDS)
@@ -157,6 +174,7 @@ class AgentTests(AgentTestCase):
     def test_overwritten(self) -> None:
         """Files with other content are a loss too."""
         (agent,) = self.begin()
+        self.await_heartbeat()
         for path in sorted(self.real.rglob("*.json")):
             path.write_bytes(b"x" * path.stat().st_size)
         await_warning([agent], shown=True)
