@@ -58,7 +58,7 @@ class StoppingDaemon(DaemonClient):
         self.ordered = True
         return {"order": 2, "new": True}
 
-    async def save_changes(self):
+    async def save_changes(self, **_options):
         """There are none."""
 
 
