@@ -23,6 +23,7 @@ from e2d.advice.problem import Problem, printed
 from e2d.cluster.backups.cautious import must_not_write
 from e2d.cluster.backups.read_back import lost_writes
 from e2d.cluster.backups.snapshots import (
+    others_may_write,
     own_snapshot,
     should_take_snapshots,
     unsaved_for,
@@ -226,6 +227,11 @@ def total_loss(
 
 
 def _minority_store(situation: Situation) -> str:
+    if not others_may_write(situation):
+        return (
+            "no backups are written, because the members with the cluster's store are"
+            " down or cannot write to it, and this node's store may be another one"
+        )
     found = [one for one in differences(situation) if one.key in STORE_KEYS]
     if any(is_lasting(difference, situation) for difference in found):
         return (

@@ -186,6 +186,16 @@ def member_instances(situation: Situation | None) -> InstanceView | None:
     return None if observation.store is None else observation.instances
 
 
+def others_may_write(situation: Situation) -> bool:
+    """Whether another voter offers a snapshot store, and is not known to be down."""
+    membership = situation.membership
+    return membership is None or any(
+        _has_store(view) and bool(view.peer or view.answer or not view.asked)
+        for view in membership.voters
+        if not view.local
+    )
+
+
 def _has_store(view: MemberView) -> bool:
     """
     Whether a member's node has a snapshot store. This node, and a node that has not

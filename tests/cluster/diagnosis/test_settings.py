@@ -195,6 +195,21 @@ class StoreTests(SynchronousTestCase):
         report = SnapshotReport(store="", interval=1, no_promise=cost.no_promise)
         self.assertIsNone(backup_risk(report))
 
+    def test_nobody_writes(self) -> None:
+        """It is an alarm at once if the only member with the store in use is down."""
+        seen = with_stores("b", "c", recorded="c", key=ENDPOINT)
+        hidden = evolve(seen.reports[0].state, store=None)  # as this node hides its own
+        seen = with_node(seen, holder(2), hidden)
+        risks = []
+        for view in seen, evolve(seen, reports=()), dead(seen, 3):
+            situation = Situation(lasting(view, 1, STORED), STORED)
+            self.assertTrue(settings.has_minority_store(situation))
+            cost = total_loss(situation, LossCost(), now_at=NOON, tick=1.0)
+            report = SnapshotReport(store="", interval=1, no_promise=cost.no_promise)
+            risks.append(backup_risk(report))
+        self.assertEqual(risks[:2], [None, None])
+        self.assertIn("no backups are written", risks[2])
+
     def test_all_combinations(self) -> None:
         """A store gives way to one with more voters, and in a tie to the one in use."""
         stores = ("a", "b", "c", None)

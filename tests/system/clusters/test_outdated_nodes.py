@@ -7,6 +7,7 @@ from itertools import product
 from pathlib import Path
 
 from tests.harness.etcd.lines import line_at_hand
+from tests.harness.manual.advice import change
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL
 from tests.harness.nodes.releases import RELEASE_1_4, RELEASE_1_5, install
@@ -101,6 +102,26 @@ class OutdatedTests(RestoreTestCase):
         until("it reminds", lambda: "keep/node" in self.status(node), FORMING, POLL)
         self.assertEqual(node.status()["settings"]["changed"], ["snapshot.file"])
         self.assertEqual(node.status()["settings"]["differences"], [])
+
+    @long
+    def test_only_writer_stops(self) -> None:
+        """The others have a store each, so they say that nobody backs up."""
+        self.nodes = self.cluster(snapshot=self.directory())
+        writer, *others = self.nodes.found()
+        save(self.nodes, writer)
+        for node in others:
+            change(node, snapshot=self.directory())
+            self.nodes.await_voters("n1", "n2", "n3")
+
+        def await_all(words: str) -> None:
+            for node in others:
+                until(words, lambda n=node: words in self.status(n), FORMING, POLL)
+
+        await_all("gets no backups")
+        writer.stop()
+        await_all("no backups are written")
+        writer.start()
+        await_all("gets no backups")
 
     @long
     def test_old_etcd(self) -> None:
