@@ -71,7 +71,7 @@ chown -R e2d: node/pki
 if [ "$has_data" ]; then
     echo "warning: the volumes of the project $project already have data, and init cannot check"
     echo "that keep/ belongs to it. With another cluster's keys, the nodes would serve that data"
-    echo "to the other cluster's clients, and could not decrypt its backups. If in doubt, move"
-    echo "node/ and keep/ away instead of starting them, and see 'docker compose ls --all'."
+    echo "to the other cluster's clients, and could not decrypt its backups. If in doubt, do not"
+    echo "start the nodes: move node/ and keep/ away, and see 'docker compose ls --all'."
 fi >&2
 exit $code

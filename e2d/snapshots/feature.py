@@ -410,9 +410,10 @@ def _initial_lag(
 
     :param heard: the lag that the last writer has reported, if any.
     """
-    age = max(0.0, (now_at - observation.now_at).total_seconds())
-    behind = unsaved_for(observation) + age
     last = observation.keys and observation.keys.snapshot
     if last and not own_snapshot(observation):  # just restored
         behind = (now_at - last.taken_at).total_seconds()
+    else:
+        age = max(0.0, (now_at - observation.now_at).total_seconds())
+        behind = unsaved_for(observation) + age
     return behind if heard is None else min(behind, heard)
