@@ -5,8 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from attrs import field, frozen
 
-from twisted.trial.unittest import SynchronousTestCase
-
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.faults import cluster, node, store
 from tests.harness.faults.scene import Scene, first_lines
 from tests.harness.watching import get, until
