@@ -46,8 +46,10 @@ LOG_MUTANTS = (
         ("log_damaged", 2, "short restore"),
         (
             _READING,
-            "raise LogBroken(folder, replay.revision, str(error)) from None",
-            "replay.target = replay.revision",
+            "except ArchiveError as error:\n                    if replay.revision <",
+            "except ArchiveError as error:\n"
+            "                    replay.target = replay.revision\n"
+            "                    if replay.revision <",
         ),
     ),
     _mutant(

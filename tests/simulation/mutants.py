@@ -16,7 +16,7 @@ from attrs import field, frozen
 
 from simulation.swim.scenario import RingScenario
 from simulation.swim.simulation import DriverSettings, MakeSwim
-from tests.simulation.changed import load_changed
+from tests.simulation.changed import Edit, load_changed
 
 __all__ = ["DRIVING_MUTANTS", "MUTANTS", "Mutant"]
 
@@ -55,10 +55,14 @@ class Mutant:
     took: int = 1
     defect: str | None = None
 
+    @property
+    def edits(self) -> tuple[Edit, ...]:
+        """The module, the old text and the new text."""
+        return ((self.module, self.old, self.new),)
+
     def load(self) -> MakeSwim:
         """Load the changed protocol core."""
-        edit = (self.module, self.old, self.new)
-        changed = load_changed(self.name, _COPIED, [edit], ["swim.protocol"])
+        changed = load_changed(self.name, _COPIED, self.edits, ["swim.protocol"])
         return cast("MakeSwim", changed["swim.protocol"].Swim)
 
 

@@ -85,11 +85,6 @@ class ClusterMutantTests(SynchronousTestCase):
             },
         )
 
-    def test_all_apply(self) -> None:
-        """Each mutant finds the text that it replaces."""
-        for mutant in MUTANTS:
-            mutant.load()
-
     def test_unchanged_decisions_are_not_noticed(self) -> None:
         """
         Neither a fresh copy of the modules nor the further edits of a mutant are

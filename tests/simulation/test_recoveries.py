@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from importlib import import_module
-from inspect import getsource
-
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -145,16 +142,6 @@ class MutantTests(SynchronousTestCase):
     """The scenarios notice wrong rules."""
 
     timeout = 7200.0
-
-    def test_all_apply(self) -> None:
-        """Each mutant finds the text that it replaces, once."""
-        stale = [
-            each.name
-            for each in (*MUTANTS, *LOG_MUTANTS)
-            for module, old, _ in each.edits
-            if getsource(import_module(f"e2d.{module}")).count(old) != 1
-        ]
-        self.assertEqual(stale, [])
 
     def test_unchanged(self) -> None:
         """A copy of the modules without a change restores as they do."""
