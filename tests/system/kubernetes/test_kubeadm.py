@@ -158,7 +158,7 @@ class PageTests(Case):
         value = self.first.sh("etcdctl get /.e2d/lineage --print-value-only")
         lease = f"{mark_of(json.loads(value)['lineage']):016x}"
         self.first.stop()
-        reader = Reader(self, "agent-reference", slice(1))
+        reader = Reader(self, "agent-reference", slice(1, 2))
         reader.blanks["LEASE"] = lease
         reader.type_next(self.first.shell)
         self.assertNotIn("e2d", self.first.sh(others))
@@ -171,7 +171,7 @@ class PageTests(Case):
         self.control_plane(3)
         self.start_agents()
         before, shells = self.create("before"), [e.shell for e in self.nodes]
-        Reader(self, "agent-reference", slice(1, 2)).type_next(*shells)
+        Reader(self, "agent-reference", slice(2, 3)).type_next(*shells)
         text = blocks("from-kubeadm", "yaml")[0].replace("10.0.2.", "10.77.0.")
         for node in self.nodes:
             snapshot = node.keys["snapshot"]
