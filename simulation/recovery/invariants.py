@@ -8,7 +8,7 @@ from typing import NoReturn
 
 from attrs import define, field
 
-from e2d.archive.manifest import decode_heartbeat, heartbeat_path
+from e2d.archive.manifest import decode_heartbeat, decode_manifest, heartbeat_path
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.interfaces import Put
 from e2d.model import (
@@ -235,7 +235,7 @@ class RecoveryInvariants:
         for store in self._stores():
             for name in store.backups():
                 certain = not self._lied or _is_in_heartbeat(store, name)
-                if str(name) > source.name and certain:
+                if certain and _is_later(store, name, source):
                     self.violated("older cluster", f"{source.name} beside {name}")
 
     # -- clients --------------------------------------------------------------------
@@ -292,6 +292,19 @@ class RecoveryInvariants:
         seen = max(self._revisions.values(), default=0)
         if store.revision <= seen:
             self.violated("revision", f"{store.revision} after {seen}")
+
+
+def _is_later(
+    store: SimulatedStore, name: SnapshotName, source: SnapshotSource
+) -> bool:
+    """Of two snapshots that overlapped, the earlier name may have the later data."""
+    if str(name) <= source.name:
+        return False
+    content, chosen = store.truth.content, SnapshotName.parse(source.snapshot)
+    if chosen is None or chosen.folder != name.folder or chosen.manifest not in content:
+        return True
+    other, restored = (decode_manifest(content[n.manifest], ()) for n in (name, chosen))
+    return other.revision >= restored.revision
 
 
 def _is_in_heartbeat(store: SimulatedStore, name: SnapshotName) -> bool:

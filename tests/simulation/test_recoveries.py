@@ -132,6 +132,10 @@ class CorrectedTests(SynchronousTestCase):
         """A member that has not yet seen a quorum does not pass for having one."""
         self.assertEqual(SCENARIOS["lost_after_joining"].run(0), 1)
 
+    def test_overlapping_snapshots(self) -> None:
+        """The one with the later data is restored, though its name comes first."""
+        self.assertEqual(SCENARIOS["generation_skipped"].run(11), 2)
+
     def test_skipped_generation(self) -> None:
         """An old listing does not let a restore claim a generation that was skipped."""
         self.assertEqual(SCENARIOS["generation_skipped"].run(0), 2)
