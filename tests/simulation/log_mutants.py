@@ -46,10 +46,8 @@ LOG_MUTANTS = (
         ("log_damaged", 2, "short restore"),
         (
             _READING,
-            "except ArchiveError as error:\n                    if replay.revision <",
-            "except ArchiveError as error:\n"
-            "                    replay.target = replay.revision\n"
-            "                    if replay.revision <",
+            "if replay.revision < replay.target:",
+            "if setattr(replay, 'target', replay.revision):",
         ),
     ),
     _mutant(

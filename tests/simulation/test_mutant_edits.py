@@ -19,7 +19,7 @@ class EditTests(SynchronousTestCase):
     """The tables of mutants."""
 
     def test_all_apply(self) -> None:
-        """Each edit finds the text that it replaces, once."""
+        """Each edit finds the text that it replaces, once, and leaves valid Python."""
         tables = (
             cluster_mutants.MUTANTS,
             history_mutants.MUTANTS,
@@ -28,10 +28,16 @@ class EditTests(SynchronousTestCase):
             mutants.MUTANTS,
             recovery_mutants.MUTANTS,
         )
-        edits = {edit for table in tables for each in table for edit in each.edits}
-        stale = [
-            (module, old)
-            for module, old, _ in edits
-            if getsource(import_module(f"e2d.{module}")).count(old) != 1
-        ]
+        stale = []
+        for mutant in (each for table in tables for each in table):
+            sources = {}
+            for module, old, new in mutant.edits:
+                source = sources.get(module) or getsource(
+                    import_module(f"e2d.{module}")
+                )
+                if source.count(old) != 1:
+                    stale.append((module, old))
+                sources[module] = source.replace(old, new)
+            for module, source in sources.items():
+                compile(source, module, "exec")
         self.assertEqual(stale, [])
