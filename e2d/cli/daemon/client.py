@@ -38,8 +38,8 @@ leader.
 
 _MAY_PRUNE = (
     "warning: the running e2d is older than this command, so snapshot.retention may"
-    " now delete the oldest backup, even if you chose that one. To avoid this, restart"
-    " e2d after an upgrade"
+    " now delete the oldest backup, even if you chose that one. Next time, restart e2d"
+    " after an upgrade"
 )
 
 SAVE_TIMEOUT_SECONDS = 30.0

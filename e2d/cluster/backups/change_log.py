@@ -27,6 +27,7 @@ from e2d.cluster.backups.snapshots import (
     own_snapshot,
     should_take_snapshots,
     unsaved_for,
+    voters_down,
 )
 from e2d.cluster.conditions import BackupInDoubt, Condition
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
@@ -43,6 +44,7 @@ from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_generation
 from e2d.cluster.recovery.watching import WATCHED_INTERVALS, watched_interval
 from e2d.cluster.situation import Situation
+from e2d.cluster.wording import list_names
 from e2d.model import ChangeLogState, GossipState, Serving, StoreState
 from e2d.model.codes import Code
 from e2d.model.summary import ENDPOINT_UNCHECKED, STORE_MAY_BE_MOVING, LossCost
@@ -228,9 +230,11 @@ def total_loss(
 
 def _minority_store(situation: Situation) -> str:
     if not others_may_write(situation):
+        down = list_names(view.member.name for view in voters_down(situation))
         return (
-            "no backups are written, because the members with the cluster's store are"
-            " down or cannot write to it, and this node's store may be another one"
+            "no backups are written: no other member can write to the cluster's store,"
+            " and this node is not known to have the same store"
+            + (f". Check e2d on {down}" if down else "")
         )
     found = [one for one in differences(situation) if one.key in STORE_KEYS]
     if any(is_lasting(difference, situation) for difference in found):

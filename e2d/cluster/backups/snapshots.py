@@ -22,7 +22,7 @@ from e2d.cluster.backups.cautious import (
     must_not_write,
 )
 from e2d.cluster.backups.writers import is_fit, writers
-from e2d.cluster.conditions import ChangesUnsaved, Condition
+from e2d.cluster.conditions import ChangesUnsaved, Condition, SettingsUnknown
 from e2d.cluster.diagnosis.settings import (
     NO_STORE_MARKS,
     has_minority_store,
@@ -55,6 +55,9 @@ The next snapshot starts after a rest as long as the last one took, and takes as
 again.
 """
 
+
+_UNHEARD_SECONDS = 30.0
+"""A node that has just started hears of the running nodes within this time."""
 
 _CHECK_LOG_ADVICE = "check the log of the node that takes the snapshots"
 
@@ -188,12 +191,28 @@ def member_instances(situation: Situation | None) -> InstanceView | None:
 
 def others_may_write(situation: Situation) -> bool:
     """Whether another voter offers a snapshot store, and is not known to be down."""
-    membership = situation.membership
+    membership, down = situation.membership, voters_down(situation)
     return membership is None or any(
-        _has_store(view) and bool(view.peer or view.answer or not view.asked)
+        _has_store(view) and not (view.local or view in down)
         for view in membership.voters
-        if not view.local
     )
+
+
+def voters_down(situation: Situation) -> list[MemberView]:
+    """The other voters whose e2d is known not to work, even if their etcd answers."""
+    membership = situation.membership
+    if membership is None:
+        return []
+    dead = {peer.member_id for peer in situation.peers if not peer.alive}
+
+    def is_down(view: MemberView) -> bool:
+        if view.peer is not None:
+            return not membership.can_coordinate(view)
+        unheard = situation.observation.lasted(SettingsUnknown(view.member_id)) or 0.0
+        is_mute = view.asked and not view.answer
+        return is_mute or view.member_id in dead or unheard >= _UNHEARD_SECONDS
+
+    return [view for view in membership.voters if not view.local and is_down(view)]
 
 
 def _has_store(view: MemberView) -> bool:

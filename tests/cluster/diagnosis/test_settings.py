@@ -15,7 +15,7 @@ from e2d.cluster.diagnosis.settings import differences, is_lasting
 from e2d.cluster.membership.size import size_warning
 from e2d.cluster.restarts.steps import RestartReason
 from e2d.cluster.situation import Situation
-from e2d.model import DataKind
+from e2d.model import DataKind, GossipState
 from e2d.model.store import ClusterFolder
 from e2d.model.summary import ENDPOINT_UNCHECKED, STORE_MAY_BE_MOVING, LossCost, Setting
 from e2d.status.health import backup_risk
@@ -31,6 +31,7 @@ from tests.cluster.builders import (
     member_ref,
     membership,
     says,
+    with_gossip_state,
     with_node,
 )
 from tests.options import thorough
@@ -200,15 +201,20 @@ class StoreTests(SynchronousTestCase):
         seen = with_stores("b", "c", recorded="c", key=ENDPOINT)
         hidden = evolve(seen.reports[0].state, store=None)  # as this node hides its own
         seen = with_node(seen, holder(2), hidden)
-        risks = []
-        for view in seen, evolve(seen, reports=()), dead(seen, 3):
-            situation = Situation(lasting(view, 1, STORED), STORED)
+
+        def risk(view, seconds=1):
+            situation = Situation(lasting(view, seconds, STORED), STORED)
             self.assertTrue(settings.has_minority_store(situation))
             cost = total_loss(situation, LossCost(), now_at=NOON, tick=1.0)
             report = SnapshotReport(store="", interval=1, no_promise=cost.no_promise)
-            risks.append(backup_risk(report))
-        self.assertEqual(risks[:2], [None, None])
-        self.assertIn("no backups are written", risks[2])
+            return backup_risk(report)
+
+        unheard = evolve(seen, gossip=(holder(1), holder(2)))
+        for view in seen, evolve(seen, reports=()), unheard:
+            self.assertIsNone(risk(view))
+        killed = with_gossip_state(seen, 3, GossipState.DEAD)  # its etcd still answers
+        for said in risk(dead(seen, 3)), risk(killed), risk(unheard, 30):
+            self.assertRegex(said, "^no backups are written: .* Check e2d on n3$")
 
     def test_all_combinations(self) -> None:
         """A store gives way to one with more voters, and in a tie to the one in use."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from itertools import product
 from pathlib import Path
+from signal import SIGCONT, SIGSTOP
 
 from tests.harness.etcd.lines import line_at_hand
 from tests.harness.manual.advice import change
@@ -121,6 +122,11 @@ class OutdatedTests(RestoreTestCase):
         writer.stop()
         await_all("no backups are written")
         writer.start()
+        await_all("gets no backups")
+        writer.send(SIGSTOP)  # its etcd goes on serving
+        self.addCleanup(writer.send, SIGCONT)
+        await_all(f"Check e2d on {writer.name}")
+        writer.send(SIGCONT)
         await_all("gets no backups")
 
     @long
