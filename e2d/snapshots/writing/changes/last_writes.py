@@ -111,6 +111,13 @@ Other nodes may not know of that yet. If they are stopping too, they need a quor
 compare the backups with the cluster.
 """
 
+_FIRST_CHECK_SECONDS = 10.0
+"""
+Seconds allowed at a shutdown for the check without which no last writes are stored.
+
+This covers the election of a new leader, after which etcd acknowledges writes again.
+"""
+
 _MAX_OWN_WRITES = 100
 """
 The maximum number of revisions missing from the backups that are searched for writes by
@@ -342,8 +349,11 @@ class LastWrites(InterruptibleService):
             await deferLater(self._clock, _PEERS_CHECK_SECONDS)
         if not has_quorum or (self._is_checked() and self._duties.others_go_on()):
             return
+        can_skip = self._is_checked() or self._duties.others_go_on()
+        can_skip |= self._failing_since is not None
+        seconds = BRIEF_SECONDS if can_skip else _FIRST_CHECK_SECONDS
         with suppress(*FAILURES):
-            await finishes_within(self._clock, BRIEF_SECONDS, self._check_before_stop())
+            await finishes_within(self._clock, seconds, self._check_before_stop())
             if self._needs_snapshot and not self._duties.others_go_on():
                 left = self._deadline - _ETCD_STOP_SECONDS - self._clock.seconds()
                 seconds = min(max(0.0, left), self._seconds_to_wait())

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from attrs import evolve
 
 from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -288,6 +289,23 @@ class LastWritesTests(SynchronousTestCase):
             self.assertEqual(not stopping.called, stays)
             self.world.wait(4)
             self.successResultOf(stopping)
+
+    def test_election(self) -> None:
+        """A node that has not heard of the log checks the store once etcd answers."""
+        daemon = self.cluster.daemon
+        taker = daemon._last_writes._taker
+        daemon._heartbeats.stopService()
+        daemon._changes.stopService()
+        daemon.duties.logged_folder = lambda: None
+        daemon._last_writes._logged = taker.generations.checked = None
+        observe = type(taker).observe
+
+        async def after_election(taker):
+            await deferLater(self.world.clock, 7)
+            return await observe(taker)
+
+        self.patch(type(taker), "observe", after_election)
+        self.assert_stored(self.stop(seconds=15))
 
     def test_corrupt(self) -> None:
         """The alarm holds after the loss of quorum, when etcd does not tell it."""
