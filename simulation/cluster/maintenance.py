@@ -62,10 +62,9 @@ class MaintenanceInvariants:
         self._simulation.watches.append(self.look)
 
     def look(self) -> None:
-        """Check each host."""
+        """Check each host. One may go at the same moment as another comes back."""
+        self.away -= {host for host in self.away if _is_back_or_empty(host)}
         for host in self._simulation.hosts:
-            if host.machine.mount.disk.etcd is None:
-                self.away.discard(host)
             node = node_of(host)
             if node is not None:
                 self._look_at(host, node)
@@ -74,12 +73,8 @@ class MaintenanceInvariants:
         daemon, process = host.daemon, host.machine.process
         if daemon and daemon.defragmenter.tool_runs and process:
             self._violated("tool", host.name)
-        stops = daemon is not None and isinstance(daemon.server.state(), Stopping)
-        serves = process and process.serving and node.answers
-        if not (stops or node.defragmenting):
-            if serves:
-                self.away.discard(host)
-        elif host not in self.away:
+        serves = _serves(host, node)
+        if _is_busy(host, node) and host not in self.away:
             self.begun[host] += 1
             self._begins(host, node)
             self.away.add(host)
@@ -132,6 +127,21 @@ class MaintenanceInvariants:
         raise PropertyViolated(
             name, f"seed {simulation.seed}, {simulation.now:.3f} s: {detail}"
         )
+
+
+def _serves(host: Host, node: FakeEtcd) -> bool:
+    process = host.machine.process
+    return bool(process and process.serving and node.answers)
+
+
+def _is_busy(host: Host, node: FakeEtcd) -> bool:
+    stops = host.daemon and isinstance(host.daemon.server.state(), Stopping)
+    return bool(stops or node.defragmenting)
+
+
+def _is_back_or_empty(host: Host) -> bool:
+    node = node_of(host)
+    return node is None or (_serves(host, node) and not _is_busy(host, node))
 
 
 def node_of(host: Host) -> FakeEtcd | None:
