@@ -56,7 +56,7 @@ MUTANTS = {
         [(NO_SPACE, "not queue[0].local", "not any(e.local for e in queue)")],
         "two away",
         stories.all_full,
-        seed=7,
+        seed=11,
     ),
     "not_queued": Mutant(
         [(NO_SPACE, "missing and progress.queued != revision", "False")],
