@@ -54,7 +54,7 @@ from e2d.snapshots.writing.changes.spool import Spool, Spooled, Uploader
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep
 from e2d.snapshots.writing.duties import SnapshotDuties
 from e2d.snapshots.writing.scheduler import SnapshotService
-from e2d.snapshots.writing.taking import SnapshotTaker
+from e2d.snapshots.writing.taking import NotReady, SnapshotTaker
 from e2d.support.deadlines import calling_later, finishes_within
 from e2d.support.files import RunInPool
 from e2d.support.services import InterruptibleService
@@ -113,7 +113,7 @@ compare the backups with the cluster.
 
 _FIRST_CHECK_SECONDS = 10.0
 """
-Seconds allowed at a shutdown for the check without which no last writes are stored.
+Seconds for which a stopping node retries the check that its last writes depend on.
 
 This covers the election of a new leader, after which etcd acknowledges writes again.
 """
@@ -349,15 +349,26 @@ class LastWrites(InterruptibleService):
             await deferLater(self._clock, _PEERS_CHECK_SECONDS)
         if not has_quorum or (self._is_checked() and self._duties.others_go_on()):
             return
-        can_skip = self._is_checked() or self._duties.others_go_on()
-        can_skip |= self._failing_since is not None
-        seconds = BRIEF_SECONDS if can_skip else _FIRST_CHECK_SECONDS
         with suppress(*FAILURES):
-            await finishes_within(self._clock, seconds, self._check_before_stop())
+            await self._check_with_retries()
             if self._needs_snapshot and not self._duties.others_go_on():
                 left = self._deadline - _ETCD_STOP_SECONDS - self._clock.seconds()
                 seconds = min(max(0.0, left), self._seconds_to_wait())
                 await finishes_within(self._clock, seconds, self._save())
+
+    async def _check_with_retries(self) -> None:
+        """Run `_check_before_stop`, and again if the last writes depend on it."""
+        retry_until = self._clock.seconds() + _FIRST_CHECK_SECONDS
+        while True:
+            with suppress(NotReady):
+                check = self._check_before_stop()
+                if await finishes_within(self._clock, BRIEF_SECONDS, check):
+                    return
+            is_needed = not (self._is_checked() or self._duties.others_go_on())
+            has_time = self._clock.seconds() < retry_until
+            if not (is_needed and has_time and self._failing_since is None):
+                return
+            await deferLater(self._clock, 0.5)
 
     async def _save(self) -> None:
         await self._snapshots.request(Reason.STOP)

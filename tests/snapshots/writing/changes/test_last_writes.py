@@ -298,10 +298,13 @@ class LastWritesTests(SynchronousTestCase):
         daemon._changes.stopService()
         daemon.duties.logged_folder = lambda: None
         daemon._last_writes._logged = taker.generations.checked = None
-        observe = type(taker).observe
+        observe, clock = type(taker).observe, self.world.clock
+        elected_at = clock.seconds() + 7
 
         async def after_election(taker):
-            await deferLater(self.world.clock, 7)
+            if clock.seconds() < elected_at:
+                await deferLater(clock, elected_at - clock.seconds())
+                raise taking.NotReady("etcdserver: leader changed")
             return await observe(taker)
 
         self.patch(type(taker), "observe", after_election)
