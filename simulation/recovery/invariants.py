@@ -297,7 +297,11 @@ class RecoveryInvariants:
 def _is_later(
     store: SimulatedStore, name: SnapshotName, source: SnapshotSource
 ) -> bool:
-    """Of two snapshots that overlapped, the earlier name may have the later data."""
+    """
+    Whether a snapshot should have been restored instead of the source.
+
+    Of two snapshots that overlapped, the earlier name may have the later data.
+    """
     if str(name) <= source.name:
         return False
     content, chosen = store.truth.content, SnapshotName.parse(source.snapshot)

@@ -27,7 +27,7 @@ from e2d.cluster.backups.snapshots import (
     own_snapshot,
     should_take_snapshots,
     unsaved_for,
-    voters_down,
+    voters_without_e2d,
 )
 from e2d.cluster.conditions import BackupInDoubt, Condition
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
@@ -37,6 +37,7 @@ from e2d.cluster.diagnosis.settings import (
     has_minority_store,
     is_lasting,
 )
+from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.cautious import recovery_after
 from e2d.cluster.recovery.proposing import CLAIM_SECONDS
@@ -230,12 +231,7 @@ def total_loss(
 
 def _minority_store(situation: Situation) -> str:
     if not others_may_write(situation):
-        down = list_names(view.member.name for view in voters_down(situation))
-        return (
-            "no backups are written: no other member can write to the cluster's store,"
-            " and this node is not known to have the same store"
-            + (f". Check e2d on {down}" if down else "")
-        )
+        return _nobody_writes(situation)
     found = [one for one in differences(situation) if one.key in STORE_KEYS]
     if any(is_lasting(difference, situation) for difference in found):
         return (
@@ -246,6 +242,21 @@ def _minority_store(situation: Situation) -> str:
         "snapshot.s3.endpoint"
     ]
     return ENDPOINT_UNCHECKED if only_endpoints else STORE_MAY_BE_MOVING
+
+
+def _nobody_writes(situation: Situation) -> str:
+    down = voters_without_e2d(situation)
+    names = list_names(title(view.member) for view in down)
+    if any(view.answer and not view.peer for view in down):
+        return (
+            "backups may have stopped: this node is not known to have the cluster's"
+            f" store, and hears no member that has it. Check e2d and gossip on {names}"
+        )
+    return (
+        "no backups are written: no other member can write to the cluster's store,"
+        " and this node is not known to have the same store"
+        + (f". Check e2d on {names}" if down else "")
+    )
 
 
 def _peer_cannot_remove(situation: Situation) -> bool:

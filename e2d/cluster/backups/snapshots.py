@@ -36,7 +36,7 @@ from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
-from e2d.model import EtcdRole, Serving, StoreState
+from e2d.model import EtcdRole, NodeStatus, Serving, StoreState
 
 _LATE_SECONDS = 600.0
 """
@@ -190,16 +190,16 @@ def member_instances(situation: Situation | None) -> InstanceView | None:
 
 
 def others_may_write(situation: Situation) -> bool:
-    """Whether another voter offers a snapshot store, and is not known to be down."""
-    membership, down = situation.membership, voters_down(situation)
+    """Whether another voter offers a snapshot store, and its e2d seems to work."""
+    membership, down = situation.membership, voters_without_e2d(situation)
     return membership is None or any(
         _has_store(view) and not (view.local or view in down)
         for view in membership.voters
     )
 
 
-def voters_down(situation: Situation) -> list[MemberView]:
-    """The other voters whose e2d is known not to work, even if their etcd answers."""
+def voters_without_e2d(situation: Situation) -> list[MemberView]:
+    """The other voters whose e2d cannot act or is not heard, even if etcd answers."""
     membership = situation.membership
     if membership is None:
         return []
@@ -207,7 +207,9 @@ def voters_down(situation: Situation) -> list[MemberView]:
 
     def is_down(view: MemberView) -> bool:
         if view.peer is not None:
-            return not membership.can_coordinate(view)
+            # Gossip lags behind an etcd that has just started.
+            has_started = view.answer and view.peer.status is NodeStatus.PENDING
+            return not (has_started or membership.can_coordinate(view))
         unheard = situation.observation.lasted(SettingsUnknown(view.member_id)) or 0.0
         is_mute = view.asked and not view.answer
         return is_mute or view.member_id in dead or unheard >= _UNHEARD_SECONDS

@@ -15,7 +15,7 @@ from e2d.cluster.diagnosis.settings import differences, is_lasting
 from e2d.cluster.membership.size import size_warning
 from e2d.cluster.restarts.steps import RestartReason
 from e2d.cluster.situation import Situation
-from e2d.model import DataKind, GossipState
+from e2d.model import DataKind, GossipState, NodeStatus
 from e2d.model.store import ClusterFolder
 from e2d.model.summary import ENDPOINT_UNCHECKED, STORE_MAY_BE_MOVING, LossCost, Setting
 from e2d.status.health import backup_risk
@@ -210,11 +210,15 @@ class StoreTests(SynchronousTestCase):
             return backup_risk(report)
 
         unheard = evolve(seen, gossip=(holder(1), holder(2)))
-        for view in seen, evolve(seen, reports=()), unheard:
+        pending = holder(3)
+        pending = evolve(pending, meta=evolve(pending.meta, status=NodeStatus.PENDING))
+        starting = evolve(seen, gossip=(*unheard.gossip, pending))
+        for view in seen, evolve(seen, reports=()), unheard, starting:
             self.assertIsNone(risk(view))
         killed = with_gossip_state(seen, 3, GossipState.DEAD)  # its etcd still answers
-        for said in risk(dead(seen, 3)), risk(killed), risk(unheard, 30):
-            self.assertRegex(said, "^no backups are written: .* Check e2d on n3$")
+        self.assertRegex(risk(dead(seen, 3)), "^no backups are written.* e2d on n3 ")
+        for said in risk(killed), risk(unheard, 30):  # or only gossip is broken
+            self.assertRegex(said, "^backups may have stopped.* gossip on n3 ")
 
     def test_all_combinations(self) -> None:
         """A store gives way to one with more voters, and in a tie to the one in use."""

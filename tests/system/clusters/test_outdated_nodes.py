@@ -125,7 +125,7 @@ class OutdatedTests(RestoreTestCase):
         await_all("gets no backups")
         writer.send(SIGSTOP)  # its etcd goes on serving
         self.addCleanup(writer.send, SIGCONT)
-        await_all(f"Check e2d on {writer.name}")
+        await_all("backups may have stopped")
         writer.send(SIGCONT)
         await_all("gets no backups")
 
