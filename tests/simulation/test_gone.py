@@ -382,7 +382,11 @@ class MutantTests(SynchronousTestCase):
     def test_disks_end_with_instances(self) -> None:
         """Instances that are not heard do not matter for a fence."""
         edit = ("cluster.recovery.fencing", " and gone_counts", "")
-        self.assert_caught("majority_moved", "unwanted", edit)
+        # A survivor also waits for such instances, since they may be newer members.
+        no_wait = ("cluster.recovery.voter_lists", "    if silent:", "    if False:")
+        parts = changed_parts("no wait", [no_wait])
+        evolve(ALL_SCENARIOS["majority_moved"], parts=parts).run(0)
+        self.assert_caught("majority_moved", "unwanted", edit, no_wait)
 
     def test_founders_are_waited_for(self) -> None:
         """A founding takes no notice."""
