@@ -103,7 +103,6 @@ class Years:
             run_in_pool=at_once,
             path=str(self._data),
             state_directory=None,
-            peer_url=None,
             nonce=os.urandom,
             utc_now=self._now,
             lock=lock,
