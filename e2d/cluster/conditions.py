@@ -114,6 +114,11 @@ class BackupInDoubt:
 
 
 @frozen
+class NoOtherWriter:
+    """Other voters may have a snapshot store, but gossip shows none of them at work."""
+
+
+@frozen
 class HeartbeatIsWritten:
     """
     One of the same nodes or agents writes the heartbeat, and reports no failure.
@@ -270,6 +275,7 @@ Condition = (
     | BoundTo
     | ProposerSilent
     | BackupInDoubt
+    | NoOtherWriter
     | HeartbeatIsWritten
     | DiscoveryFails
     | SeedUnreached

@@ -14,6 +14,7 @@ from typing import assert_never
 from e2d.cluster.announcement import health_conditions
 from e2d.cluster.backups.cautious import encryption_conditions
 from e2d.cluster.backups.change_log import backup_conditions
+from e2d.cluster.backups.other_store import other_writer_conditions
 from e2d.cluster.backups.read_back import writer_conditions
 from e2d.cluster.backups.snapshots import unsaved_conditions
 from e2d.cluster.backups.stored_voters import stored_voters_conditions
@@ -257,6 +258,7 @@ def conditions(situation: Situation) -> Sequence[Condition]:
             else (*backup_conditions(observation), *writer_conditions(situation))
         ),
         *stored_voters_conditions(situation),
+        *other_writer_conditions(situation),
         *settings_conditions(situation),
         *encryption_conditions(situation),
         *unsaved_conditions(observation),

@@ -21,23 +21,18 @@ from attrs import evolve
 from e2d.advice import Advice
 from e2d.advice.problem import Problem, printed
 from e2d.cluster.backups.cautious import must_not_write
+from e2d.cluster.backups.other_store import other_store_problem
 from e2d.cluster.backups.read_back import lost_writes
 from e2d.cluster.backups.snapshots import (
-    others_may_write,
     own_snapshot,
     should_take_snapshots,
     unsaved_for,
-    voters_without_e2d,
 )
 from e2d.cluster.conditions import BackupInDoubt, Condition
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.diagnosis.settings import (
-    STORE_KEYS,
-    differences,
     has_minority_store,
-    is_lasting,
 )
-from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.cautious import recovery_after
 from e2d.cluster.recovery.proposing import CLAIM_SECONDS
@@ -45,10 +40,9 @@ from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_generation
 from e2d.cluster.recovery.watching import WATCHED_INTERVALS, watched_interval
 from e2d.cluster.situation import Situation
-from e2d.cluster.wording import list_names
 from e2d.model import ChangeLogState, GossipState, Serving, StoreState
 from e2d.model.codes import Code
-from e2d.model.summary import ENDPOINT_UNCHECKED, STORE_MAY_BE_MOVING, LossCost
+from e2d.model.summary import LossCost
 
 RARE_INTERVAL = 3600.0
 """Seconds between two snapshots while the change log allows them to be rare."""
@@ -229,36 +223,6 @@ def total_loss(
     )
 
 
-def _minority_store(situation: Situation) -> str:
-    if not others_may_write(situation):
-        return _nobody_writes(situation)
-    found = [one for one in differences(situation) if one.key in STORE_KEYS]
-    if any(is_lasting(difference, situation) for difference in found):
-        return (
-            "the other members' store gets the backups, so nodes with this"
-            " node's configuration could not restore them"
-        )
-    only_endpoints = [difference.key for difference in found] == [
-        "snapshot.s3.endpoint"
-    ]
-    return ENDPOINT_UNCHECKED if only_endpoints else STORE_MAY_BE_MOVING
-
-
-def _nobody_writes(situation: Situation) -> str:
-    down = voters_without_e2d(situation)
-    names = list_names(title(view.member) for view in down)
-    if any(view.answer and not view.peer for view in down):
-        return (
-            "backups may have stopped: this node is not known to have the cluster's"
-            f" store, and hears no member that has it. Check e2d and gossip on {names}"
-        )
-    return (
-        "no backups are written: no other member can write to the cluster's store,"
-        " and this node is not known to have the same store"
-        + (f". Check e2d on {names}" if down else "")
-    )
-
-
 def _peer_cannot_remove(situation: Situation) -> bool:
     return any(
         peer.state.summary.has_warning(Code.APPEND_ONLY.value)
@@ -358,7 +322,7 @@ def _no_promise(situation: Situation, unrestorable: str | None) -> str | None:
     :param unrestorable: the reason that a writer of the change log gives, if any.
     """
     if has_minority_store(situation):
-        return _minority_store(situation)
+        return other_store_problem(situation)
     observation = situation.observation
     keys = observation.keys
     is_unrecognized = observation.agents is not None and keys is None

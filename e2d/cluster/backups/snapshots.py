@@ -22,7 +22,7 @@ from e2d.cluster.backups.cautious import (
     must_not_write,
 )
 from e2d.cluster.backups.writers import is_fit, writers
-from e2d.cluster.conditions import ChangesUnsaved, Condition, SettingsUnknown
+from e2d.cluster.conditions import ChangesUnsaved, Condition
 from e2d.cluster.diagnosis.settings import (
     NO_STORE_MARKS,
     has_minority_store,
@@ -36,7 +36,7 @@ from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
-from e2d.model import EtcdRole, NodeStatus, Serving, StoreState
+from e2d.model import EtcdRole, Serving, StoreState
 
 _LATE_SECONDS = 600.0
 """
@@ -54,10 +54,6 @@ The multiple of the last snapshot's duration that must pass before the next is l
 The next snapshot starts after a rest as long as the last one took, and takes as long
 again.
 """
-
-
-_UNHEARD_SECONDS = 30.0
-"""A node that has just started hears of the running nodes within this time."""
 
 _CHECK_LOG_ADVICE = "check the log of the node that takes the snapshots"
 
@@ -126,7 +122,7 @@ def has_turn(situation: Situation, interval: float) -> bool:
     able = [
         view
         for view in membership.voters
-        if membership.can_coordinate(view) and _has_store(view)
+        if membership.can_coordinate(view) and has_store(view)
     ]
     fit = [view for view in able if is_fit(view, membership)] or able
     order = sorted(
@@ -189,35 +185,7 @@ def member_instances(situation: Situation | None) -> InstanceView | None:
     return None if observation.store is None else observation.instances
 
 
-def others_may_write(situation: Situation) -> bool:
-    """Whether another voter offers a snapshot store, and its e2d seems to work."""
-    membership, down = situation.membership, voters_without_e2d(situation)
-    return membership is None or any(
-        _has_store(view) and not (view.local or view in down)
-        for view in membership.voters
-    )
-
-
-def voters_without_e2d(situation: Situation) -> list[MemberView]:
-    """The other voters whose e2d cannot act or is not heard, even if etcd answers."""
-    membership = situation.membership
-    if membership is None:
-        return []
-    dead = {peer.member_id for peer in situation.peers if not peer.alive}
-
-    def is_down(view: MemberView) -> bool:
-        if view.peer is not None:
-            # Gossip lags behind an etcd that has just started.
-            has_started = view.answer and view.peer.status is NodeStatus.PENDING
-            return not (has_started or membership.can_coordinate(view))
-        unheard = situation.observation.lasted(SettingsUnknown(view.member_id)) or 0.0
-        is_mute = view.asked and not view.answer
-        return is_mute or view.member_id in dead or unheard >= _UNHEARD_SECONDS
-
-    return [view for view in membership.voters if not view.local and is_down(view)]
-
-
-def _has_store(view: MemberView) -> bool:
+def has_store(view: MemberView) -> bool:
     """
     Whether a member's node has a snapshot store. This node, and a node that has not
     reported, are assumed to have one.

@@ -216,9 +216,13 @@ class StoreTests(SynchronousTestCase):
         for view in seen, evolve(seen, reports=()), unheard, starting:
             self.assertIsNone(risk(view))
         killed = with_gossip_state(seen, 3, GossipState.DEAD)  # its etcd still answers
-        self.assertRegex(risk(dead(seen, 3)), "^no backups are written.* e2d on n3 ")
-        for said in risk(killed), risk(unheard, 30):  # or only gossip is broken
-            self.assertRegex(said, "^backups may have stopped.* gossip on n3 ")
+        gone = dead(seen, 3)
+        self.assertRegex(risk(gone), "^no backups are written.* e2d on n3 .*s3.endp")
+        linked = evolve(gone, linked_since={seen.members[2].member_id: 0.0})
+        for said in risk(killed), risk(unheard, 30), risk(starting, 30), risk(linked):
+            self.assertRegex(said, "^backups may have stopped.* gossip on n3 .*s3.endp")
+        cut_off = Situation(evolve(gone, members=None), STORED)
+        self.assertFalse(settings.has_minority_store(cut_off))
 
     def test_all_combinations(self) -> None:
         """A store gives way to one with more voters, and in a tie to the one in use."""
