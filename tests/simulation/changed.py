@@ -13,7 +13,7 @@ from types import ModuleType
 
 import e2d
 
-__all__ = ["Edit", "load_changed", "modules_in"]
+__all__ = ["Edit", "changed_source", "load_changed", "modules_in"]
 
 Edit = tuple[str, str, str]
 """A module, a text that occurs in it once, and the text that replaces it."""
@@ -53,6 +53,20 @@ def modules_in(room: str, *but: str) -> tuple[str, ...]:
         if path.name != "__init__.py"
     )
     return tuple(name for name in names if name.removeprefix(f"{room}.") not in but)
+
+
+def changed_source(name: str, module: str, edits: Iterable[Edit]) -> str:
+    """The source of a module after those of a mutant's edits that apply to it."""
+    source = _path(module).read_text()
+    for where, old, new in edits:
+        if module == where:
+            assert source.count(old) == 1, f"{name}: not once in {module}: {old!r}"
+            source = source.replace(old, new)
+    return source
+
+
+def _path(module: str) -> Path:
+    return _SOURCES.joinpath(*module.split(".")).with_suffix(".py")
 
 
 def _flat(module: str) -> str:
@@ -96,13 +110,8 @@ class _Finder(MetaPathFinder, Loader):
         if not flat:
             return
         name = self._copied[flat]
-        path = _SOURCES.joinpath(*name.split(".")).with_suffix(".py")
-        source = path.read_text()
-        for where, old, new in self._edits:
-            if name == where:
-                assert source.count(old) == 1, self._name
-                source = source.replace(old, new)
-                self.applied = True
+        source = changed_source(self._name, name, self._edits)
+        self.applied |= any(where == name for where, *_ in self._edits)
         for flat, each in self._copied.items():
             source = source.replace(
                 f"from e2d.{each} import", f"from {self._package}.{flat} import"
@@ -112,4 +121,5 @@ class _Finder(MetaPathFinder, Loader):
                 f"from e2d.{parent} import {last}\n",
                 f"import {self._package}.{flat} as {last}\n",
             )
-        exec(compile(source, str(path), "exec"), module.__dict__)  # noqa: S102 - ours
+        code = compile(source, str(_path(name)), "exec")
+        exec(code, module.__dict__)  # noqa: S102 - ours

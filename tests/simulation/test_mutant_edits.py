@@ -1,8 +1,5 @@
 """The mutants fit today's source. This is quick, so CI sees what a change outdates."""
 
-from importlib import import_module
-from inspect import getsource
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.simulation import (
@@ -13,6 +10,7 @@ from tests.simulation import (
     mutants,
     recovery_mutants,
 )
+from tests.simulation.changed import changed_source
 
 
 class EditTests(SynchronousTestCase):
@@ -28,16 +26,8 @@ class EditTests(SynchronousTestCase):
             mutants.MUTANTS,
             recovery_mutants.MUTANTS,
         )
-        stale = []
         for mutant in (each for table in tables for each in table):
-            sources = {}
-            for module, old, new in mutant.edits:
-                source = sources.get(module) or getsource(
-                    import_module(f"e2d.{module}")
-                )
-                if source.count(old) != 1:
-                    stale.append((module, old))
-                sources[module] = source.replace(old, new)
-            for module, source in sources.items():
+            for module in {where for where, *_ in mutant.edits}:
+                source = changed_source("a mutant", module, mutant.edits)
+                self.assertNotEqual(source, changed_source("none", module, ()))
                 compile(source, module, "exec")
-        self.assertEqual(stale, [])
