@@ -49,6 +49,7 @@ from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.writing.changes.database import DatabaseChanges
+from e2d.snapshots.writing.changes.progress import Progress
 from e2d.snapshots.writing.changes.recording import FAILURES, Diverged, Gap, Recorder
 from e2d.snapshots.writing.changes.spool import Spool, Spooled, Uploader
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep
@@ -118,6 +119,9 @@ Seconds for which a stopping node retries the check that its last writes depend 
 This covers the election of a new leader, after which etcd acknowledges writes again.
 """
 
+_CHECK_RETRY_SECONDS = 0.5
+"""Seconds between those tries. The other nodes' etcd may stop at any moment."""
+
 _MAX_OWN_WRITES = 100
 """
 The maximum number of revisions missing from the backups that are searched for writes by
@@ -127,50 +131,6 @@ If e2d itself wrote all of them, there is no need to warn that they are not back
 """
 
 _PROBLEMS = (*FAILURES, BboltError, Gap, Diverged)
-
-
-@define(eq=False)
-class _Progress:
-    """
-    The progress of backing up a stopping etcd member's last writes.
-
-    :ivar reached: the member's revision; None until it is read.
-    :ivar stored: the revision up to which the snapshot store is known to have all
-        writes.
-    :ivar is_listed: whether a listing has confirmed that the store has nothing after
-        ``stored``.
-    :ivar knows_users: whether etcd's users and roles could be compared with those in
-        the last snapshot.
-    """
-
-    stored: int
-    lacks_users: bool
-    knows_users: bool
-    has_crashed: bool
-    reached: Mark | None = None
-    is_listed: bool = False
-    problem: str = "no answer in time"
-
-    def missing(self) -> str:
-        """
-        Describe which of a stopping member's writes are not backed up, and why; empty
-        if all are.
-        """
-        last = None if self.reached is None else self.reached.revision
-        parts = []
-        if last is None or self.stored < last or not self.is_listed:
-            verb = "lacks" if self.is_listed else "may lack some of"
-            is_behind = 0 < self.stored < (last or inf)
-            since = f" from {self.stored + 1}" if is_behind else ""
-            until = f" up to {last}" if last else ""
-            parts.append(f"{verb} the last revisions{since}{until} ({self.problem})")
-        if self.lacks_users:
-            parts.append("lacks the last changes of users and roles")
-        elif not self.knows_users:
-            parts.append("may lack changes of users and roles (e2d could not check)")
-        if self.has_crashed:
-            parts.append("may lack writes in etcd's WAL (etcd did not stop cleanly)")
-        return " and ".join(parts)
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -245,7 +205,7 @@ class LastWrites(InterruptibleService):
         stored = self._changes.stored_revision(self._folder) if self._changes else None
         is_unsaved = self._taker.unlogged.users_unsaved_seconds is not None
         was_running = self.running
-        progress = _Progress(
+        progress = Progress(
             stored or 0,
             lacks_users=is_unsaved,
             knows_users=self._database is not None or self._has_saved_users,
@@ -255,7 +215,7 @@ class LastWrites(InterruptibleService):
         # A stop that has interrupted this will call it again.
         return self.running == was_running and self._report(progress)
 
-    async def _try_in_time(self, folder: ClusterFolder, progress: _Progress) -> None:
+    async def _try_in_time(self, folder: ClusterFolder, progress: Progress) -> None:
         work = Deferred.fromCoroutine(self._keep_trying(folder, progress))
 
         def reconsider() -> None:
@@ -359,6 +319,7 @@ class LastWrites(InterruptibleService):
     async def _check_with_retries(self) -> None:
         """Run `_check_before_stop`, and again if the last writes depend on it."""
         retry_until = self._clock.seconds() + _FIRST_CHECK_SECONDS
+        is_first = True
         while True:
             with suppress(NotReady):
                 check = self._check_before_stop()
@@ -368,7 +329,13 @@ class LastWrites(InterruptibleService):
             has_time = self._clock.seconds() < retry_until
             if not (is_needed and has_time and self._failing_since is None):
                 return
-            await deferLater(self._clock, 0.5)
+            if is_first:
+                self._log.info(
+                    "Keeping etcd up for some seconds: the snapshot store must be"
+                    " checked before this member's last writes can be added"
+                )
+            is_first = False
+            await deferLater(self._clock, _CHECK_RETRY_SECONDS)
 
     async def _save(self) -> None:
         await self._snapshots.request(Reason.STOP)
@@ -412,7 +379,7 @@ class LastWrites(InterruptibleService):
         stored, _ = await self._stored(folder, snapshot)
         return not await self._etcd.has_history(stored)
 
-    async def _keep_trying(self, folder: ClusterFolder, progress: _Progress) -> None:
+    async def _keep_trying(self, folder: ClusterFolder, progress: Progress) -> None:
         retry_until = self._clock.seconds() + _MIN_WAIT_SECONDS
         while not self._duties.has_left(folder):
             try:
@@ -440,7 +407,7 @@ class LastWrites(InterruptibleService):
                 await finishes_within(self._clock, _READ_BACK_SECONDS, reading)
         return len(self._upkeep.damaged) > known
 
-    async def _complete(self, folder: ClusterFolder, progress: _Progress) -> None:
+    async def _complete(self, folder: ClusterFolder, progress: Progress) -> None:
         mark = progress.reached = progress.reached or await self._recorder.mark()
         snapshot = await self._last_snapshot(folder)
         if self._database is not None:
@@ -455,7 +422,7 @@ class LastWrites(InterruptibleService):
             await self._extend(folder, snapshot, mark, progress)
 
     async def _extend(
-        self, folder: ClusterFolder, snapshot: Manifest, mark: Mark, progress: _Progress
+        self, folder: ClusterFolder, snapshot: Manifest, mark: Mark, progress: Progress
     ) -> None:
         progress.stored, last = await self._stored(folder, snapshot.revision)
         progress.is_listed = True
@@ -534,7 +501,7 @@ class LastWrites(InterruptibleService):
         return await answer(partial(histories.of(folder).manifest, name))
 
     async def _append(
-        self, folder: ClusterFolder, start: Position, mark: Mark, progress: _Progress
+        self, folder: ClusterFolder, start: Position, mark: Mark, progress: Progress
     ) -> None:
         async def upload(segment: Spooled) -> None:
             nonlocal start
@@ -564,7 +531,7 @@ class LastWrites(InterruptibleService):
         await self._source.changes(after + 1, last, take)
         return not all(are_own)
 
-    def _report(self, progress: _Progress) -> bool:
+    def _report(self, progress: Progress) -> bool:
         missing = progress.missing()
         if not missing:
             self._log.info(
@@ -582,7 +549,7 @@ class LastWrites(InterruptibleService):
         return not missing
 
     def _log_missing(
-        self, log: Callable[..., None], progress: _Progress, outlook: str
+        self, log: Callable[..., None], progress: Progress, outlook: str
     ) -> None:
         database = self._database  # the place is ``member``, which also has the WAL
         log(

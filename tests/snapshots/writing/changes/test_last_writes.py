@@ -308,7 +308,9 @@ class LastWritesTests(SynchronousTestCase):
             return await observe(taker)
 
         self.patch(type(taker), "observe", after_election)
-        self.assert_stored(self.stop(seconds=15))
+        with capturedLogs() as events:
+            self.assert_stored(self.stop(seconds=15))
+        self.assertEqual("".join(map(formatEvent, events)).count("Keeping etcd up"), 1)
 
     def test_corrupt(self) -> None:
         """The alarm holds after the loss of quorum, when etcd does not tell it."""
