@@ -15,12 +15,12 @@ from e2d.cluster.diagnosis.settings import STORE_KEYS, differences, is_lasting
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import list_names
-from e2d.model import NodeStatus
+from e2d.model import GossipState, NodeStatus
 from e2d.model.summary import ENDPOINT_UNCHECKED, STORE_MAY_BE_MOVING
 
 _STARTING_SECONDS = 30.0
 """
-Seconds allowed for gossip to show that a node works, once its etcd answers.
+Seconds for which no other writer need be seen, while one starts or is not yet heard.
 
 This is an estimate with a wide margin. Too short a time only warns early.
 """
@@ -70,9 +70,10 @@ def _no_writer(membership: Membership) -> str | None:
             f" and this node may have a different one. {check}{_COMPARE}"
         )
     peers = membership.situation.peers
-    dead = {peer.member_id for peer in peers if not peer.alive}
+    missing = {peer.member_id for peer in peers if not peer.alive}
+    missing.update(view.member_id for view in others if view.asked and not view.answer)
     waited = membership.observation.lasted(NoOtherWriter()) or 0.0
-    if running <= dead or waited >= _STARTING_SECONDS:
+    if running <= missing or waited >= _STARTING_SECONDS:
         return (
             "backups may have stopped: this node may have a different store, and hears"
             " of no working member with the cluster's. Check e2d and gossip on"
@@ -86,5 +87,6 @@ def _may_run(view: MemberView, membership: Membership) -> bool:
     if view.peer is not None:
         # Gossip lags behind an etcd that has just started.
         return bool(view.answer) and view.peer.status is NodeStatus.PENDING
-    is_linked = membership.linked_for(view.member_id) is not None
-    return is_linked or bool(view.answer) or not view.asked
+    # A firewall may let only etcd's peer traffic through.
+    has_left = membership.observation.ring_ends.get(view.member_id) is GossipState.LEFT
+    return bool(view.answer) or not (has_left or membership.is_silent(view.member_id))

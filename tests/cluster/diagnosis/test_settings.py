@@ -218,8 +218,8 @@ class StoreTests(SynchronousTestCase):
         killed = with_gossip_state(seen, 3, GossipState.DEAD)  # its etcd still answers
         gone = dead(seen, 3)
         self.assertRegex(risk(gone), "^no backups are written.* e2d on n3 .*s3.endp")
-        linked = evolve(gone, linked_since={seen.members[2].member_id: 0.0})
-        for said in risk(killed), risk(unheard, 30), risk(starting, 30), risk(linked):
+        walled = evolve(gone, silent_since=None)  # only the coordinator asks the leader
+        for said in risk(killed), risk(unheard, 30), risk(starting, 30), risk(walled):
             self.assertRegex(said, "^backups may have stopped.* gossip on n3 .*s3.endp")
         cut_off = Situation(evolve(gone, members=None), STORED)
         self.assertFalse(settings.has_minority_store(cut_off))

@@ -331,8 +331,8 @@ class LastWrites(InterruptibleService):
                 return
             if is_first:
                 self._log.info(
-                    "Keeping etcd up for some seconds: the snapshot store must be"
-                    " checked before this member's last writes can be added"
+                    "Delaying the stop for some seconds: etcd has not answered the"
+                    " check of the snapshot store"
                 )
             is_first = False
             await deferLater(self._clock, _CHECK_RETRY_SECONDS)

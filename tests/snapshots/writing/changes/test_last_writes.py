@@ -310,7 +310,7 @@ class LastWritesTests(SynchronousTestCase):
         self.patch(type(taker), "observe", after_election)
         with capturedLogs() as events:
             self.assert_stored(self.stop(seconds=15))
-        self.assertEqual("".join(map(formatEvent, events)).count("Keeping etcd up"), 1)
+        self.assertEqual("".join(map(formatEvent, events)).count("Delaying the"), 1)
 
     def test_corrupt(self) -> None:
         """The alarm holds after the loss of quorum, when etcd does not tell it."""
