@@ -6,7 +6,7 @@ import re
 
 from tests.debian.hosts import Host, package
 from tests.docs.pages import blocks
-from tests.harness.nodes.releases import PREVIOUS, RELEASE_1_2, RELEASE_1_3
+from tests.harness.nodes.releases import PREVIOUS, RELEASE_1_2, RELEASE_1_3, RELEASE_1_4
 from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
 
@@ -29,7 +29,7 @@ def follow(host: Host, section: str, deb: str | None = None) -> str:
 def assert_old_pages(host: Host) -> None:
     """Each page since 1.2.0 can be read at its path, and has today's text."""
     pages: list[str] = []
-    for release in (RELEASE_1_2, RELEASE_1_3, PREVIOUS):
+    for release in (RELEASE_1_2, RELEASE_1_3, RELEASE_1_4, PREVIOUS):
         listed = run("git", "ls-tree", "-r", "--name-only", f"{release}:docs", cwd=ROOT)
         pages += [name for name in must(listed).out.split() if name.endswith(".rst")]
     host.sh(f"""

@@ -29,6 +29,7 @@ from tests.harness.nodes.releases import (
     PREVIOUS_VERSION,
     RELEASE_1_2,
     RELEASE_1_3,
+    RELEASE_1_4,
 )
 from tests.options import long, scaled
 
@@ -87,6 +88,10 @@ class WithoutPythonTests(BundleTestCase):
     def test_from_1_3_0(self) -> None:
         """The deb of 1.3.0 is upgraded."""
         self.upgrade_from(RELEASE_1_3, "1.3.0")
+
+    def test_from_1_4_0(self) -> None:
+        """The deb of 1.4.0 is upgraded."""
+        self.upgrade_from(RELEASE_1_4, "1.4.0")
 
     def test_from_last_release(self) -> None:
         """The deb of the last release is upgraded."""
@@ -207,6 +212,10 @@ class TakeoverTests(BundleTestCase):
     def test_from_1_3_0(self) -> None:
         """Debian's package of 1.3.0 is replaced."""
         self.upgrade_from(RELEASE_1_3)
+
+    def test_from_1_4_0(self) -> None:
+        """Debian's package of 1.4.0 is replaced."""
+        self.upgrade_from(RELEASE_1_4)
 
     def test_from_last_release(self) -> None:
         """Debian's package of the last release is replaced."""

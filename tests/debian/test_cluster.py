@@ -13,6 +13,7 @@ from tests.harness.nodes.releases import (
     PREVIOUS_VERSION,
     RELEASE_1_2,
     RELEASE_1_3,
+    RELEASE_1_4,
 )
 from tests.harness.watching import until
 from tests.options import long, scaled
@@ -65,6 +66,11 @@ class ClusterTests(DebianTestCase):
     def test_from_1_3_0(self) -> None:
         """The package of 1.3.0 is upgraded. Its pages stay."""
         self.upgrade_from(RELEASE_1_3, "1.3.0")
+        self.assert_complete()
+
+    def test_from_1_4_0(self) -> None:
+        """The package of 1.4.0 is upgraded. Its pages stay."""
+        self.upgrade_from(RELEASE_1_4, "1.4.0")
         self.assert_complete()
 
     def test_from_last_release(self) -> None:

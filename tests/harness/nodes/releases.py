@@ -48,7 +48,7 @@ RELEASE_1_4 = "74afada0"
 
 RELEASE_1_5 = "c888eb71"
 
-PREVIOUS, PREVIOUS_VERSION = RELEASE_1_4, "1.4.0"
+PREVIOUS, PREVIOUS_VERSION = RELEASE_1_5, "1.5.0"
 """The newest release, from which ``make test-release`` upgrades."""
 
 OLD_WATCH = 3 * 60
