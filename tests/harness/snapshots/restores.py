@@ -94,6 +94,8 @@ def await_code(node: Node, code: str | None, words: str = "") -> dict[str, Any]:
 
     def plan() -> dict[str, Any] | None:
         found: dict[str, Any] | None = (node.view() or {}).get("plan")
+        if found and "still checking whether other nodes" in (found["remedy"] or ""):
+            return None  # A node advises no restore before it has tried its seeds.
         fits = found and found["code"] == code and words in found["reason"]
         return found if fits else None
 
