@@ -41,6 +41,8 @@ _HTPASSWD = "maintainer:$2b$04$P5oCNSEAqG8LdMBmK//Rgu8KmAnxIrG1M.tEy0NVJ/YoO01N/
 _CONTAINERS = """\
 [containers]
 cgroups = "disabled"
+# A rootless container's own network would need slirp4netns or passt.
+netns = "host"
 [engine]
 runtime = "crun"
 cgroup_manager = "cgroupfs"
