@@ -215,6 +215,9 @@ SCENARIOS = {
     "store_stalls": logged(alive, store_stalls),
     # No new node has seen a late write yet, which would make the watch longer.
     "store_stalls_early": logged(partial(alive, after=3.0), store_stalls),
+    "writer_stalls_early": logged(
+        partial(alive, after=3.0), writer_stalls, make_ring=gossip_ring
+    ),
     "later_outage": logged(alive, later_outage),
 }
 
@@ -254,7 +257,7 @@ class MutantTests(SynchronousTestCase):
 
     def test_too_short(self):
         """The watch leaves no time for another writer."""
-        self.assert_caught("writer_stalls", "INTERVALS = 3.0", "INTERVALS = 1.8")
+        self.assert_caught("writer_stalls_early", "INTERVALS = 3.0", "INTERVALS = 1.8")
 
     def test_no_log(self):
         """It is short without a change log."""
@@ -273,13 +276,13 @@ class MutantTests(SynchronousTestCase):
     def test_frozen_writer(self):
         """A node stays the writer although its etcd has no quorum."""
         old = "(view.asked and not has_leader) or is_alone"
-        self.assert_caught("writer_freezes", old, "False", "cluster.backups.snapshots")
+        self.assert_caught("writer_freezes", old, "False", "cluster.backups.writers")
 
     def test_stall_counts(self):
         """A store that hangs shows that the heartbeat stands still."""
         self.assert_caught(
             "store_stalls_early",
-            "watch.leave_out(",
-            "float(",
+            "watch.leave_out(now",
+            "float(now",
             "snapshots.reading.polling",
         )
