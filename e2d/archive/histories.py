@@ -69,6 +69,7 @@ class LiveState:
         if none was.
     :param member_id: the ID of the member that was asked.
     :param address: that member's configured peer address, if it is known.
+    :param is_full: whether etcd refuses writes for lack of space.
     """
 
     revision: int
@@ -77,6 +78,7 @@ class LiveState:
     recorded_at: int
     member_id: MemberID
     address: str | None
+    is_full: bool
 
     def may_follow(self, revision: int, raft_index: int = 0) -> bool:
         """
@@ -272,15 +274,22 @@ class Histories:
         cluster never had.
 
         That is so if the Raft term has changed since the last heartbeat, and the
-        snapshot's revision is higher than any that is recorded elsewhere.
+        snapshot's revision is higher than any that is recorded elsewhere. But a full
+        etcd can record neither a snapshot nor a new generation, and its backups must
+        go on. So there the revision in the snapshot's name counts as recorded.
         """
         history = self.of(folder)
         name = history.last_listed
         heartbeat = history.heartbeat
         if name is None or heartbeat is None or heartbeat.is_of_term(live.raft_term):
             return False
-        known = max(live.recorded_at, heartbeat.revision, history.last_revision)
-        return history.manifest(name).revision > known
+        revision = history.manifest(name).revision
+        if revision <= max(live.recorded_at, heartbeat.revision):
+            return False
+        if revision > history.last_revision:
+            return True
+        # That revision may come from the snapshot's own name, which proves nothing.
+        return not (live.is_full or history.log_reaches(revision))
 
     def is_replaced(self, folder: ClusterFolder) -> bool:
         """

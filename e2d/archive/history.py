@@ -187,6 +187,10 @@ class History:
         # Comparing the names themselves is many times slower.
         return max(names, key=lambda name: (name.last, name), default=None)
 
+    def log_reaches(self, revision: int) -> bool:
+        """Whether the change log has this revision, or a later one."""
+        return bool(self._contents.logs[LogPart(self.folder, revision - 1)])
+
     def _end_of_log(self) -> Sequence[LogObject]:
         name = self.last_listed
         return self._contents.logs[LogPart(self.folder, name.revision if name else 0)]

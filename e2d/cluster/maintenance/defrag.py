@@ -211,12 +211,14 @@ def _rest_left(observation: Observation, status: EtcdStatus) -> float:
     if last is None:
         return 0.0
     job, request = last
-    urgent = status.role is EtcdRole.LEARNER and _has_alarm(status) and not job.problem
+    urgent = (
+        status.role is EtcdRole.LEARNER and has_space_alarm(status) and not job.problem
+    )
     rest = SPARE_REST_SECONDS if urgent else request.rest_seconds
     return job.since + rest - observation.now
 
 
-def _has_alarm(status: EtcdStatus) -> bool:
+def has_space_alarm(status: EtcdStatus) -> bool:
     """
     Whether a member's status names the alarm NOSPACE. A learner cannot list alarms.
     """
@@ -232,7 +234,11 @@ def _blocks_writes(situation: Situation) -> bool:
     """
     observation = situation.observation
     status = situation.observation.status
-    if status is None or status.role is not EtcdRole.LEARNER or not _has_alarm(status):
+    if (
+        status is None
+        or status.role is not EtcdRole.LEARNER
+        or not has_space_alarm(status)
+    ):
         return False
     limit = FULL_FRACTION * observation.space.quota_bytes
     helps = live_bytes(observation, status) < limit <= status.db_size_bytes
@@ -446,7 +452,7 @@ def defragment_spare(situation: Situation) -> DefragSpare | None:
     if status is None or status.role is not EtcdRole.LEARNER:
         return None
     voters = situation.recovery.other_voters(status.cluster_id)
-    is_spare = voters >= situation.policy.required_size or _has_alarm(status)
+    is_spare = voters >= situation.policy.required_size or has_space_alarm(status)
     pays_now = (
         is_spare and situation.policy.defrag is DefragMode.AUTO and is_due(situation)
     )

@@ -44,6 +44,7 @@ from e2d.cluster.etcd_keys import (
     encode_moved,
     read_moved,
 )
+from e2d.cluster.maintenance.defrag import has_space_alarm
 from e2d.interfaces import (
     Compare,
     EtcdRefused,
@@ -321,6 +322,7 @@ class GenerationCheck:
             recorded_at=page.items[0].mod_revision if page.items else 0,
             member_id=status.member_id,
             address=self.address,
+            is_full=has_space_alarm(status),
         )
 
     async def _differs(self, folder: ClusterFolder) -> bool:

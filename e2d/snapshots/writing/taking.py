@@ -49,6 +49,7 @@ from e2d.cluster.etcd_keys import (
     encode_snapshot,
     read_keys,
 )
+from e2d.cluster.maintenance.defrag import has_space_alarm
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import (
     Compare,
@@ -64,7 +65,7 @@ from e2d.interfaces import (
     SnapshotFailed,
     StoreError,
 )
-from e2d.model import Alarm, format_id
+from e2d.model import format_id
 from e2d.model.etcd import MinorVersion
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.cluster_state import (
@@ -321,7 +322,7 @@ class SnapshotTaker:
             keys = evolve(keys, snapshot=pending.taken.record, inventory=inventory)
             unfound = pending.unfound
         folder = folder_of(keys, status)
-        if folder is None and any(Alarm.NO_SPACE in error for error in status.errors):
+        if folder is None and has_space_alarm(status):
             folder = self._when_full()
         if folder is None:
             raise NotReady(

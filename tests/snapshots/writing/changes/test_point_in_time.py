@@ -289,6 +289,49 @@ class GenerationTests(PointCase):
         self.assertEqual(kept, [1, 1, 2, 2])
 
 
+class UnrecordedTests(PointCase):
+    """After an election, neither etcd nor the heartbeat knows the newest snapshot."""
+
+    def generation(self, *, is_logged: bool, is_full: bool) -> int:
+        """The one in which the backups go on."""
+        saving = self.saving
+        saving.heartbeats.startService()
+        saving.pass_seconds(2)
+        saving.heartbeats.stopService()
+        self.log.write(3)
+        saving.pass_seconds(3)
+        saving.service.stopService()
+        self.log.kill(0)
+        if not is_logged:
+            saving.put()
+        saving.raise_alarm("NOSPACE")
+        taker = evolve(saving.taker)
+        self.assertTrue(result(taker.take(result(taker.read_state()))).unrecorded)
+        if not is_full:
+            (cluster,) = saving.world.clusters.values()
+            cluster.append(saving.member, lambda replica: replica.alarms.clear())
+        status = type(saving.etcd).status
+
+        async def after_election(client):
+            before = await status(client)
+            return evolve(before, raft_term=before.raft_term + 1)
+
+        self.patch(type(saving.etcd), "status", after_election)
+        return result(evolve(saving.taker).read_state()).folder.generation
+
+    def test_beyond_log(self) -> None:
+        """The disk may have been rolled back to before the snapshot."""
+        self.assertEqual(self.generation(is_logged=False, is_full=False), 2)
+
+    def test_logged(self) -> None:
+        """The log ends at the snapshot's revision, and matches etcd."""
+        self.assertEqual(self.generation(is_logged=True, is_full=False), 1)
+
+    def test_full(self) -> None:
+        """A new generation would need a write, so it would stop the backups."""
+        self.assertEqual(self.generation(is_logged=False, is_full=True), 1)
+
+
 class RollbackTests(PointCase):
     """The cluster is lost before a restore has written anything but its claim."""
 
