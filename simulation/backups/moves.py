@@ -28,7 +28,7 @@ from simulation.backups.product import Disk
 from simulation.backups.questions import Answer
 from simulation.backups.states import Users
 from simulation.backups.truth import Life
-from simulation.backups.world import LINEAGE_ID, Stop, World, date_of
+from simulation.backups.world import LINEAGE_ID, Leap, Stop, World, date_of
 from simulation.snapshot_store import MemorySnapshotStore
 
 __all__ = ["MOVES", "write"]
@@ -293,6 +293,7 @@ def _leap(world: World, random: Random) -> str:
     world.set_clock(error)
     world.wait(random.choice([0, 2.5]))
     _put(world, cluster.life, random, 1)
+    revision = cluster.life.state.revision
     world.wait(random.choice([1.1, 2.5]))
     world.set_clock(usual)
     then = random.choice(["writes", "quiet, then writes", "quiet"])
@@ -302,7 +303,8 @@ def _leap(world: World, random: Random) -> str:
         times.append(_between_writes(world, random))
     world.wait(random.choice([0, 0, 125]))  # for a merge
     if is_clear and _keeps_up(world) and (folder := cluster.daemon.folder):
-        world.clear_times += [(cluster.life, folder, at) for at in times]
+        leap = Leap(cluster.life, folder, revision, error)
+        world.clear_times += [(leap, at) for at in times]
     return f"the writer's clock is {error} s ahead for one write; {then}"
 
 

@@ -5,6 +5,9 @@ Note [What cannot be known]
 ---------------------------
 - A time is a reading of the writer's clock, so it may mean any moment at which a clock
   passed it. That does not excuse one wrong time between right ones in the log.
+- But a snapshot may have the revision of a misdated write. One revision with two times
+  is also what a pause looks like, so a time may then be refused if the clock was wrong
+  by less than `_PAUSE_SECONDS`. An answer must still be right.
 - A lease that has ended tells its TTL to nobody. So the log may have whatever etcd
   answered for that ID after the key was written; without an answer, an earlier TTL.
 - Only snapshots have users. Until one is stored that was taken after ``auth enable``,
@@ -33,7 +36,7 @@ from simulation.backups.product import RETENTION
 from simulation.backups.questions import Answer, Refusal, Span, Undone
 from simulation.backups.states import State
 from simulation.backups.truth import Life
-from simulation.backups.world import LINEAGE_ID, Cluster, Stop, World, date_of
+from simulation.backups.world import LINEAGE_ID, Cluster, Leap, Stop, World, date_of
 
 __all__ = ["Oracle", "Violation", "values_of"]
 
@@ -48,6 +51,7 @@ GONE_LEASE_SECONDS = 61
 SPARE_SNAPSHOTS = 3 + 1
 """Beyond the retention: the first of each of three spans, and the heartbeat's."""
 
+_PAUSE_SECONDS = 600.0
 _ROUNDING = 1e-4
 
 
@@ -210,12 +214,17 @@ class Oracle:
         )
         return answer
 
-    def _check_clear(self, life: Life, folder: ClusterFolder, time: float) -> None:
+    def _check_clear(self, leap: Leap, time: float) -> None:
         """The log has right times on both sides of this one."""
+        folder = leap.folder
         answer = self.at_time(time, folder.generation)
-        then = life.at(time)
+        then = leap.life.at(time)
         if isinstance(answer, Refusal):
-            if not self._doubts_auth(folder, then.revision):
+            may_be_pause = abs(leap.error) < _PAUSE_SECONDS and any(
+                each.state.revision == leap.revision
+                for _, each in self._world.stored(folder)
+            )
+            if not (may_be_pause or self._doubts_auth(folder, then.revision)):
                 self.fail("right time hidden", f"time {time:.2f}: {answer.words}")
         elif values_of(answer.state) != values_of(then):
             self.fail("right time hidden", f"time {time:.2f}: {answer.source}")

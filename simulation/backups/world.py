@@ -35,7 +35,7 @@ from simulation.backups.states import State
 from simulation.backups.stores import Bucket, StoreConnection, keys_of
 from simulation.backups.truth import Capture, ClockErrors, Life, Moment, Stay
 
-__all__ = ["LINEAGE_ID", "Cluster", "Image", "Stop", "World", "date_of"]
+__all__ = ["LINEAGE_ID", "Cluster", "Image", "Leap", "Stop", "World", "date_of"]
 
 LINEAGE_ID = "11ea9e0000000000"
 
@@ -97,6 +97,20 @@ class Stop:
     was_calm: bool
 
 
+@frozen
+class Leap:
+    """
+    A write that a wrong clock has dated.
+
+    :param error: seconds by which the clock was ahead.
+    """
+
+    life: Life
+    folder: ClusterFolder
+    revision: int
+    error: float
+
+
 @define(eq=False)
 class World:
     """
@@ -130,9 +144,7 @@ class World:
     stays: list[Stay] = field(factory=list, init=False)
     clock_errors: ClockErrors = field(factory=ClockErrors, init=False)
     clock_error: float = field(default=0.0, init=False)
-    clear_times: list[tuple[Life, ClusterFolder, float]] = field(
-        factory=list, init=False
-    )
+    clear_times: list[tuple[Leap, float]] = field(factory=list, init=False)
     stops: list[Stop] = field(factory=list, init=False)
     snapshot_seconds: float = field(default=0.0, init=False)
     key_changed_at: float = field(default=-1e9, init=False)

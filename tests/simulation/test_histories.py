@@ -14,7 +14,7 @@ SEEDS = range(5000 if LONG else 22)
 
 RARE = [
     *((seed, 22) for seed in (805, 1862, 2588, 2740, 2823, 3028, 4164)),
-    *((seed, 25) for seed in (233, 757, 1193)),
+    *((seed, 25) for seed in (233, 757, 1193, 3797, 4491)),
 ]
 """Seeds that have found rare faults, each with the number of kinds of moves then."""
 
@@ -46,6 +46,7 @@ class HistoryTests(SynchronousTestCase):
     """``python -m simulation.backups SEED`` prints the fewest moves that fail."""
 
     timeout = 7200.0
+    maxDiff = None
 
     def test_seeds(self) -> None:
         """Answers are true, the listing and the promises hold, and little is kept."""

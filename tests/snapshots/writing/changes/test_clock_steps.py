@@ -90,6 +90,14 @@ class SearchTests(StepCase):
         self.leap(-60)
         self.assert_found(before, between, self.moment())
 
+    def test_snapshot_of_wrong_write(self) -> None:
+        """A snapshot has the same revision as the wrong write, as after a pause."""
+        time, revision = self.moment()
+        self.leap(-300)
+        result(self.saving.save())
+        self.moment()
+        self.assertIn(revision, self.offered(time))
+
     def test_last_write(self) -> None:
         """No write follows the wrong one, and a tick with a wrong time precedes it."""
         self.moment()
