@@ -83,24 +83,24 @@ class MachineTests(BuildTestCase):
         """Both targets name all tools that are old, broken or missing."""
         self.add("go", "echo go version go1.9.7 linux/amd64")
         self.add("micromamba", "exit 1")
-        expected = r"Go 1\.26.*1\.9\.7.*\n.*micromamba 2.*not run.*\n.*readelf 2.*PATH"
+        expected = r"Go 1\.27.*1\.9\.7.*\n.*micromamba 2.*not run.*\n.*readelf 2.*PATH"
         self.assertRegex(self.refusal("package"), expected)
         self.assertRegex(self.refusal("dist"), expected)
 
     def test_sufficient_tools(self) -> None:
         """The oldest version that works is not named."""
-        self.add("go", "echo go version go1.26.0 linux/amd64")
+        self.add("go", "echo go version go1.27.0 linux/amd64")
         self.add("readelf", "echo GNU readelf version 2.30-123.el8")
         self.assertNotRegex(self.refusal("package"), "Go |readelf|Python")
 
     def test_newer_go(self) -> None:
         """Neither a package nor the etcd of the tests is built with it."""
         self.add("go", "echo go1.99.1")
-        self.assertRegex(self.refusal("package"), r"Go 1\.26.*1\.99\.1.*GOTOOLCHAIN")
+        self.assertRegex(self.refusal("package"), r"Go 1\.27.*1\.99\.1.*GOTOOLCHAIN")
         path = f"PATH={self.work}:/usr/bin:/bin"
         ended = run("env", path, ROOT / "scripts/build-etcd", "3.7.5", self.work)
         self.assertEqual(ended.code, 1)
-        self.assertRegex(ended.err, r"go1\.26.*1\.99\.1.*GOTOOLCHAIN")
+        self.assertRegex(ended.err, r"go1\.27.*1\.99\.1.*GOTOOLCHAIN")
 
     def native_format(self) -> str:
         """The format that ``make package`` would build."""
