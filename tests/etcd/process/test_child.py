@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import patch
 
 from twisted.internet.error import ProcessTerminated
 from twisted.python.failure import Failure
@@ -22,6 +23,7 @@ from e2d.etcd.process.child import (
 from e2d.etcd.process.diagnosis import Exit
 from e2d.etcd.process.procfs import Processes
 from simulation.network.reactor import MemoryDaemonReactor
+from tests.etcd.process.pidfds import provide_pidfd_open
 from tests.harness.watching import until
 
 _MAIN_THREAD_ENDS = """
@@ -209,6 +211,7 @@ class AdoptedChildTests(SynchronousTestCase):
 
     def test_watched(self) -> None:
         """The end is reported once, and nothing is watched afterwards."""
+        provide_pidfd_open(self)
         child = self._adopt()
         self.assertEqual(self.reactor.getReaders(), [child])
         self.assertGreaterEqual(child.fileno(), 0)
@@ -218,6 +221,7 @@ class AdoptedChildTests(SynchronousTestCase):
 
     def test_other_process(self) -> None:
         """A process with another start time is not adopted."""
+        provide_pidfd_open(self)
         before = os.listdir("/proc/self/fd")
         self.assertIsNone(self._adopt(776))
         self.assertEqual(os.listdir("/proc/self/fd"), before)
@@ -251,6 +255,15 @@ class AdoptedChildTests(SynchronousTestCase):
         self.reactor.advance(0.5)
         self.assertEqual(self.exits, [Exit()])
         self.assertEqual(self.reactor.getDelayedCalls(), [])
+
+    def test_python_without_pidfd(self) -> None:
+        """The bundled Python has no ``os.pidfd_open``, so the process is polled."""
+        with patch.object(os, "pidfd_open", create=True, side_effect=AttributeError):
+            self._adopt()
+        self.assertEqual((self.reactor.getReaders(), self.exits), ([], []))
+        os.unlink(self.stat)
+        self.reactor.advance(0.5)
+        self.assertEqual(self.exits, [Exit()])
 
     def test_threads_end_later(self) -> None:
         """A real process has ended, and is reaped, only when its last thread has."""

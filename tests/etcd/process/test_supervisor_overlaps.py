@@ -26,6 +26,7 @@ from e2d.model import (
     Starting,
     Stopping,
 )
+from tests.etcd.process.pidfds import provide_pidfd_open
 from tests.etcd.process.supervised import VERSION, SupervisorTests
 from tests.etcd.samples import START, status
 
@@ -191,6 +192,7 @@ class ForeignAnswerTests(SupervisorTests):
         """
         A binary that hangs is killed when etcd is stopped, and its end is waited for.
         """
+        provide_pidfd_open(self)
         second = self._adopted(E2D_LAUNCH="feed")
         (asked,) = self.reactor.processes
         (reader,) = self.reactor.getReaders()

@@ -13,6 +13,7 @@ from twisted.internet.defer import Deferred
 
 from e2d.etcd.process.supervisor import EtcdSupervisor
 from e2d.model import Absent, ProblemKind, Serving, Starting, Stopping
+from tests.etcd.process.pidfds import provide_pidfd_open
 from tests.etcd.process.supervised import VERSION, SupervisorTests
 from tests.etcd.samples import START, options, status
 
@@ -216,6 +217,7 @@ class AdoptionTests(SupervisorTests):
 
     def test_by_its_pid(self) -> None:
         """The etcd in the launch record is adopted, and its end is noticed."""
+        provide_pidfd_open(self)
         pid = self._orphan()
         record = {**self._record(), "pid": pid, "start_time": 777}
         with open(os.path.join(self.directory, "e2d", "launch.json"), "w") as file:
