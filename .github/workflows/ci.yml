@@ -41,7 +41,7 @@ jobs:
           "test-long-large", "test-long-maintenance", "test-long-monitoring",
           "test-long-package", "test-long-recoveries", "test-long-restores",
           "test-long-security", "test-long-simulations", "test-long-snapshots",
-          "test-long-upgrades"]'
+          "test-long-upgrades", "test-full PYTHON=python3.11"]'
           || github.event.schedule && '["test-full"]'
           || '[""]') }}
     runs-on: ubuntu-24.04
@@ -83,6 +83,12 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: Install Python and Node.js
+        run: |
+          micromamba create -y -q -p /opt/tools -c conda-forge --override-channels \
+            python=3.15 pip nodejs=26
+          # Not its whole bin/, which would hide Debian's openssl and others.
+          ln -s /opt/tools/bin/python3 /opt/tools/bin/node /opt/tools/bin/npm /usr/local/bin/
       - name: Name the week
         run: date +WEEK=%G-%V >>"$GITHUB_ENV"
       - name: Keep programs and wheels

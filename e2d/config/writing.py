@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
+from typing import Any
 
 import yaml
 from attrs import AttrsInstance, evolve, fields, has
@@ -63,9 +64,7 @@ def as_document(configuration: Configuration) -> dict[str, object]:
 class _Dumper(yaml.SafeDumper):
     """Puts quotes around text that PyYAML or our reader would take for a number."""
 
-    def resolve(
-        self, kind: type[yaml.Node], value: str, implicit: tuple[bool, bool]
-    ) -> str:
+    def resolve(self, kind: Any, value: Any, implicit: Any) -> str:  # noqa: ANN401 - overloaded
         """
         The YAML tag that a scalar would have without quotes, which decides whether it
         is written with quotes.

@@ -114,7 +114,8 @@ def _bundled() -> Iterator[Pin]:
 
 def _others() -> Iterator[Pin]:
     # The bundle's wheels are among the constraints: see tests/packaging/test_locks.py.
-    wheels = _found(r"(?m)^(\S+)==(\S+)", "tests/constraints.txt")
+    # A version for older Pythons is behind on purpose.
+    wheels = _found(r"(?m)^(\S+)==(\S+)(?: ; \S+ >= \S+)?$", "tests/constraints.txt")
     wheels += _found(r'from_pypi \S+ "([\w-]+)\S*==(\S+)"', "scripts/fetch")
     names = tuple(name for name, _ in wheels)
     for name, version in wheels:
@@ -146,7 +147,7 @@ def _compare(pin: Pin, releases: list[str]) -> tuple[str, bool]:
     if not fitting or not _RELEASE.fullmatch(pin.version):
         return f"not checked: found no release {pin.series}".strip(), True
     own, newest = _numbers(pin.version), _numbers(fitting[-1])
-    # A pin such as 1.26 stands for all its patch releases.
+    # A pin such as 1.27 stands for all its patch releases.
     if newest[: len(own)] > own or not pin.version.startswith(prefix):
         return f"newer: {fitting[-1]}", pin.is_urgent
     if pin.series and final[-1] != fitting[-1]:

@@ -13,7 +13,7 @@ from typing import Any
 from .stages import BUNDLE, CACHE, GLIBC, MACHINES, ROOT, host, run, say, sha256, stage
 
 LOCKS = BUNDLE / "locks"
-PYTHON = "3.13"
+PYTHON = "3.15"
 OPENSSL = "3.5"
 """It has long-term support, until April 2030."""
 
@@ -21,8 +21,8 @@ PLATFORMS = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 
 _HEADING = "# Written by scripts/build-dist --refresh-locks."
 _UNUSED = re.compile(
-    "_openmp_mutex|ca-certificates|ld_impl_.*|libgomp|libpython|libuuid|ncurses"
-    "|python_abi|readline|tk|tzdata|zstd"
+    "_openmp_mutex|ca-certificates|ld_impl_.*|libedit|libgomp|libpython|libuuid"
+    "|ncurses|python_abi|readline|tk|tzdata|zstd"
 )
 """Python's package asks for these, but nothing that stays in the bundle needs them."""
 

@@ -33,7 +33,8 @@ _UNUSED_STDLIB = """
     **/__pycache__ *.orig _sysconfigdata_*conda* __phello__ config-* curses ensurepip
     idlelib pydoc_data site-packages/* test tkinter turtle* venv
     lib-dynload/*test* lib-dynload/_curses* lib-dynload/_tkinter* lib-dynload/_uuid*
-    lib-dynload/readline* lib-dynload/xx*
+    lib-dynload/readline* lib-dynload/xx* lib-dynload/_zstd* compression/zstd
+    lib-dynload/_remote_debugging* profiling/sampling
 """
 _UNUSED_LIBRARIES = """
     **/*.c **/*.cc **/*.h **/*.pxd **/*.pxi **/*.pyi **/*.pyx **/test **/tests

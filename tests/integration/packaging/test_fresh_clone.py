@@ -28,8 +28,8 @@ from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 
 USER = 65534
-PYTHON = f"/usr/bin/python3.{sys.version_info.minor}"
-"""The system's own, which any user may run."""
+PYTHON = os.path.realpath(sys.executable)
+"""The one that the wheels are built for, outside its virtual environment."""
 
 SYSTEM = f"""
 set -e
@@ -80,8 +80,9 @@ class FreshCloneTests(SynchronousTestCase):
         """Clone, and start the system."""
         if run("unshare", "--mount", "--net", "true").code != 0:
             raise SkipTest("making a system without apt needs root")
-        if run("env", PYTHON, "-m", "ensurepip", "--version").code != 0:
-            raise SkipTest(f"there is no {PYTHON} with ensurepip")
+        user = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups")
+        if run(*user, PYTHON, "-m", "ensurepip", "--version").code != 0:
+            raise SkipTest(f"{PYTHON} lacks ensurepip, or only root may run it")
         self.home = Path(mkdtemp(dir=workshop()))
         self.clone = self.home / "e2d"
         must(run("git", "clone", repository(), self.clone))

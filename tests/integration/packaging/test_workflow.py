@@ -51,5 +51,5 @@ class WorkflowTests(SynchronousTestCase):
         named = {name for text in scheduled[1:] for name in json.loads(text) if name}
         parts = {f"test-long-{part}" for part in long_parts().keys() - {"debian"}}
         others = {"test-full", "test-release", "deb-test", "coverage", "fuzz"}
-        self.assertEqual(named, parts | others)
-        must(run("make", "-C", ROOT, "--dry-run", *named))
+        self.assertEqual(named, parts | others | {"test-full PYTHON=python3.11"})
+        must(run("make", "-C", ROOT, "--dry-run", *parts, *others))
