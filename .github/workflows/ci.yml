@@ -41,7 +41,8 @@ jobs:
           "test-long-large", "test-long-maintenance", "test-long-monitoring",
           "test-long-package", "test-long-recoveries", "test-long-restores",
           "test-long-security", "test-long-simulations", "test-long-snapshots",
-          "test-long-upgrades", "test-full PYTHON=python3.11"]'
+          "test-long-upgrades",
+          "test-full PYTHON=python3.11", "test-full PYTHON=python3.15"]'
           || github.event.schedule && '["test-full"]'
           || '[""]') }}
     runs-on: ubuntu-24.04
@@ -85,10 +86,12 @@ jobs:
           init-shell: none
       - name: Install Python and Node.js
         run: |
-          micromamba create -y -q -p /opt/tools -c conda-forge --override-channels \
-            python=3.15 pip nodejs=26
-          # Not its whole bin/, which would hide Debian's openssl and others.
-          ln -s /opt/tools/bin/python3 /opt/tools/bin/node /opt/tools/bin/npm /usr/local/bin/
+          create() { micromamba create -y -q -c conda-forge --override-channels -p "$@"; }
+          create /opt/tools "python=$(cat .python-version)" pip nodejs=26
+          create /opt/newest python=3.15 pip
+          # Not a whole bin/, which would hide Debian's openssl and others.
+          ln -s /opt/tools/bin/python3 /opt/tools/bin/node /opt/tools/bin/npm \
+            /opt/newest/bin/python3.15 /usr/local/bin/
       - name: Name the week
         run: date +WEEK=%G-%V >>"$GITHUB_ENV"
       - name: Keep programs and wheels
