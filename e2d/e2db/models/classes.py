@@ -5,7 +5,9 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import re
+import sys
 from collections.abc import Container, Mapping
+from functools import partial
 from typing import Any, TypeAlias, TypeVar, get_args, get_origin, get_type_hints
 
 import attrs
@@ -13,6 +15,16 @@ import attrs
 from e2d.e2db.errors import InvalidModel
 from e2d.e2db.models.markers import as_marker
 from e2d.e2db.models.values import Mismatch
+
+if sys.version_info >= (3, 14):
+    from annotationlib import Format, get_annotations
+
+    # Annotations are deferred (PEP 649), so some may name what is never imported.
+    _annotations = partial(get_annotations, format=Format.FORWARDREF)
+    _signature = partial(inspect.signature, annotation_format=Format.FORWARDREF)
+else:
+    _annotations = inspect.get_annotations
+    _signature = inspect.signature
 
 Hint: TypeAlias = Any
 """A type hint: the object that an annotation evaluates to."""
@@ -52,7 +64,7 @@ def parameters_of(kind: type) -> dict[str, str | None]:
         )
     _check_inherited(kind, parameters)
     try:
-        inspect.signature(kind).bind(**dict.fromkeys(filter(None, parameters.values())))
+        _signature(kind).bind(**dict.fromkeys(filter(None, parameters.values())))
     except TypeError as error:
         raise InvalidModel(
             f"{kind.__name__} can't be made from its fields alone: {error}"
@@ -68,7 +80,7 @@ def _check_decorated(kind: type) -> None:
     for owner in filter(is_record, kind.__mro__):
         if vars(owner).keys() & {"__dataclass_fields__", "__attrs_attrs__"}:
             continue
-        for name, hint in inspect.get_annotations(owner).items():
+        for name, hint in _annotations(owner).items():
             if not re.search(r"\bClassVar\b", str(hint)):
                 decorator = "attrs.define" if attrs.has(owner) else "dataclass"
                 raise InvalidModel(
@@ -84,9 +96,7 @@ def _check_inherited(kind: type, stored: Container[str]) -> None:
     A decorator takes fields only from the bases that have the same decorator.
     """
     owners = {
-        name: owner
-        for owner in reversed(kind.__mro__)
-        for name in inspect.get_annotations(owner)
+        name: owner for owner in reversed(kind.__mro__) for name in _annotations(owner)
     }
     for name, owner in owners.items():
         if name not in stored and _is_meant_as_field(owner, name):
@@ -117,7 +127,7 @@ def fields_without_default(kind: type) -> set[str]:
     """
     needed = {
         parameter.name
-        for parameter in inspect.signature(kind).parameters.values()
+        for parameter in _signature(kind).parameters.values()
         if parameter.default is parameter.empty
     }
     return {
@@ -143,7 +153,7 @@ def changes_arguments(kind: type) -> bool:
 def hint_of(record: Hint, name: str) -> Hint:
     """The type of a field. The class may have arguments, as in ``Box[int]``."""
     for owner in origin_of(record).__mro__:
-        if name in inspect.get_annotations(owner):
+        if name in _annotations(owner):
             return _substitute(_evaluate(owner, name), _type_arguments(record, owner))
     raise Mismatch("has no type: annotate it")
 
@@ -154,7 +164,7 @@ def _evaluate(owner: type, name: str) -> Hint:
 
     The others are left alone: those of class variables need not be valid at run time.
     """
-    annotations = {name: inspect.get_annotations(owner)[name]}
+    annotations = {name: _annotations(owner)[name]}
     alone = type(
         "_", (), {"__annotations__": annotations, "__module__": owner.__module__}
     )

@@ -26,6 +26,8 @@ from e2d.e2db.errors import UsageError
 _KEY_BYTES = 32
 _NONCE_BYTES = 12
 _HASH_BYTES = 16
+_FROM_URL_SAFE = bytes.maketrans(b"-_", b"+/")
+"""With ``altchars``, `b64decode` warns of the standard alphabet from Python 3.15 on."""
 
 
 def generate_key() -> str:
@@ -44,7 +46,8 @@ def _parse_key(given: str | bytes, place: int) -> bytes:
     if isinstance(given, bytes) and len(given) == _KEY_BYTES:
         return given
     with suppress(ValueError, AttributeError):
-        key = b64decode(given.strip(), altchars=b"-_", validate=True)
+        text = given.encode() if isinstance(given, str) else given
+        key = b64decode(text.strip().translate(_FROM_URL_SAFE), validate=True)
         if len(key) == _KEY_BYTES:
             return key
     raise UsageError(
