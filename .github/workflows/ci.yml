@@ -41,9 +41,8 @@ jobs:
           "test-long-large", "test-long-maintenance", "test-long-monitoring",
           "test-long-package", "test-long-recoveries", "test-long-restores",
           "test-long-security", "test-long-simulations", "test-long-snapshots",
-          "test-long-upgrades",
-          "test-full PYTHON=python3.11", "test-full PYTHON=python3.15"]'
-          || github.event.schedule && '["test-full"]'
+          "test-long-upgrades", "test-full PYTHON=python3.11"]'
+          || github.event.schedule && '["test-full PYTHON=python3.15"]'
           || '[""]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ (inputs.targets || github.event.schedule) && 360 || 120 }}

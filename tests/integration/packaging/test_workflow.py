@@ -50,7 +50,7 @@ class WorkflowTests(SynchronousTestCase):
         scheduled = re.findall(r"'(\[[^']+\])'", WORKFLOW.read_text())
         named = {name for text in scheduled[1:] for name in json.loads(text) if name}
         parts = {f"test-long-{part}" for part in long_parts().keys() - {"debian"}}
-        others = {"test-full", "test-release", "deb-test", "coverage", "fuzz"}
+        others = {"test-release", "deb-test", "coverage", "fuzz"}
         pythons = {"test-full PYTHON=python3.11", "test-full PYTHON=python3.15"}
         self.assertEqual(named, parts | others | pythons)
-        must(run("make", "-C", ROOT, "--dry-run", *parts, *others))
+        must(run("make", "-C", ROOT, "--dry-run", "test-full", *parts, *others))
