@@ -210,3 +210,9 @@ class Async(Runtime):
 @frozen
 class Twisted(Async):
     """The runtime on Twisted's reactor, whose operations return Deferreds."""
+
+    def run(self, coroutine: Coroutine[Any, Any, Any]) -> object:
+        """Run a coroutine. txaio's way causes a warning from Python 3.14 on."""
+        from twisted.internet.defer import Deferred  # noqa: PLC0415 - only if it is used
+
+        return Deferred.fromCoroutine(coroutine)

@@ -27,7 +27,7 @@ _KEY_BYTES = 32
 _NONCE_BYTES = 12
 _HASH_BYTES = 16
 _FROM_URL_SAFE = bytes.maketrans(b"-_", b"+/")
-"""With ``altchars``, `b64decode` warns of the standard alphabet from Python 3.15 on."""
+"""With ``altchars``, Python 3.15 warns of the standard alphabet."""
 
 
 def generate_key() -> str:
