@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from ipaddress import ip_address
@@ -13,7 +14,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-__all__ = ["BOTH_USES", "LOOPBACK", "TestAuthority", "TestLeaf"]
+__all__ = ["BOTH_USES", "LOOPBACK", "TestAuthority", "TestLeaf", "trusting"]
 
 LOOPBACK = ("localhost", "127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4", "::1")
 
@@ -133,6 +134,17 @@ class TestAuthority:
         _write_certificate(leaf.cert, builder.sign(self._key, hashes.SHA256()))
         _write_key(leaf.key, key)
         return leaf
+
+
+def trusting(ca: Path | str) -> ssl.SSLContext:
+    """
+    A client's context for servers with certificates of a `TestAuthority`.
+
+    Like many of users' own, these lack the key identifiers that Python 3.13 asks for.
+    """
+    context = ssl.create_default_context(cafile=ca)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
 
 
 def _alternative(name: str) -> x509.GeneralName:

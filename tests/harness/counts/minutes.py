@@ -187,6 +187,8 @@ def _calls(profile: Profile) -> Counter:
     """Only those of e2d's own functions: libraries differ by their versions."""
     counts, source = Counter(), Path(e2d.__file__).parent
     for entry in profile.getstats():
+        if isinstance(entry.code, str):  # a function in C
+            continue
         path = Path(entry.code.co_filename)
         if path.is_relative_to(source) and entry.code.co_name not in UNCOUNTED:
             package = path.relative_to(source).parts[0]

@@ -7,13 +7,13 @@ import http.client
 import json
 import os
 import shutil
-import ssl
 import subprocess
 from base64 import b64encode
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from simulation.certificates import trusting
 from tests.harness.children import dying_with_parent
 from tests.harness.machines.network import HERE, Machine
 from tests.harness.nodes.cluster_node import Tls
@@ -56,7 +56,7 @@ class Kubernetes:
         self._tls = Tls.make(directory)
         [self._port] = free_ports(1)
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
-        self._trust = ssl.create_default_context(cafile=directory / "ca.crt")
+        self._trust = trusting(directory / "ca.crt")
         self._token = token = os.urandom(16).hex()
         (directory / "tokens").write_text(f"{token},admin,admin,system:masters\n")
         server = {

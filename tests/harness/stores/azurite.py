@@ -6,7 +6,6 @@ import atexit
 import hmac
 import os
 import shutil
-import ssl
 import subprocess
 import tempfile
 from base64 import b64decode, b64encode
@@ -22,6 +21,7 @@ from attrs import frozen
 
 from twisted.trial.unittest import SkipTest
 
+from simulation.certificates import trusting
 from tests.harness.children import dying_with_parent
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
@@ -67,7 +67,7 @@ class Azurite:
         name = f"backups-{os.urandom(4).hex()}"
         query = f"restype=container&{sas_token('cw', account)}"
         request = Request(f"{self.endpoint}/{account}/{name}?{query}", method="PUT")  # noqa: S310 - loopback
-        context = ssl.create_default_context(cafile=ca) if ca else None
+        context = trusting(ca) if ca else None
         urlopen(request, timeout=scaled(30), context=context).close()  # noqa: S310 - loopback
         return name
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import ssl
 from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
 
 from e2d.pki.issuing import SERVER_AUTH
-from simulation.certificates import TestAuthority
+from simulation.certificates import TestAuthority, trusting
 from tests.harness.clients.load import Gateway, GatewayError
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_newest_line
@@ -44,8 +43,7 @@ class GatewayTests(DaemonTestCase):
 
     def connect(self, node: Daemon, name: str = "shop") -> closing[Gateway]:
         """A client with a certificate."""
-        tls = ssl.create_default_context(cafile=self.authority.ca)
-        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        tls = trusting(self.authority.ca)
         tls.load_cert_chain(self.pki / f"{name}.crt", self.pki / f"{name}.key")
         return closing(Gateway(node.client, tls=tls))
 

@@ -6,7 +6,6 @@ import contextlib
 import re
 import shlex
 import socket
-import ssl
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -15,7 +14,7 @@ from twisted.internet.task import Clock
 from e2d.etcd.process.log_lines import parse_line
 from e2d.etcd.refusals import LASTING_SECONDS, Refusals
 from e2d.pki.issuing import SERVER_AUTH
-from simulation.certificates import TestAuthority
+from simulation.certificates import TestAuthority, trusting
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each_line, on_newest_line
 from tests.harness.nodes.daemon import E2D, Daemon, DaemonTestCase
@@ -43,8 +42,7 @@ class RefusalsTestCase(DaemonTestCase):
 
     def connect(self, node: Daemon, files: str | None, ca: str = "pki") -> bool:
         """Whether a client with a certificate, or without any, gets an answer."""
-        tls = ssl.create_default_context(cafile=node.root / ca / "ca.crt")
-        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        tls = trusting(node.root / ca / "ca.crt")
         if files:
             tls.load_cert_chain(node.root / f"{files}.crt", node.root / f"{files}.key")
         with (

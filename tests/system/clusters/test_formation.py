@@ -7,11 +7,11 @@ step in ``test_story.py``.
 
 from __future__ import annotations
 
-import ssl
 import urllib.request
 from http import HTTPStatus
 from http.client import HTTPException
 
+from simulation.certificates import trusting
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_newest_line
 from tests.harness.nodes.cluster_node import Node, Places
@@ -142,7 +142,7 @@ class SecurityConfigTests(ClusterTestCase):
         self.assertIn(f"https://{place}", urls)
         self.assertEqual([url for url in urls if not url.startswith("https://")], [])
         url = f"https://{place}/version"
-        context = ssl.create_default_context(cafile=node.keys["caCert"])
+        context = trusting(node.keys["caCert"])
         with self.assertRaisesRegex(OSError, REFUSED):
             urllib.request.urlopen(url, timeout=scaled(30), context=context)
         # It answers those who have one.
@@ -208,6 +208,6 @@ class MetricsDisableAuthTests(ClusterTestCase):
             lambda: "etcd_server_has_leader 1" in get(port, "/metrics")[1],
         )
         url = f"https://{node.endpoint}/version"
-        context = ssl.create_default_context(cafile=node.keys["caCert"])
+        context = trusting(node.keys["caCert"])
         with self.assertRaisesRegex(OSError, REFUSED):
             urllib.request.urlopen(url, timeout=scaled(30), context=context)

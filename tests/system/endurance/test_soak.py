@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import ssl
 import time
 from collections.abc import Sequence
 from itertools import cycle
@@ -22,6 +21,7 @@ from typing import Any
 from e2d.archive.change_log import LogName
 from e2d.snapshots.writing.changes.tidying import UPKEEP_SECONDS
 from e2d.support.machine.clock import wall_clock
+from simulation.certificates import trusting
 from tests.harness.children import resident_bytes
 from tests.harness.clients.load import Gateway, GatewayError
 from tests.harness.monitoring.trends import Sample, growth, table
@@ -119,7 +119,7 @@ class SoakTests(ClusterTestCase):
         self.nodes.variables = CREDENTIALS
         self.nodes.found_at(*places)
         self.nodes.write(self.nodes["n1"])
-        context = ssl.create_default_context(cafile=tls.directory / "ca.crt")
+        context = trusting(tls.directory / "ca.crt")
         context.load_cert_chain(tls.directory / "leaf.crt", tls.directory / "leaf.key")
         self.gateway = Gateway(places[0].client, tls=context)
         self.addCleanup(self.gateway.close)
