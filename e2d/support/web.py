@@ -10,6 +10,7 @@ credentials.
 from __future__ import annotations
 
 import os
+import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any
@@ -34,7 +35,7 @@ from twisted.internet.ssl import (
     optionsForClientTLS,
     trustRootFromCertificates,
 )
-from twisted.web.client import URI, Agent, HTTPConnectionPool
+from twisted.web.client import URI, Agent, GzipDecoder, HTTPConnectionPool
 from twisted.web.iweb import IAgentEndpointFactory
 from zope.interface import implementer
 
@@ -60,6 +61,7 @@ about 8 kB, and a thousand instances in one page.
 
 _MAX_CONNECTION_BYTES = 2 * MAX_BODY_BYTES
 _MAX_CA_BYTES = 4 * 1024 * 1024
+_GZIP_FORMAT = 16 + zlib.MAX_WBITS
 
 
 class RequestFailed(Exception):
@@ -213,10 +215,7 @@ class Connections:
         content = bytearray()
 
         def collect(data: bytes) -> None:
-            if len(content) + len(data) > MAX_BODY_BYTES:
-                raise RequestFailed(
-                    f"the answer is larger than {MAX_BODY_BYTES >> 20} MiB"
-                )
+            _check_size(len(content) + len(data))
             content.extend(data)
 
         request_headers: Any = {"User-Agent": f"e2d/{__version__}", **headers}
@@ -232,7 +231,10 @@ class Connections:
                 unbuffered=True,
                 reactor=self._servers.reactor,  # type: ignore[arg-type]
             )
-            await treq.collect(response, collect)
+            # After bad data, Twisted's decoder never ends the body on Python 3.14.
+            inner = response.original  # type: ignore[attr-defined]
+            is_compressed = isinstance(inner, GzipDecoder)
+            await treq.collect(inner.original if is_compressed else inner, collect)
         except REQUEST_ERRORS as error:
             if is_cancellation(error):
                 raise CancelledError from None
@@ -242,4 +244,19 @@ class Connections:
             for name, values in response.headers.getAllRawHeaders()
             if values
         }
-        return Reply(response.code, received, bytes(content))
+        answer = _decompress(content) if is_compressed else bytes(content)
+        return Reply(response.code, received, answer)
+
+
+def _check_size(size: int) -> None:
+    if size > MAX_BODY_BYTES:
+        raise RequestFailed(f"the answer is larger than {MAX_BODY_BYTES >> 20} MiB")
+
+
+def _decompress(content: bytearray) -> bytes:
+    try:
+        plain = zlib.decompressobj(_GZIP_FORMAT).decompress(content, MAX_BODY_BYTES + 1)
+    except zlib.error:
+        raise RequestFailed("the answer is not valid gzip") from None
+    _check_size(len(plain))
+    return plain

@@ -160,10 +160,18 @@ class DropletTests(DiscoveryContract, ProviderTestCase):
             (response(404, b'{"id": "not_found"}'), "not a valid"),
             (response(302, b"", "Location: /"), "HTTP 302"),
             (response(200, bomb, "Content-Encoding: gzip"), "16 MiB"),
-            (response(200, b"junk", "Content-Encoding: gzip"), ""),
+            (response(200, b"junk", "Content-Encoding: gzip"), "not valid gzip"),
             (b"SSH-2.0\r\n\r\n", "GET https"),
         ):
             await self.fails(discovery.discover(), words)
+
+    async def test_compressed(self) -> None:
+        """An answer in gzip is decompressed."""
+        variables = self.cloud.variables
+        self.cloud.raw = response(200, gzip.compress(b"{}"), "Content-Encoding: gzip")
+        with Web(context_of(TAGGED, variables)).session() as session:
+            reply = await session.request("GET", variables["DIGITALOCEAN_API_URL"], {})
+        self.assertEqual(reply.body, b"{}")
 
     async def test_server_closes_connections(self) -> None:
         """A lookup ends cleanly although some of its connections have ended before."""
