@@ -38,11 +38,10 @@ class UnitTests(DaemonTestCase):
         environment["E2D_GOSSIP_ADDR"] = f"127.0.0.1:{gossip}"
         environment["E2D_BOOTSTRAP_ADDRS"] = f"127.0.0.1:{nobody}"
         node.start("-c", str(node.config), "-n", "3", env=environment)
-        status = node.wait_status(
-            "it has made its first plan",
-            lambda status: "just started" not in status["plan"]["reason"],
+        node.wait_status(
+            "its plan names the missing peer",
+            lambda status: str(nobody) in status["plan"]["reason"],
         )
-        self.assertIn(str(nobody), status["plan"]["reason"])
         self.assertEqual(node.etcds(), [])
         self.assertFalse((node.data / "member").exists())
         self.assertIn("requiredClusterSize: 3", node.log())
