@@ -232,7 +232,7 @@ class Connections:
                 reactor=self._servers.reactor,  # type: ignore[arg-type]
             )
             # After bad data, Twisted's decoder never ends the body on Python 3.14.
-            inner = response.original  # type: ignore[attr-defined]
+            inner: Any = response.original
             is_compressed = isinstance(inner, GzipDecoder)
             await treq.collect(inner.original if is_compressed else inner, collect)
         except REQUEST_ERRORS as error:
