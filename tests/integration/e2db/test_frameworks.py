@@ -148,7 +148,9 @@ class FrameworkTests(ConcurrentTestCase):
                 db.lock("a").acquire()
         """
         printed = self.output_after("import eventlet; eventlet.monkey_patch()", source)
-        self.assertRegex(printed, r"(?s)^1\n.*UsageError: under eventlet")
+        # On Python 3.14, eventlet prints this in any program.
+        own = r"(1 RLock\(s\) were not greened[^\n]*\n)?"
+        self.assertRegex(printed, rf"(?s)^{own}1\n.*UsageError: under eventlet")
 
     @needs("fastapi")
     def test_fastapi(self) -> None:
