@@ -19,9 +19,19 @@ from e2d.e2db.models.values import Mismatch
 if sys.version_info >= (3, 14):
     from annotationlib import Format, get_annotations
 
-    # Annotations are deferred (PEP 649), so some may name what is never imported.
-    _annotations = partial(get_annotations, format=Format.FORWARDREF)
-    _signature = partial(inspect.signature, annotation_format=Format.FORWARDREF)
+    _signature = partial(inspect.signature, annotation_format=Format.STRING)
+
+    def _annotations(owner: type) -> dict[str, Any]:
+        """
+        The annotations of a class; as text, if one of them cannot be evaluated.
+
+        ``Format.FORWARDREF`` would hide a marker whose name is not defined.
+        """
+        try:
+            return get_annotations(owner)
+        except (NameError, AttributeError):
+            return get_annotations(owner, format=Format.STRING)
+
 else:
     _annotations = inspect.get_annotations
     _signature = inspect.signature

@@ -46,8 +46,8 @@ def _parse_key(given: str | bytes, place: int) -> bytes:
     if isinstance(given, bytes) and len(given) == _KEY_BYTES:
         return given
     with suppress(ValueError, AttributeError):
-        text = given.encode() if isinstance(given, str) else given
-        key = b64decode(text.strip().translate(_FROM_URL_SAFE), validate=True)
+        text = given.strip().encode() if isinstance(given, str) else given.strip()
+        key = b64decode(text.translate(_FROM_URL_SAFE), validate=True)
         if len(key) == _KEY_BYTES:
             return key
     raise UsageError(

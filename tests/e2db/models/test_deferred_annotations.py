@@ -8,12 +8,15 @@ import attrs
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d import e2db
 from e2d.e2db import InvalidModel, PrimaryKey
 from e2d.e2db.models.model import Model
-from tests.e2db.layouts import round_trip
+from tests.e2db.layouts import entry_of, round_trip
 
 if TYPE_CHECKING:
     from logging import Logger
+
+    from e2d.e2db import Encrypted
 
 Key = Annotated[int, PrimaryKey]
 
@@ -61,6 +64,31 @@ class DeferredTests(SynchronousTestCase):
 
             error = self.assertRaises(InvalidModel, Model, Row)
             self.assertRegex(str(error), r"Row\.logs has an unknown type .*Logger")
+
+    def test_unknown_marker(self) -> None:
+        """It is refused. If it were ignored, the field would be stored unencrypted."""
+        for decorator in (dataclass, attrs.define):
+
+            @decorator
+            class Row:
+                id: Key
+                secret: Annotated[str, Encrypted] | None
+
+            error = self.assertRaises(InvalidModel, Model, Row)
+            self.assertRegex(str(error), r"Row\.secret has an unknown .*Encrypted")
+
+    def test_marker_beside_unknown_type(self) -> None:
+        """A marker has its effect although another annotation cannot be evaluated."""
+
+        @dataclass
+        class Row:
+            log: ClassVar[Logger]
+            id: Key
+            secret: Annotated[str, e2db.Encrypted]
+
+        row = Row(1, "hunter2")
+        self.assertEqual(round_trip(row), row)
+        self.assertNotIn(b"hunter2", entry_of(row).value)
 
     def test_recursive(self) -> None:
         """A class names itself without quotes."""

@@ -20,7 +20,7 @@ class KeyTests(SynchronousTestCase):
     def test_forms(self) -> None:
         """Raw bytes and both alphabets are read without a warning, as text or bytes."""
         encoded = [b64encode(KEY), urlsafe_b64encode(KEY) + b"\n"]
-        given = [KEY, *encoded, *(each.decode() for each in encoded)]
+        given = [KEY, *encoded, *(each.decode() + "\xa0" for each in encoded)]
         with warnings.catch_warnings(action="error"):
             self.assertEqual(parse_keys(given), [KEY] * 5)
 
