@@ -36,7 +36,7 @@ from twisted.internet.ssl import (
     trustRootFromCertificates,
 )
 from twisted.web.client import URI, Agent, GzipDecoder, HTTPConnectionPool
-from twisted.web.iweb import IAgentEndpointFactory
+from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
 
 from e2d import __version__
@@ -231,10 +231,8 @@ class Connections:
                 unbuffered=True,
                 reactor=self._servers.reactor,  # type: ignore[arg-type]
             )
-            # After bad data, Twisted's decoder never ends the body on Python 3.14.
-            inner: Any = response.original
-            is_compressed = isinstance(inner, GzipDecoder)
-            await treq.collect(inner.original if is_compressed else inner, collect)
+            raw, is_compressed = _undecoded(response.original)
+            await treq.collect(raw, collect)
         except REQUEST_ERRORS as error:
             if is_cancellation(error):
                 raise CancelledError from None
@@ -253,10 +251,24 @@ def _check_size(size: int) -> None:
         raise RequestFailed(f"the answer is larger than {MAX_BODY_BYTES >> 20} MiB")
 
 
+def _undecoded(response: IResponse) -> tuple[IResponse, bool]:
+    """
+    A response without Twisted's decoder of gzip, and whether it had one.
+
+    After bad data, that decoder never ends the body on Python 3.14.
+    """
+    if not isinstance(response, GzipDecoder):
+        return response, False
+    if isinstance(response.original, GzipDecoder):
+        raise RequestFailed("the answer is compressed twice")
+    return response.original, True
+
+
 def _decompress(content: bytearray) -> bytes:
-    try:
-        plain = zlib.decompressobj(_GZIP_FORMAT).decompress(content, MAX_BODY_BYTES + 1)
-    except zlib.error:
-        raise RequestFailed("the answer is not valid gzip") from None
-    _check_size(len(plain))
-    return plain
+    decompressor = zlib.decompressobj(_GZIP_FORMAT)
+    with suppress(zlib.error):
+        plain = decompressor.decompress(content, MAX_BODY_BYTES + 1)
+        _check_size(len(plain))
+        if decompressor.eof or not content:
+            return plain
+    raise RequestFailed("the answer is not valid gzip")

@@ -161,6 +161,8 @@ class DropletTests(DiscoveryContract, ProviderTestCase):
             (response(302, b"", "Location: /"), "HTTP 302"),
             (response(200, bomb, "Content-Encoding: gzip"), "16 MiB"),
             (response(200, b"junk", "Content-Encoding: gzip"), "not valid gzip"),
+            (response(200, bomb[:100], "Content-Encoding: gzip"), "not valid gzip"),
+            (response(200, b"junk", "Content-Encoding: gzip, gzip"), "twice"),
             (b"SSH-2.0\r\n\r\n", "GET https"),
         ):
             await self.fails(discovery.discover(), words)
