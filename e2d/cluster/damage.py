@@ -122,7 +122,7 @@ def _why_forbidden(situation: Situation) -> str | None:
     if last and observation.now_at - last.at < MIN_PAUSE:
         return "e2d has restored damaged data within the last day"
     if view.order is not None:
-        return "a recovery was requested or stopped"
+        return view.order.problem or "a recovery was requested or stopped"
     if wait := recovery_forbidden(situation):
         return wait.reason
     return observation.recovery_problem or observation.aside_problem

@@ -557,17 +557,16 @@ def _own_restore(value: bytes | None, generation: int) -> Fields:
     return record if is_own else Fields({})
 
 
-def encode_patroni(cluster: ClusterID, notes: Mapping[str, datetime]) -> bytes:
-    """Encode for the key `PATRONI` what the restore of ``cluster`` found, and when."""
-    times = {name: at.isoformat() for name, at in notes.items()}
-    return _encode({"cluster": format_id(cluster), **times})
+def encode_patroni(cluster: ClusterID, at: datetime) -> bytes:
+    """Encode for the key `PATRONI` when a restore has cancelled a switchover."""
+    return _encode({"cluster": format_id(cluster), "switchover": at.isoformat()})
 
 
 def read_patroni(value: bytes | None, cluster: ClusterID | None) -> dict[str, datetime]:
     """Decode the key `PATRONI`, unless it came back from an earlier cluster."""
     record = fields_in(value if _restored(value) == cluster else None)
-    times = {name: record.if_valid(name, _time) for name in ("switchover", "sync")}
-    return {name: at for name, at in times.items() if at and cluster}
+    at = record.if_valid("switchover", _time)
+    return {"switchover": at} if at and cluster else {}
 
 
 def read_restore_time(value: bytes) -> datetime | None:

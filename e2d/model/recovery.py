@@ -148,6 +148,8 @@ class RestoredData:
         source's history has them; None if it was not searched.
     :param wait_seconds: how long the old cluster must be down before etcd starts.
     :param long_locks: the locks that outlast that wait, the longest first.
+    :param has_synchronous_patroni: whether its keys show Patroni's
+        ``synchronous_mode`` in use.
     """
 
     cluster_id: ClusterID
@@ -163,6 +165,7 @@ class RestoredData:
     key_endings: frozenset[bytes] | None = None
     wait_seconds: int = 0
     long_locks: tuple[LongLock, ...] = ()
+    has_synchronous_patroni: bool = False
 
 
 @frozen

@@ -373,7 +373,7 @@ class RecoveryReport:
         without authentication.
     :param kubernetes_restored: whether data of Kubernetes was restored in the last day.
     :param patroni: ``switchover`` if a restore in the last day cancelled one of
-        Patroni's, and ``sync`` if it found ``synchronous_mode`` in use.
+        Patroni's.
     :param restored_recently: whether the cluster was restored in the last day.
     :param moved_from: the generation that this one continues, if only moves of a single
         voter have raised the generation since.

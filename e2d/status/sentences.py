@@ -300,9 +300,6 @@ CHECK_PODS = (
 _PATRONI = {
     "switchover": "The restore cancelled a switchover or failover that was pending in"
     " Patroni. If you still want it, order it again",
-    "sync": "Patroni uses synchronous_mode, so a replica may have replaced a healthy"
-    " primary after the restore, without its last commits. Check `patronictl list`. If"
-    " no server leads, run `patronictl failover --candidate NAME` for the last primary",
 }
 """See Note [Patroni's keys] in ``e2d/snapshots/restoring/patroni.py``."""
 

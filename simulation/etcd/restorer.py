@@ -56,7 +56,13 @@ from simulation.etcd.store import Store
 from simulation.etcd.streams import FakeByteSource
 from simulation.etcd.world import EtcdWorld
 
-__all__ = ["REVISION_BUMP", "FakeRestorer", "SnapshottingClient", "SyncingDirectory"]
+__all__ = [
+    "PATRONI_SYNC",
+    "REVISION_BUMP",
+    "FakeRestorer",
+    "SnapshottingClient",
+    "SyncingDirectory",
+]
 
 REVISION_BUMP = 1_000_000_000
 
@@ -70,6 +76,9 @@ _ROOT_PAGE = 2
 _MEMBERS_AT = (_ROOT_PAGE + 1) * _PAGE_BYTES
 _KEYS_AT = _MEMBERS_AT + 4 * _PAGE_BYTES
 _MAX_BYTES = 1 << 30
+
+PATRONI_SYNC = b"/service/db/sync"
+"""The key that stands for a Patroni with ``synchronous_mode``."""
 
 
 @define(eq=False)
@@ -167,6 +176,7 @@ class FakeRestorer:
             old_members=voters,
             wait_seconds=seconds_to_wait(_lock_ttls(Store.load(keys))),
             was_encrypted=was_encrypted,
+            has_synchronous_patroni=Store.load(keys).get(PATRONI_SYNC) is not None,
         )
 
     async def check(self) -> None:

@@ -16,6 +16,7 @@ from e2d.model import format_id
 from simulation.cluster.daemon import Host
 from simulation.cluster.stores import SimulatedStore, StoreFault
 from simulation.etcd.member import Logged
+from simulation.etcd.restorer import PATRONI_SYNC
 from simulation.recovery.faults import KILLS, LIES, PARTITIONS, Fault, Undo
 from simulation.recovery.log_invariants import LogInvariants
 from simulation.recovery.run import BOUND, RECOVER, RecoveryRun
@@ -262,6 +263,23 @@ def mended(run: RecoveryRun) -> None:
         run.checks.violated("hole", f"{name} is missing, and no snapshot is taken")
     log.undamaged = {}
     run.replace(hosts)
+
+
+def lost_under_patroni(run: RecoveryRun) -> None:
+    """Only the log shows ``synchronous_mode``. No restore is automatic even so."""
+    hosts = run.form()
+    cluster = run.simulation.world.clusters[run.checks.opened[0]]
+    sync = Put(PATRONI_SYNC, b"")
+    cluster.append(next(iter(cluster.leaders())), lambda r: r.store.put(sync))
+    _serve(run, 2.0)
+    survivors = int(run.simulation.policy.restores_from_survivors)
+    run.replace(hosts[survivors:])
+    _expect_halt(run, "synchronous_mode")
+    run.switch_off(hosts)
+    run.switch_on(hosts)
+    run.replace(hosts[-1:])
+    run.expect_no_restore(MERGED)
+    run.command(hosts[0])
 
 
 # -- survivors --------------------------------------------------------------------

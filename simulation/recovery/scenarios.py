@@ -288,6 +288,8 @@ SCENARIOS = {
     "log_spool_back": _L(log_stories.spool_comes_back),
     "log_damaged": _L(log_stories.damaged),
     "log_mended": _L(log_stories.mended),
+    "log_patroni": _L(log_stories.lost_under_patroni),
+    "log_patroni_survivor": _L(log_stories.lost_under_patroni, policy=HOURLY_SURVIVOR),
     "log_survivor": _L(log_stories.survivor_behind),
     "log_survivor_mode": _L(log_stories.survivor_behind, policy=HOURLY_SURVIVOR),
     "log_survivor_faults": _L(stories.majority_dead, size=5, faults=_ALL, helped=True),

@@ -9,6 +9,7 @@ __all__ = ["LOG_MUTANTS"]
 
 _CHAIN = "archive.change_log"
 _HISTORY = "archive.history"
+_ORDERS = "cluster.recovery.orders"
 _READING = "snapshots.reading.change_log"
 _SERVICE = "snapshots.writing.changes.service"
 _UPKEEP = "snapshots.writing.changes.upkeep"
@@ -55,7 +56,17 @@ LOG_MUTANTS = (
         ("log_mended", 1, "hole"),
         (_CHAIN, " or part.name.first > end + 1", ""),
     ),
+    _mutant(
+        "a restore under Patroni's synchronous_mode is automatic",
+        ("log_patroni", 0, "unwanted"),
+        (_ORDERS, "or not data.has_synchronous_patroni", "or True"),
+    ),
     # -- survivors
+    _mutant(
+        "the order of survivor mode counts as an operator's under Patroni",
+        ("log_patroni_survivor", 0, "unwanted"),
+        (_ORDERS, " and view.order.by is not None", ""),
+    ),
     _mutant(
         "a survivor is compared with the snapshot only",
         ("log_survivor_mode", 0, "short restore"),

@@ -69,6 +69,7 @@ SHORT = (
     "log_damaged",
     "log_survivor_mode",
     "log_leader_cut_off",
+    "log_patroni",
 )
 """The scenarios of which one seed runs each time."""
 

@@ -482,13 +482,13 @@ class TroubleTests(EventCase):
         self.assertNotIn("pods", self.restored(kubernetes_restored_at=at))
 
     def test_patroni_restored(self) -> None:
-        """The event names a cancelled switchover, and what to check."""
-        text = self.restored(patroni={"switchover": WELL.now_at, "sync": WELL.now_at})
-        self.assertRegex(text, "cancelled a switchover.*patronictl failover")
+        """The event names a cancelled switchover."""
+        text = self.restored(patroni={"switchover": WELL.now_at})
+        self.assertIn("cancelled a switchover", text)
 
     def test_patroni_restored_a_day_ago(self) -> None:
         """That advice has ended."""
-        notes = {"switchover": WELL.now_at - timedelta(days=1), "sync": WELL.now_at}
+        notes = {"switchover": WELL.now_at - timedelta(days=1)}
         self.assertNotIn("switchover", self.restored(patroni=notes))
 
     def test_patroni_note_from_the_future(self) -> None:

@@ -49,6 +49,7 @@ from e2d.model import (
     JobKind,
     OrderKind,
     RecoveryOrder,
+    RestoredData,
     format_id,
 )
 from e2d.model.recovery import FailureCause, RestoreOffer
@@ -75,6 +76,11 @@ replaced it, its cloud instance is gone, or it has been unreachable for longer t
 """
 
 _UNSPECIFIED_CAUSE = FailureCause()
+
+_SYNCHRONOUS = (
+    "Patroni uses synchronous_mode, so a restore can promote a replica that lacks"
+    " commits; unless etcd's old data comes back, first stop Patroni on the replicas"
+)
 
 
 def new_order(situation: Situation, kind: OrderKind, by: str | None) -> RecoveryOrder:
@@ -124,6 +130,20 @@ def stop_twin(situation: Situation) -> RecordRecovery | None:
         return None
     stop = evolve(new_order(situation, OrderKind.STOP, None), problem=TWIN_SEEN)
     return _record(situation, stop, f"stopping all restores: {TWIN_SEEN}")
+
+
+def stop_for_patroni(situation: Situation, data: RestoredData) -> RecordRecovery | None:
+    """
+    Leave a restore to an operator if a replica of Patroni could replace its primary.
+
+    See Note [Patroni's keys] in ``e2d/snapshots/restoring/patroni.py``.
+    """
+    view = situation.recovery
+    is_by_hand = view.has_work and view.order is not None and view.order.by is not None
+    if is_by_hand or not data.has_synchronous_patroni:
+        return None
+    stop = evolve(new_order(situation, OrderKind.STOP, None), problem=_SYNCHRONOUS)
+    return _record(situation, stop, f"stopping the automatic restore: {_SYNCHRONOUS}")
 
 
 def record_twin(situation: Situation) -> RecordRecovery | None:

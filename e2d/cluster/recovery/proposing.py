@@ -53,6 +53,7 @@ from e2d.cluster.recovery.orders import (
     ORDER_LIFETIME,
     give_up,
     prefer_backup,
+    stop_for_patroni,
     with_backup_advice,
     with_keep_advice,
 )
@@ -161,7 +162,11 @@ def _wanted_proposal(situation: Situation, choice: Choice) -> RestoreProposal | 
     data = _prepare(situation, choice)
     if not isinstance(data, RestoredData):
         return (waits or data) if isinstance(data, Wait) else data
-    return waits or _proposal(situation, choice, data, all_fences)
+    return (
+        waits
+        or stop_for_patroni(situation, data)
+        or _proposal(situation, choice, data, all_fences)
+    )
 
 
 def _still_writes(stored: StoredCluster) -> bool:

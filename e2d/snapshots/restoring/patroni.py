@@ -15,8 +15,8 @@ The names of functions are those in ``ha.py`` of Patroni 4.1.6.
 ``sync``
     Replicas ask only the servers that it names, so they may overlook a newer primary.
     It stays, or any replica could win if the primary is gone. To pause Patroni would
-    protect a running primary, but one that has stepped down would never return. So the
-    operator is told.
+    protect a running primary, but one that has stepped down would never return. So no
+    restore is automatic: an operator has to stop the replicas first.
 
 The other keys stay, too: see docs/guide/production/patroni-restore.rst. The leader
 rewrites ``sync``, ``failsafe``, ``status``, ``optime/leader`` and ``history``. Until
@@ -28,7 +28,7 @@ key in ``members/``. Each group of Citus has all these keys below a prefix of it
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 
 from twisted.logger import Logger
@@ -58,47 +58,43 @@ the same names, and must keep them.
 """
 
 
+def is_synchronous(keys: KeyEditor) -> bool:
+    """Whether any cluster of Patroni uses ``synchronous_mode``. Blocks."""
+    syncs = (keys.get(prefix + SYNC_SUFFIX) for prefix in _prefixes(keys))
+    return any(fields_in(sync.value).document.get("leader") for sync in syncs if sync)
+
+
 def prepare_election(
     keys: KeyEditor, cluster: ClusterID, now_at: datetime
 ) -> dict[bytes, bytes]:
     """
-    Find the keys by their leases, because Patroni's prefix is a setting. Blocks.
+    Delete the keys that could make a second primary. Blocks.
 
-    What the operator has to hear goes into the key `PATRONI`, for all nodes to report.
+    A cancelled switchover is noted in the key `PATRONI`, for all nodes to report.
 
     :return: the deleted keys, with their values.
     """
-    found = (_LEASED.fullmatch(key) for key, _lease in keys.leased())
     deleted: dict[bytes, bytes] = {}
-    notes = set[str]()
-    for prefix in sorted({match[1] for match in found if match}):
-        harmful, more = _examine(prefix, keys)
-        deleted |= harmful
-        notes |= more
+    for prefix in _prefixes(keys):
+        if (leader := keys.get(prefix + LEADER_SUFFIX)) and leader.lease:
+            deleted[prefix + LEADER_SUFFIX] = leader.value
+        failover = keys.get(prefix + FAILOVER_SUFFIX)
+        if failover and failover.value != b"{}":  # which is how Patroni clears it
+            deleted[prefix + FAILOVER_SUFFIX] = failover.value
     for key in deleted:
         keys.delete(key)
-    if notes:
-        keys.put(PATRONI, encode_patroni(cluster, dict.fromkeys(notes, now_at)))
+    if any(key.endswith(FAILOVER_SUFFIX) for key in deleted):
+        keys.put(PATRONI, encode_patroni(cluster, now_at))
     return deleted
 
 
-def _examine(prefix: bytes, keys: KeyEditor) -> tuple[dict[bytes, bytes], set[str]]:
-    """The keys to delete of one cluster of Patroni, and the names of its notes."""
-    initialize = keys.get(prefix + INITIALIZE_SUFFIX)
-    if initialize is None or not _SYSTEM_ID.fullmatch(initialize.value):
-        return {}, set()
-    deleted = {}
-    notes = set()
-    if (leader := keys.get(prefix + LEADER_SUFFIX)) and leader.lease:
-        deleted[prefix + LEADER_SUFFIX] = leader.value
-    failover = keys.get(prefix + FAILOVER_SUFFIX)
-    if failover and failover.value != b"{}":  # which is how Patroni clears it
-        deleted[prefix + FAILOVER_SUFFIX] = failover.value
-        notes.add("switchover")
-    sync = keys.get(prefix + SYNC_SUFFIX)
-    if sync and fields_in(sync.value).document.get("leader"):
-        notes.add("sync")
-    return deleted, notes
+def _prefixes(keys: KeyEditor) -> Iterator[bytes]:
+    """Find the clusters of Patroni by their leases, because a prefix is a setting."""
+    found = (_LEASED.fullmatch(key) for key, _lease in keys.leased())
+    for prefix in sorted({match[1] for match in found if match}):
+        initialize = keys.get(prefix + INITIALIZE_SUFFIX)
+        if initialize and _SYSTEM_ID.fullmatch(initialize.value):
+            yield prefix
 
 
 def log_deleted(log: Logger, deleted: Mapping[bytes, bytes]) -> None:

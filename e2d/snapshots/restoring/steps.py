@@ -287,11 +287,11 @@ class RestoreSteps:
         database = database_in(self.restored)
         if found.search is not None:  # otherwise there is no lease
             await self.run_in_pool(partial(renew_leases, database))
-        edits = evolve(
-            await self._end_sessions(data, found), users=await self._set_passwords()
-        )
+        edits, is_synchronous = await self._end_sessions(data, found)
+        edits = evolve(edits, users=await self._set_passwords())
         data = evolve(
             data,
+            has_synchronous_patroni=is_synchronous,
             first_revision=edits.first_revision,
             revoked_leases=len(edits.revoked),
             wait_seconds=edits.wait_seconds,
@@ -304,15 +304,24 @@ class RestoreSteps:
         too_large = await self._start_on_trial(request, edits)
         return evolve(data, database_bytes=size, too_large=too_large)
 
-    async def _end_sessions(self, data: RestoredData, found: Findings) -> Edits:
-        """Revoke the leases of sessions; in a cluster of e2d's, also help Patroni."""
+    async def _end_sessions(
+        self, data: RestoredData, found: Findings
+    ) -> tuple[Edits, bool]:
+        """
+        Revoke the leases of sessions; in a cluster of e2d's, also help Patroni.
+
+        :return: the edits, and whether Patroni uses ``synchronous_mode``.
+        """
         database = database_in(self.restored)
         keeps_leases = self._member is not None and not self._member.ends_sessions
         if keeps_leases or found.search is None:
-            return Edits(first_revision=data.first_revision)
+            return Edits(first_revision=data.first_revision), False
         deleted: dict[bytes, bytes] = {}
+        is_synchronous = False
 
         def before(keys: KeyEditor) -> None:
+            nonlocal is_synchronous
+            is_synchronous = patroni.is_synchronous(keys)
             if self._member is None:  # the note differs from member to member
                 cluster = data.cluster_id
                 deleted.update(patroni.prepare_election(keys, cluster, wall_clock()))
@@ -328,7 +337,7 @@ class RestoreSteps:
                 count=len(edits.revoked),
                 with_keys=sum(map(bool, edits.revoked.values())),
             )
-        return edits
+        return edits, is_synchronous
 
     async def _set_passwords(self) -> tuple[str, ...]:
         notes = await self._tools.set_passwords(self.restored)

@@ -38,6 +38,7 @@ class PrepareElectionTests(SynchronousTestCase):
         events = []
 
         def prepare(keys) -> None:
+            self.is_synchronous = patroni.is_synchronous(keys)
             deleted = patroni.prepare_election(keys, 9, AT)
             patroni.log_deleted(Logger(observer=events.append), deleted)
 
@@ -64,11 +65,13 @@ class PrepareElectionTests(SynchronousTestCase):
         """Another application keeps such keys, since it has no system ID."""
         self.put([], [b"/a/leader", b"/a/members/x"])
         self.etcd.put(b"/a/failover", b'{"leader":"x"}')
+        self.etcd.put(b"/a/sync", b'{"leader":"x"}')
         for value in (b"", b"1", b"true", b"2026-01-02"):
             self.etcd.put(b"/a/initialize", value)
             before = self.etcd.revision
             self.assertEqual(self.delete(), "")
             self.assertEqual(self.etcd.revision, before)
+            self.assertFalse(self.is_synchronous)
 
     def test_deleted_before(self) -> None:
         """A key that only the history has is not deleted again."""
@@ -106,23 +109,24 @@ class PrepareElectionTests(SynchronousTestCase):
         self.etcd.put(b"/a/failover", b"{}")
         self.etcd.put(b"/a/sync", b'{"leader":null,"sync_standby":null}')
         self.assertNotIn("failover", self.delete())
-        self.assertEqual(self.notes(), {})
+        self.assertEqual((self.notes(), self.is_synchronous), ({}, False))
 
     def test_synchronous_mode(self) -> None:
-        """The key stays, or any replica could win. The operator is told."""
+        """The mode is found. Its key stays, or any replica could win."""
         self.put([b"/a/initialize"], [b"/a/leader"])
         self.etcd.put(b"/a/sync", b'{"leader":"pg1","sync_standby":null}')
         self.delete()
         self.assertIn(b"/a/sync", self.etcd.keys)
-        self.assertEqual(self.notes(), {"sync": AT})
+        self.assertEqual((self.notes(), self.is_synchronous), ({}, True))
 
-    def test_notes_add_up(self) -> None:
-        """Those for two clusters of Patroni are both kept."""
+    def test_two_clusters(self) -> None:
+        """One cluster of Patroni has a switchover, and the other has that mode."""
         self.put([b"/a/initialize", b"/b/initialize"], [b"/a/leader", b"/b/leader"])
         self.etcd.put(b"/a/failover", SWITCHOVER)
         self.etcd.put(b"/b/sync", b'{"leader":"pg1"}')
         self.delete()
-        self.assertEqual(self.notes(), {"switchover": AT, "sync": AT})
+        self.assertEqual(self.notes(), {"switchover": AT})
+        self.assertTrue(self.is_synchronous)
 
     def test_stored_note(self) -> None:
         """Its stored form stays readable, but a later restore does not revive it."""
@@ -131,10 +135,16 @@ class PrepareElectionTests(SynchronousTestCase):
         self.assertEqual(self.notes(b"8"), {"switchover": AT})
         self.assertEqual(self.notes(), {})
         self.put([b"/a/initialize"], [b"/a/leader"])
-        self.etcd.put(b"/a/sync", b'{"leader":"pg1"}')
+        self.etcd.put(b"/a/failover", SWITCHOVER)
         self.delete()
-        self.assertEqual(self.notes(), {"sync": AT})
+        self.assertEqual(self.notes(), {"switchover": AT})
         self.assertEqual(self.etcd.keys[PATRONI].version, 2)
+
+    def test_note_of_1_6(self) -> None:
+        """Its member ``sync`` is ignored."""
+        note = b'{"cluster":"9","sync":"%s","switchover":"%s"}'
+        self.etcd.put(PATRONI, note % ((AT.isoformat().encode(),) * 2))
+        self.assertEqual(self.notes(), {"switchover": AT})
 
     @slow
     def test_many_leases(self) -> None:

@@ -15,7 +15,12 @@ from tests.harness.clients.applications import Site, e2d, now
 from tests.harness.clients.patroni import Patroni, patroni_missing
 from tests.harness.etcd.lines import newest
 from tests.harness.nodes.clusters import FORMING
-from tests.harness.snapshots.restores import age_heartbeats, await_no_quorum, command
+from tests.harness.snapshots.restores import (
+    age_heartbeats,
+    await_code,
+    await_no_quorum,
+    command,
+)
 from tests.harness.stories import step
 from tests.harness.watching import until
 from tests.options import long
@@ -36,7 +41,7 @@ class RestoreTests(SynchronousTestCase):
         revision, keys = self.primary_is_newer_than_a_backup()
         self.pause_protects_the_primary(revision)
         self.primary_is_chosen_by_hand(revision)
-        self.automatic_restore_cancels_a_switchover()
+        self.total_loss_waits_for_the_owner()
         self.undo_leaves_out_a_switchover()
         self.survivor_cancels_a_switchover()
         self.keys_come_back_unchanged(keys)
@@ -122,7 +127,7 @@ class RestoreTests(SynchronousTestCase):
         since = self.site.await_primary().time
         self.assertIn("Success", self.type(advice, "patronictl pause --wait"))
         self.old.stop()
-        self.assertIn("uses synchronous_mode", self.restore(revision, "--yes"))
+        self.restore(revision, "--yes")
         self.await_listed(advice, "Leader")
         self.start_replica(self.old)
         self.assertIn("not paused", self.type(advice, "patronictl resume"))
@@ -135,12 +140,11 @@ class RestoreTests(SynchronousTestCase):
         """A primary that has stepped down is barred by the old key ``sync``."""
         self.old.stop()
         self.new.stop()
-        self.restore(revision, "--yes")
+        advice = self.restore(revision, "--yes")
         start = len(self.new.log())
         self.new.start()
         barred = "i am not the healthiest node"
         until(barred, lambda: barred in self.new.log()[start:], FORMING, 0.5)
-        advice = e2d(self.site.cluster.running()[0], "status")
         self.await_listed(advice, "Replica")
         self.type(advice, "patronictl failover --candidate NAME")
         self.await_listed(advice, "Leader")
@@ -148,24 +152,33 @@ class RestoreTests(SynchronousTestCase):
         self.assertEqual(self.site.await_primary().value, self.new.host)
 
     @step
-    def automatic_restore_cancels_a_switchover(self) -> None:
-        """Its candidate stays a replica, and the status of each node says so."""
+    def total_loss_waits_for_the_owner(self) -> None:
+        """All nodes halt. After their advice, a switchover's candidate is a replica."""
         self.schedule_switchover()
         nodes = self.site.cluster.running()
         e2d(nodes[0], "wait", "--for", "backed-up")
         since = self.site.await_primary().time
         self.site.lose(*nodes)
-        age_heartbeats(self.site.root / "store")  # or the primary would give up first
+        age_heartbeats(self.site.root / "store")
         for node in nodes:
             node.start()
+        for node in nodes:
+            plan = await_code(node, "E2D-H23", "stop Patroni on the replicas")
+            self.assertIn("`e2d recover`", plan["remedy"])
+        self.old.stop()
+        advice = e2d(nodes[0], "recover", "--yes")
         self.site.await_voters()
-        self.site.await_patroni()
+        self.await_listed(advice, "")
+        if "Leader" not in self.type(advice, "patronictl list"):
+            self.type(advice, "patronictl failover --candidate NAME")
+        self.await_listed(advice, "Leader")
+        self.start_replica(self.old)
         self.assertNotIn("failover", self.keys())
         primaries = set(self.site.writer.values("primaries", since))
-        self.assertEqual(primaries, {self.new.host})
+        self.assertEqual(primaries - {""}, {self.new.host})
         for node in nodes:
             told = node.status()["recovery"]["patroni"]
-            self.assertEqual(told, ["switchover", "sync"])
+            self.assertEqual(told, ["switchover"])
 
     @step
     def undo_leaves_out_a_switchover(self) -> None:
