@@ -44,7 +44,7 @@ from e2d.interfaces import (
     ISnapshotControl,
     KeyChangeRefused,
 )
-from e2d.model import KeySurvey, NodeKeys, format_id
+from e2d.model import EtcdVersion, KeySurvey, NodeKeys, format_id
 from e2d.model.summary import Paused
 from e2d.status.document import BackupGoal, Snapshot, WaitAnswer
 from e2d.status.json_form import Document, to_json
@@ -74,6 +74,23 @@ def node_commands(
         "/resume": Command("resume", resume),
         "/restart": Command("restart etcd", restart),
     }
+
+
+def restart_preview_commands(
+    versions: Callable[[], Awaitable[Sequence[EtcdVersion | None]]],
+) -> dict[str, Command]:
+    """
+    The control command that previews a restart of etcd.
+
+    :param versions: returns etcd's version before and after it; None if not known.
+    """
+
+    async def preview(body: bytes, _by: str) -> Document:
+        parse_empty(body)
+        before, after = (version and str(version) for version in await versions())
+        return {"from": before, "to": after}
+
+    return {"/restart/preview": Command("preview a restart of etcd", preview)}
 
 
 def reexec_commands(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from e2d.advice import Advice, Command, on_nodes
+from e2d.cli.daemon import exchange
 from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_at,
@@ -19,6 +21,7 @@ from e2d.cli.daemon.access import (
     save_snapshot_first,
     socket_candidates,
 )
+from e2d.cli.daemon.finding import SocketCandidate, find_daemon
 from e2d.cli.daemon.following import Pending, follow_order, poll_status
 from e2d.cli.rolling_restart import RESTART, cancel_round, restart_all, upgrade_progress
 from e2d.cli.terminal import Failed, confirm, print_result, require_terminal, understood
@@ -65,7 +68,8 @@ def restart(
     Ctrl-C cancels the restarts that have not begun.
 
     If etcd.version names another minor version of the bundled etcd, each restart moves
-    one minor version towards it.
+    one minor version towards it. Before it asks, the command names any change of etcd's
+    version on this node.
     """
     if cancel and not rolling:
         raise click.UsageError("--cancel needs --rolling")
@@ -79,6 +83,7 @@ def restart(
 
 def _restart_rolling(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
     candidates = socket_candidates(where)
+    _show_version_change(candidates)
     if not yes:
         confirm(
             "a rolling restart interrupts the clients of each member in turn",
@@ -98,6 +103,7 @@ _SPARE_OUTCOMES: dict[str | None, str] = {
 
 def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
     candidates = socket_candidates(where)
+    _show_version_change(candidates)
     if not yes:
         reason = "restarting etcd interrupts its clients"
         require_terminal(reason)
@@ -110,6 +116,17 @@ def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
     if not_applied and not as_json:
         keys = printable(", ".join(not_applied))
         click.echo(f"these changed settings apply only once you restart e2d: {keys}")
+
+
+def _show_version_change(candidates: Sequence[SocketCandidate]) -> None:
+    """Say so if a restart starts another etcd. Errors are left to that restart."""
+    path, _status = find_daemon(candidates)
+    with suppress(click.ClickException, exchange.NoAnswer):
+        answer = exchange.post(path, "restart/preview", {})
+        before, after = answer.get("from"), answer.get("to")
+        if before and after and before != after:
+            text = f"on this node, etcd goes from version {before} to {after}"
+            click.echo(printable(text), err=True)
 
 
 def _restart_question(status: Status) -> str:

@@ -47,7 +47,7 @@ from e2d.interfaces import (
     IGossipRing,
     ILoop,
 )
-from e2d.model import NodeMeta, NodeStatus, mark_cluster
+from e2d.model import EtcdVersion, NodeMeta, NodeStatus, mark_cluster
 from e2d.model.codes import Code
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, coded
@@ -110,6 +110,13 @@ class Etcd(Feature):
             yield from self._gateway_user.warnings()
         yield from self._refusals.warnings()
         yield from self.launcher.crash_history.warnings()
+
+    async def restart_versions(
+        self, configuration: Configuration
+    ) -> tuple[EtcdVersion | None, EtcdVersion | None]:
+        """Etcd's version now, and after an operator's restart with a configuration."""
+        settings = EtcdSettings.from_configuration(configuration, self.directory.path)
+        return self.launcher.version, await self.launcher.next_version(settings)
 
     def reconfigure_etcd(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""

@@ -144,4 +144,5 @@ class IEtcdTools(Interface):
         :param member: the path of ``member/``, which is only read. It must be as
             ``source`` describes it.
         :param directory: for the copy; must not exist.
+        :raises JobFailed: also if the member has the alarm CORRUPT.
         """

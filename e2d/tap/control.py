@@ -115,6 +115,9 @@ def make_commands(
     return {
         **process.commands(),
         **control_commands.node_commands(node, wall_clock),
+        **control_commands.restart_preview_commands(
+            lambda: etcd.restart_versions(process.configuration_on_disk())
+        ),
         **control_commands.member_commands(members),
         **control_commands.recovery_commands(recoveries),
         **control_commands.restart_commands(orders(task=Task.RESTART)),

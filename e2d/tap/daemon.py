@@ -138,6 +138,7 @@ class Daemon(Feature):
             skipped_seconds=lambda: clock.skipped_seconds,
             stop_with_failure=self.stop_with_failure,
             reload_on_trial=self._reloader.reload_on_trial,
+            configuration_on_disk=self._reloader.configuration_on_disk,
             reload_if_changed=self._reloader.reload_if_changed,
             reexec=self._reexec,
             before_member_starts=address.check_volume,

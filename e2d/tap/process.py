@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
-from attrs import define, evolve, field
+from attrs import Factory, define, evolve, field
 
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
@@ -63,6 +63,7 @@ class Process:
     :param own_services: further children of the service ``process``.
     :param skipped_seconds: how many seconds the reactor's clock has left out so far.
     :param stop_with_failure: ends the daemon with exit code 1.
+    :param configuration_on_disk: what a reload would read.
     :param reload_if_changed: as for `e2d.api.systemd.SystemdNotifier`.
     :param reexec: re-executes the daemon; None if it can't be.
     :param before_member_starts: called while there is data, and etcd is not running.
@@ -77,6 +78,9 @@ class Process:
     skipped_seconds: Callable[[], float] = float
     stop_with_failure: Callable[[str], None] = lambda _reason: None
     reload_on_trial: TrialReload = lambda: nullcontext(())
+    configuration_on_disk: Callable[[], Configuration] = field(
+        default=Factory(lambda self: self.settings.current, takes_self=True)
+    )
     reload_if_changed: Callable[[], None] = lambda: None
     reexec: Reexec | None = None
     before_member_starts: Callable[[], None] = lambda: None

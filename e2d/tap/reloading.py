@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from itertools import groupby
 
@@ -166,6 +166,27 @@ class Reloader:
             return f"its configuration has changed ({changed}); restart e2d instead"
         return None if self._is_running else "e2d is reloading; try again"
 
+    def configuration_on_disk(self) -> Configuration:
+        """The configuration in the file, or else the running one. Applies nothing."""
+        with suppress(ConfigurationError):
+            if self._can_read_again():
+                return self._read().configuration
+        return self._loaded.configuration
+
+    def _can_read_again(self) -> bool:
+        # Opening a pipe would block the reactor until there is a writer.
+        path = self._path or DEFAULT_FILE
+        is_special = os.path.exists(path) and not os.path.isfile(path)
+        return self._path != STANDARD_INPUT and not is_special
+
+    def _read(self) -> Loaded:
+        path = self._path or DEFAULT_FILE
+        # If e2d started with the default file, it is an error if that is gone now.
+        was_there = self._loaded.source == path
+        address = self._loaded.configuration.address
+        host = this_host() if address is None else host_with(address)
+        return read_file(path if was_there else self._path, self._flags, host)
+
     def _reload(self) -> Sequence[str]:
         """
         Read the configuration again, and apply what can change while running.
@@ -177,17 +198,12 @@ class Reloader:
         if self._path == STANDARD_INPUT:
             _log.warn("Not reloaded: the configuration came from standard input")
             return ()
-        path = self._path or DEFAULT_FILE
-        if os.path.exists(path) and not os.path.isfile(path):
-            # Opening a pipe would block the reactor until there is a writer.
+        if not self._can_read_again():
+            path = self._path or DEFAULT_FILE
             _log.warn("Not reloaded: {path} is not a regular file", path=path)
             return ()
-        # If e2d started with the default file, it is an error if that is gone now.
-        was_there = self._loaded.source == path
-        address = self._loaded.configuration.address
-        host = this_host() if address is None else host_with(address)
-        fresh = read_file(path if was_there else self._path, self._flags, host)
-        if not isinstance(address, MissingAddress):
+        fresh = self._read()
+        if not isinstance(self._loaded.configuration.address, MissingAddress):
             self._check_login(fresh)
             return self._apply(fresh)
         self._process().settings.is_rejected = False

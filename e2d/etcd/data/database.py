@@ -31,6 +31,7 @@ from e2d.etcd.data.membership import (
     V2Content,
     member_from_json,
     newest_snapshot_membership,
+    read_logged_members,
     read_membership,
     read_v2_content,
 )
@@ -180,6 +181,8 @@ class DataFormat:
     :param v2: the remains of the v2 API, as far as they were searched for.
     :param has_stale_schemes: the database has missed a switch of peer URLs to or from
         TLS; False if that was not compared.
+    :param has_other_members: the database has a former member, or lacks a present one;
+        False if that was not compared.
     """
 
     cluster_version: MinorVersion | None
@@ -189,19 +192,20 @@ class DataFormat:
     promoted_count: int
     v2: V2Content
     has_stale_schemes: bool = False
+    has_other_members: bool = False
 
 
 def read_data_format(
-    data_dir: str, *, read_log: bool, compare_schemes: bool = False
+    data_dir: str, *, read_log: bool, compare_members: bool = False
 ) -> DataFormat | None:
     """
     Read the facts that decide which etcd versions can open a data directory. Blocks.
     Etcd may be running on it.
 
     :param read_log: also search the write-ahead log for v2 data, which takes longer.
-    :param compare_schemes: if etcd 3.6 has not run on this data yet, read the
-        write-ahead log, and check that it agrees with the database on the schemes of
-        the members' peer URLs.
+    :param compare_members: if etcd 3.6 has not run on this data yet, read the
+        write-ahead log, and check that it agrees with the database on the members, and
+        on the schemes of their peer URLs.
     :return: None if there is no database, or if it can't be read.
     """
     member = os.path.join(data_dir, "member")
@@ -215,16 +219,17 @@ def read_data_format(
     storage = stored.storage_version
     learners = _learners_at_start(os.path.join(member, "snap"), members)
     before_3_6 = (storage or _MINIMUM_CLUSTER_VERSION) < (3, 6)
+    compares = compare_members and storage is None
+    logged = read_membership(wal) if compares or learners else None
     return DataFormat(
         cluster_version=None if cluster == _MINIMUM_CLUSTER_VERSION else cluster,
         storage_version=storage,
         member_count=len(members),
         learner_count=len(learners),
-        promoted_count=len(learners & _voters(read_membership(wal))) if learners else 0,
-        v2=read_v2_content(wal, read_log=read_log or (compare_schemes and before_3_6)),
-        has_stale_schemes=compare_schemes
-        and storage is None
-        and _schemes_differ(members, read_membership(wal) or ()),
+        promoted_count=len(learners & _voters(logged)),
+        v2=read_v2_content(wal, read_log=read_log or (compare_members and before_3_6)),
+        has_stale_schemes=compares and _schemes_differ(members, logged or ()),
+        has_other_members=compares and _members_differ(stored, wal),
     )
 
 
@@ -318,6 +323,16 @@ def _between_commits(path: str, read: Callable[[Database], _T]) -> _T:
                 if newest().meta == database.meta:
                     return result
     raise BboltError("the database is damaged")
+
+
+def _members_differ(stored: _StoredCluster, wal: str) -> bool:
+    """Compare as of the database's last entry, since it may lag behind the log."""
+    logged = read_logged_members(wal, as_of=stored.applied_index)
+    return logged is not None and _ids(logged.members) != _ids(stored.members)
+
+
+def _ids(members: Iterable[EtcdMember]) -> set[MemberID]:
+    return {member.member_id for member in members}
 
 
 def _schemes_differ(stored: Iterable[EtcdMember], logged: Iterable[EtcdMember]) -> bool:

@@ -167,15 +167,22 @@ class LoggedMembers:
 
 
 def read_logged_members(
-    path: str, limit_bytes: float | None = None
+    path: str, limit_bytes: float | None = None, *, as_of: int | None = None
 ) -> LoggedMembers | None:
-    """As `read_membership`, with the members that were removed."""
+    """
+    As `read_membership`, with the members that were removed.
+
+    :param as_of: an entry that is known to be committed, in place of the last one. The
+        result is None if the Raft snapshot is later.
+    """
     snapshots = os.path.join(os.path.dirname(path), "snap")
     try:
         saved = newest_snapshot_membership(snapshots)
         members = _MembershipState({} if saved is None else dict(saved.members))
         after = 0 if saved is None else saved.index
-        for entry in _entries(path, after, limit_bytes).committed():
+        if as_of is not None and as_of < after:
+            return None
+        for entry in _entries(path, after, limit_bytes).committed(as_of):
             members.apply(entry)
     except (OSError, WalError, ValueError, RecursionError):
         return None
@@ -423,9 +430,10 @@ class _MembershipEntries:
             _Entry(index, matched_group == _CHANGES_MEMBERS, bytes_value(values.get(4)))
         )
 
-    def committed(self) -> Iterator[_Entry]:
-        """The committed Raft entries among the membership changes found in the WAL."""
-        return (entry for entry in self._found if entry.index <= self._commit)
+    def committed(self, as_of: int | None = None) -> Iterator[_Entry]:
+        """The membership changes up to ``as_of``, or else up to the commit index."""
+        last = self._commit if as_of is None else as_of
+        return (entry for entry in self._found if entry.index <= last)
 
 
 @lru_cache

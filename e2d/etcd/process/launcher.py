@@ -353,6 +353,20 @@ class Launcher:
         if refused is not None:
             raise LaunchFailed(refused)
 
+    async def next_version(self, settings: EtcdSettings) -> EtcdVersion | None:
+        """
+        The etcd that an operator's restart with these settings would start; None if
+        none fits. It may still be refused.
+        """
+        chooser = BinaryChooser(self._binary_finder, self._run_in_pool, settings)
+        wanted = settings.options.line if chooser.chooses else None
+        try:
+            if wanted is None:
+                return (await chooser.for_data(settings.data_dir)).version
+            return (await chooser.for_upgrade(wanted, {})).version
+        except LaunchFailed:
+            return None
+
     async def restart_problem(self, *, upgrade: bool = False) -> str | None:
         """
         The reason why a restart of the running etcd would fail; None if none is seen.
@@ -493,7 +507,7 @@ class Launcher:
         log = panics_on_v2_member_requests(version)
         compare = reads_members_from_database(version)
         written = await self._run_in_pool(
-            lambda: read_data_format(data_dir, read_log=log, compare_schemes=compare)
+            lambda: read_data_format(data_dir, read_log=log, compare_members=compare)
         )
         has_data = await self._chooser.has_data()
         unchecked = unchecked_problem(version, written) if has_data else None

@@ -19,6 +19,9 @@ Pure. Etcd supports upgrades by one minor version at a time
   learners until its first start after its next snapshot (SyncLearnerPromotionIfNeeded).
 - Peer URLs: the same versions do not write a changed one either. After a switch to TLS,
   3.6 would call all members without it.
+- Former members: a restore by etcdctl 3.4 leaves them in the database. They are members
+  again to 3.6, which panics on their removal, and again at each start
+  (https://github.com/etcd-io/etcd/issues/20967).
 - Requests of version 2: members up to 3.5 publish their names by them. 3.7.0 to
   3.7.3 panic if one is in the log (``server/etcdserver/apply/apply.go``). From 3.6 on,
   etcd panics on such a request of a client (``apply_v2.go``), and 3.6 refuses a Raft
@@ -47,6 +50,13 @@ The version that etcd's guide requires before an upgrade to 3.6.
 This version repairs the member list in etcd's database: it records learner promotions
 that earlier versions left out, and deletes removed members (changelog of 3.5).
 """
+
+_REPAIR_MEMBERS = Advice(
+    f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first,"
+    " and then run ",
+    Command("e2d restart", where=ELSEWHERE),
+    " on each",
+)
 
 REQUIRED_TO_UPGRADE = {(3, 5): _WRITES_PROMOTIONS, (3, 6): EtcdVersion(3, 6, 11)}
 """
@@ -104,7 +114,7 @@ def reads_members_from_database(version: EtcdVersion) -> bool:
     """
     Whether an etcd version takes its member list from the database.
 
-    Only such a version needs `DataFormat.has_stale_schemes`, which is slow.
+    Only such a version needs that list compared with the log's, which is slow.
     """
     return version.line >= _DATABASE_HAS_MEMBERS
 
@@ -184,8 +194,15 @@ def _data_format_problem(
     version: EtcdVersion, data: DataFormat, max_learners: int
 ) -> ChildProblem | None:
     """
-    A problem if this etcd would use stale learners or peer URLs from the database.
+    A problem if this etcd would use stale members, learners or peer URLs from the
+    database.
     """
+    if reads_members_from_database(version) and data.has_other_members:
+        return version_problem(
+            f"etcd {version} would bring back former members: the member list in the"
+            " database is out of date, as after a restore by etcd 3.4",
+            _REPAIR_MEMBERS,
+        )
     # With a storage version, 3.6 has run on this data before, and can run again.
     mistaken = data.promoted_count if data.storage_version is None else 0
     if version.line >= _DATABASE_HAS_MEMBERS and (
@@ -194,12 +211,7 @@ def _data_format_problem(
         return version_problem(
             f"etcd {version} would mistake voters for learners: up to 3.5.19, etcd"
             " does not record in its database that a learner was promoted",
-            Advice(
-                f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first,"
-                " and then run ",
-                Command("e2d restart", where=ELSEWHERE),
-                " on each",
-            ),
+            _REPAIR_MEMBERS,
         )
     stale = data.has_stale_schemes and data.member_count > 1
     if reads_members_from_database(version) and stale:

@@ -1,5 +1,11 @@
 """
 Copies the data of a stopped member, and commits all entries of the copy's Raft log.
+
+Note [A database ahead of its log]: from 3.6 on, a follower may apply committed entries
+before they are in its WAL, so a crash can leave them in the database alone
+(https://github.com/etcd-io/etcd/issues/22655). ``--force-new-cluster`` refuses such
+data, or gets the members wrong. But the log then has nothing that the database lacks,
+so only the database is copied, and restored like a snapshot.
 """
 
 from __future__ import annotations
@@ -9,24 +15,28 @@ import os
 from collections.abc import Iterator
 
 from e2d.advice import Advice, Command
+from e2d.etcd.data.database import read_applied_index
 from e2d.etcd.data.wal import WalError, log_files, read_newest_head
 from e2d.etcd.data.wal_commit import commit_whole_log
 from e2d.etcd.data.wal_tail import read_tail
 from e2d.interfaces import JobFailed, ReportProgress
 from e2d.model import JobProgress, SurvivorSource, format_id
+from e2d.support.files import database_in
 
 _PIECE_BYTES = 16 * 1024 * 1024
 
 
 def copy_survivor(
     member: str, source: SurvivorSource, directory: str, progress: ReportProgress
-) -> None:
+) -> str | None:
     """
     Copy a surviving member's data to ``<directory>/member``, and mark the copy's whole
     WAL as committed, for etcd's ``--force-new-cluster``. Blocks; does not sync.
 
     :param member: the path of the original, which is only read.
     :param progress: may raise an error to end the copying.
+    :return: the path of the database, if it was copied alone: see Note [A database
+        ahead of its log].
     :raises JobFailed: etcd runs on the original, or it is not what ``source`` says.
     :raises WalError: its log is damaged.
     :raises OSError: the disk failed.
@@ -42,16 +52,20 @@ def copy_survivor(
                 " etcd first"
             ) from None
         _check(member, source)
+        is_ahead = read_applied_index(database.name) > source.last_entry.index
         for path in (directory, copy, f"{copy}/snap", f"{copy}/wal"):
             os.mkdir(path, 0o700)
-        files = _files_of(member)
+        files = [database.name] if is_ahead else _files_of(member)
         total = sum(map(os.path.getsize, files))
         done = 0
         for path in files:
             for size in _copy(path, os.path.join(copy, os.path.relpath(path, member))):
                 done += size
                 progress(JobProgress("copying the data", done, total))
+    if is_ahead:
+        return database_in(directory)
     commit_whole_log(os.path.join(copy, "wal"))
+    return None
 
 
 def _check(member: str, source: SurvivorSource) -> None:

@@ -47,6 +47,7 @@ from e2d.interfaces import (
     ReportProgress,
 )
 from e2d.model import (
+    Alarm,
     ChildProblem,
     EtcdVersion,
     JobProgress,
@@ -56,7 +57,7 @@ from e2d.model import (
 from e2d.model.etcd import line_text, parse_line
 from e2d.model.recovery import FailureCause, RestoreFailure
 from e2d.support.editing import edit_database
-from e2d.support.files import RunInPool, database_in, explain_error
+from e2d.support.files import RunInPool, database_in, explain_error, remove_file
 
 ADDED_REVISIONS = 1_000_000_000
 """
@@ -144,6 +145,9 @@ class EtcdTools:
         except DataDirectoryError as error:
             raise JobFailed(Problem.of(error)) from None
         database = database_in(directory)
+        if etcd.version.line < (3, 5):
+            with _as_job_failure(database, "write"):
+                await self._run_in_pool(lambda: _drop_old_members(database))
         if above_revision is not None:
             first = max(old.revision, above_revision) + ADDED_REVISIONS
             with _as_job_failure(database, "write"):
@@ -227,14 +231,26 @@ class EtcdTools:
 
         try:
             with _as_job_failure(member, "copy"):
-                await self._run_in_pool(
+                wal = os.path.join(member, "wal")
+                own = (await self._run_in_pool(lambda: read_newest_head(wal))).member_id
+                database = await self._run_in_pool(
                     lambda: copy_survivor(member, source, directory, report)
                 )
         finally:
             abandoned = True
         progress(JobProgress("replaying the log"))
+        if database is not None:
+            directory = os.path.join(directory, "restored")
+            version = str(etcd.version)
+            await self.restore(database, directory, verified=True, written_by=version)
+            await self._run_in_pool(lambda: remove_file(database))
         server = await self._server_for(directory, old_passwords=True)
         async with server.serving(etcd, directory, alone=True) as client:
+            if Alarm.CORRUPT in (await client.alarms()).get(own, ()):
+                raise JobFailed(
+                    f"{member}: etcd reports this member's data as corrupt: recover"
+                    " the cluster without this node, or restore a snapshot"
+                )
             yield client
 
     def _raise_index(
@@ -297,6 +313,18 @@ def _unfit(problem: ChildProblem) -> JobFailed:
     message = Advice(f"{problem.message}; ", problem.remedy)
     failure = RestoreFailure(message, cause=FailureCause(setting=problem.setting))
     return JobFailed(message, failure, problem.message)
+
+
+def _drop_old_members(database: str) -> None:
+    """
+    Empty the member lists of a freshly restored database, as etcdutl does and etcdctl
+    3.4 fails to (https://github.com/etcd-io/etcd/issues/20967). Blocks.
+
+    Each new member adds itself when it starts.
+    """
+    with edit_database(database) as writer:
+        writer.replace(b"members")
+        writer.replace(b"members_removed")
 
 
 def _raise_revision(database: str, revision: int) -> None:

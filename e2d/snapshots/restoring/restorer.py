@@ -32,7 +32,6 @@ from e2d.interfaces import (
 )
 from e2d.model import (
     GIVEN_FILE,
-    Alarm,
     JobProgress,
     RestoredData,
     RestoreRequest,
@@ -208,12 +207,6 @@ class Restorer:
         await self._threads.run(lambda: self._work.require_space(_needed_for(member)))
         copy = self._tools.boot_survivor(member, source, steps.scratch, progress)
         async with copy as client:
-            own = (await client.status()).member_id
-            if Alarm.CORRUPT in (await client.alarms()).get(own, ()):
-                raise JobFailed(
-                    f"{member}: etcd reports this member's data as corrupt: recover"
-                    " the cluster without this node, or restore a snapshot"
-                )
             await steps.disarm(client)
             return await steps.save(client)
 

@@ -8,10 +8,11 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.etcd.data.database import DataFormat, read_data_format
+from e2d.etcd.data.database import APPLIED_INDEX, DataFormat, read_data_format
 from e2d.etcd.data.membership import V2Content
 from e2d.etcd.process.upgrades import PeerEtcd, upgrade_problem
 from e2d.model import EtcdVersion, NodeName
+from e2d.support.editing import edit_database
 from tests.etcd.data.samples import FIXTURE
 from tests.etcd.on_disk import locked_database
 from tests.etcd.process.data_formats import ALONE, three
@@ -118,6 +119,12 @@ class UpgradeProblemTests(SynchronousTestCase):
         self.check(5, three(5, has_stale_schemes=True), run_first=None)
         self.check(6, evolve(ALONE, has_stale_schemes=True), run_first=None)
 
+    def test_other_members(self) -> None:
+        """Nor if former members would come back, even beside a sole member."""
+        self.check(6, three(5, has_other_members=True), run_first="3.5.26")
+        self.check(7, evolve(ALONE, has_other_members=True), run_first="3.5.26")
+        self.check(5, three(5, has_other_members=True), run_first=None)
+
     def test_old_requests(self) -> None:
         """Before 3.7.4, 3.7 must not start if the log has v2 requests of members."""
         self.check(7, three(6, v2=MEMBERS), run_first="3.6", patch=3)
@@ -157,6 +164,34 @@ class WrittenTests(SynchronousTestCase):
     def test_promotions(self) -> None:
         """3.5.16 did not write two promotions into the database."""
         self.check("3.5-log", 5, v2=MEMBERS, learner_count=2, promoted_count=2)
+
+    def has_other_members(self, name, rows, index=None):
+        """Compare with the log, after a change of the database's list and index."""
+        database = str(self.path / name / "member/snap/db")
+        with edit_database(database) as writer:
+            listed = rows(list(writer.old.pairs(b"members")))
+            writer.replace(b"members").add(sorted(listed))
+            if index is not None:
+                meta = dict(writer.old.pairs(b"meta"))
+                meta[APPLIED_INDEX] = index.to_bytes(8, "big")
+                writer.replace(b"meta").add(sorted(meta.items()))
+        data = str(self.path / name)
+        return read_data_format(
+            data, read_log=False, compare_members=True
+        ).has_other_members
+
+    def test_other_members(self) -> None:
+        """A member that the log lacks is found, and so is one that only it has."""
+        for name in ("3.4", "3.5", "3.5-log"):
+            self.assertFalse(self.has_other_members(name, list))
+        former = (b"7", b'{"id": 7}')
+        self.assertTrue(self.has_other_members("3.5", lambda rows: [*rows, former]))
+        self.assertTrue(self.has_other_members("3.5-log", lambda rows: rows[1:]))
+
+    def test_lagging_database(self) -> None:
+        """Changes that etcd has yet to apply after a crash are no difference."""
+        self.assertFalse(self.has_other_members("3.5-log", lambda _: [], index=0))
+        self.assertFalse(self.has_other_members("3.5", lambda _: [], index=0))
 
     def test_in_use(self) -> None:
         """While etcd runs the format is known too."""

@@ -5,21 +5,24 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import signal
 import socket
+from functools import partial
 from pathlib import Path
 
 from attrs import evolve
 
 from twisted.trial.unittest import SkipTest
 
-from e2d.etcd.data.wal import ENTRY_RECORD, log_files, read_newest_head
+from e2d.etcd.data.database import read_applied_index
+from e2d.etcd.data.wal import ENTRY_RECORD, log_files, protobuf_fields, read_newest_head
 from e2d.etcd.data.wal_commit import _message, append_records
 from e2d.etcd.data.wal_tail import read_tail, records_backwards
 from e2d.interfaces import JobFailed
 from e2d.model import ClusterID, LogPosition, SurvivorSource
 from e2d.rpc import methods
 from tests.harness.etcd.etcds import EtcdLine, Node
-from tests.harness.etcd.lines import on_newest_line
+from tests.harness.etcd.lines import on_each_line, on_newest_line
 from tests.harness.etcd.scratch import ScratchTestCase, eventually, processes_in
 from tests.harness.machines.other_user import listeners_of, open_to_nobody
 from tests.harness.watching import until
@@ -31,9 +34,8 @@ def _digests(directory: Path) -> dict[Path, bytes]:
     return {each: hashlib.sha256(each.read_bytes()).digest() for each in files}
 
 
-@on_newest_line
-class SurvivorTests(ScratchTestCase):
-    """`SurvivorSource`."""
+class SurvivorCase(ScratchTestCase):
+    """A cluster of which one member's disk is left."""
 
     def survives(self, node: Node) -> None:
         """Kill all members, and go on with the disk of one."""
@@ -76,6 +78,55 @@ class SurvivorTests(ScratchTestCase):
             self.assertIsNotNone(await client.get(key))
             members = await client.members()
         self.assertEqual([each.member_id for each in members], [data.member_id])
+
+
+@on_each_line
+class AheadOfLogTests(SurvivorCase):
+    """The survivor's database has entries that its WAL lacks."""
+
+    def cut_log(self, last: LogPosition) -> None:
+        """Cut the log after an entry, and check that the database has more."""
+        for record, offset in records_backwards(self.wal):
+            index = dict(protobuf_fields(record.data)).get(3)
+            if (record.kind, index) == (ENTRY_RECORD, last.index + 1):
+                os.truncate(log_files(self.wal)[-1], offset)
+                break
+        self.assertEqual(self.source().last_entry, last)
+        self.assertGreater(read_applied_index(f"{self.member}/snap/db"), last.index)
+
+    async def loses_entries(self, client, change) -> None:
+        """The first member's log lacks a change and eight writes."""
+        status = await client.status()
+        last = LogPosition(term=status.raft_term, index=status.raft_index)
+        await change()
+        for number in range(8):
+            await eventually(partial(client.put, b"%d" % number, b"", None))
+        self.etcds.nodes[0].kill(signal.SIGTERM)  # which commits the database
+        self.survives(self.etcds.nodes[0])
+        self.cut_log(last)
+
+    async def test_writes(self, etcd: EtcdLine) -> None:
+        """The writes that only the database has are kept, and it is not changed."""
+        self.configure(etcd)
+        client = await self.found(2)
+        await self.loses_entries(client, client.members)
+        before = _digests(self.member)
+        await self.recovered(b"7")
+        self.assertEqual(_digests(self.member), before)
+
+    @long
+    async def test_removal(self, etcd: EtcdLine) -> None:
+        """The log may also lack the removal of a member."""
+        self.configure(etcd, strict_reconfig_check="false")
+        client = await self.found(3)
+        other = (await self.client(self.etcds.nodes[2]).status()).member_id
+        await self.loses_entries(client, partial(client.remove, other))
+        await self.recovered(b"7")
+
+
+@on_newest_line
+class SurvivorTests(SurvivorCase):
+    """`SurvivorSource`."""
 
     async def test_private(self, etcd: EtcdLine) -> None:
         """Another user reaches neither the copy nor its etcd, even with the umask 0."""

@@ -11,8 +11,14 @@ from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import line_at_hand
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL, Cluster, ClusterTestCase
-from tests.harness.nodes.daemon import E2D
-from tests.harness.snapshots.restores import command
+from tests.harness.nodes.daemon import E2D, Outcome
+from tests.harness.snapshots.restores import (
+    RestoreTestCase,
+    age_heartbeats,
+    command,
+    lose,
+    save,
+)
 from tests.harness.watching import get, until
 from tests.options import long
 
@@ -139,6 +145,85 @@ class RefusalTests(ClusterTestCase):
                 FORMING,
                 1.0,
             )
+
+
+class AnnouncedTests(ClusterTestCase):
+    """``e2d restart`` names a change of etcd's version before it asks."""
+
+    def test_declined(self) -> None:
+        """The versions are those of the file, which only a restart applies."""
+        old, new = line_at_hand("3.4"), line_at_hand("3.5")
+        node = self.cluster(old).add("n1", requiredClusterSize=1)
+        node.serve()
+        self.assertNotIn("goes from", node.e2d("restart").err)
+        install(node, new)
+        for options in ((), ("--rolling",)):
+            asked = node.e2d("restart", *options)
+            self.assertIn(f"from version {old.version} to {new.version}\n", asked.err)
+            self.assertIn("--yes", asked.err)
+        self.assertNotIn("Reloaded", node.log())
+
+
+@long
+class RestoredByOldTests(RestoreTestCase):
+    """Etcdctl 3.4 leaves the former members in a restored database."""
+
+    def restart_on(self, node: Node, line: str) -> Outcome:
+        """Restart a node with another minor version of etcd."""
+        install(node, line_at_hand(line))
+        return node.e2d("restart", "--yes")
+
+    def lost_on_3_4(self) -> tuple[Cluster, Node]:
+        """A single node with backups, whose disk is gone."""
+        cluster = self.backed_up(line_at_hand("3.4"))
+        node = cluster.add("n1", requiredClusterSize=1)
+        node.serve()
+        save(cluster, node)
+        command(node, "snapshot", "fetch", "--output", str(node.root / "saved.db"))
+        lose(node)
+        return cluster, node
+
+    def upgrade_to_3_5(self, node: Node) -> None:
+        """Go to 3.5, which the command announces."""
+        done = self.restart_on(node, "3.5")
+        self.assertEqual(done.code, 0, done)
+        self.assertRegex(done.err, r"etcd goes from version 3\.4\.\d+ to 3\.5\.\d+")
+
+    def check_on_3_6(self, cluster: Cluster, node: Node) -> None:
+        """The step to 3.6 works, and leaves the one member with its keys."""
+        done = self.restart_on(node, "3.6")
+        self.assertEqual(done.code, 0, done)
+        self.assertEqual(len(node.ctl("member", "list").splitlines()), 1)
+        cluster.check(node)
+
+    def test_restored_by_e2d(self) -> None:
+        """After e2d's own restore, the upgrade goes through."""
+        cluster, node = self.lost_on_3_4()
+        age_heartbeats(self.store)
+        node.serve(FORMING)
+        self.upgrade_to_3_5(node)
+        self.check_on_3_6(cluster, node)
+
+    def test_restored_by_etcdctl(self) -> None:
+        """3.6 is refused, unless 3.5 is a release that repairs the list."""
+        cluster, node = self.lost_on_3_4()
+        url = f"http://{node.keys['peerAddr']}"
+        done = node.run(
+            *(node.etcd.binary("etcdctl"), "snapshot", "restore", "saved.db"),
+            *(f"--data-dir={node.data}", "--name=n1", f"--initial-cluster=n1={url}"),
+            f"--initial-advertise-peer-urls={url}",
+        )
+        self.assertEqual(done.code, 0, done)
+        node.serve(FORMING)
+        self.upgrade_to_3_5(node)
+        if int(node.etcd.version.rpartition(".")[2]) < 26:
+            pid, refused = node.etcd_pid(), self.restart_on(node, "3.6")
+            self.assertEqual((refused.code, node.etcd_pid()), (1, pid))
+            self.assertRegex(refused.err, "former members.*run etcd 3.5.26")
+            install(node, line_at_hand("3.5"))
+            command(node, "snapshot", "save")
+            command(node, "snapshot", "restore", "--yes")
+        self.check_on_3_6(cluster, node)
 
 
 class GrownTests(ClusterTestCase):
