@@ -6,11 +6,19 @@ Note [Successors and forks]
 A revision names a state only within one generation. A restore by e2d claims the next
 generation, fences the one before, and skips a billion revisions. A disk image that is
 set back, a clone and etcd's own tools do none of that. Such a cluster begins the next
-generation once it finds that the store is ahead of it, and its heartbeat notes the
-heartbeats and last revisions of the earlier ones. It is their successor only while
-those stay the same. If one moves, two clusters are alive, and no rule can choose.
+generation once it finds that the store is ahead of it.
 
-Where that is not noted, or the store lacked that heartbeat then, clocks have to do.
+The first heartbeat of each generation notes the heartbeats and last revisions of the
+earlier ones. It is their successor only while those stay the same. If one moves, two
+clusters have lived side by side. They are *rivals*, and no rule can choose. A cluster
+that is known to lack the writes of another notes that one as a rival from the start.
+
+An operator ends a rivalry with a further generation, which notes both sides: by a
+restore, or by ``e2d recover --keep``. Before a generation that was begun on purpose
+like this, the change log may still grow, since members store their last writes without
+quorum. So there only a heartbeat or a snapshot shows that a cluster has gone on.
+
+Where nothing is noted, or the store lacked that heartbeat then, clocks have to do.
 They never decide which backup is the newest: they only show that an operator has to.
 
 Note [Part of a store]
@@ -32,6 +40,7 @@ from datetime import datetime, timedelta
 
 from attrs import evolve, frozen
 
+from e2d import fields as check
 from e2d.advice import Advice, Command
 from e2d.advice.recovery import KEEP_LATER_WRITES
 from e2d.archive.contents import Contents
@@ -51,6 +60,15 @@ The tolerance when times from two generations of a cluster are compared.
 
 The last write of a lost cluster may be only seconds before its restore.
 """
+
+RIVAL = "rival"
+"""In a heartbeat's ``follows``: the note for a generation that it does not succeed."""
+
+NOTED_AT = "noted_at"
+"""In a heartbeat's ``follows``: when a restored or kept generation made its notes."""
+
+_LONGEST_WRITE = timedelta(minutes=5)
+"""The longest time that a heartbeat is assumed to take on its way to the store."""
 
 _UNFINISHED_COPY_WARNING = (
     "{}. If this store is an unfinished copy, it lacks later backups."
@@ -101,6 +119,19 @@ class LiveState:
             or 0 < self.recorded_at < heartbeat.recorded_at
             or self._is_elsewhere(heartbeat)
         )
+
+    def is_set_back(self, heartbeat: ClusterHeartbeat | None, stored: int) -> bool:
+        """
+        Whether the running cluster certainly lacks writes that its folder has had.
+
+        A restore with ``--bump-revision`` does not count: somebody has meant that.
+
+        :param stored: the folder's last revision.
+        """
+        if self.revision - stored > self.raft_index:
+            return False
+        own = heartbeat and evolve(heartbeat, is_shared=False, address=None)
+        return self.revision < stored or self.is_behind(own)
 
     def _is_elsewhere(self, heartbeat: ClusterHeartbeat) -> bool:
         """
@@ -160,24 +191,25 @@ class Histories:
         return [*others, latest.folder] if others else []
 
     def _outlives(self, old: History, new: History) -> bool:
-        if old.folder.generation == new.folder.generation:
-            return True
         times = new.backup_times() + new.logged_times()
         follows = None if new.heartbeat is None else new.heartbeat.follows
-        if follows is not None and _is_as_noted(old, follows.get(str(old.folder))):
+        notes = check.Fields(dict(follows or {}))
+        note = notes.document.get(str(old.folder))
+        if note == RIVAL or old.folder.generation == new.folder.generation:
+            return True
+        if _is_as_noted(old, note):
             return False
-        if new.folder.generation in self._contents.catalogue.claimed:
-            began = max(times)
-        elif follows is not None:
-            match follows.get(str(old.folder)):
+        noted_at = notes.if_valid(NOTED_AT, check.utc_time)
+        if noted_at or new.folder.generation in self._contents.catalogue.claimed:
+            return _has_gone_on(old, note, noted_at or min(times))
+        if follows is not None:
+            match note:
                 case None | [None, _] if old.heartbeat:  # it may have been put back
                     last = max(old.backup_times() + old.logged_times())
                     return max(last, old.heartbeat.written_at) > min(times)
             return True
-        else:
-            began = min(times)
         logged = [time - _CLOCK_SKEW for time in old.logged_times()]
-        return any(time > began for time in old.backup_times() + logged)
+        return any(time > min(times) for time in old.backup_times() + logged)
 
     def follows(self, folder: ClusterFolder) -> Mapping[str, object] | None:
         """
@@ -739,3 +771,24 @@ def _is_as_noted(history: History, note: object) -> bool:
             return is_silent and history.last_revision <= revision
         case _:
             return False
+
+
+def _has_gone_on(history: History, note: object, since: datetime) -> bool:
+    """
+    Whether a cluster has had quorum since a restored or kept one took its place.
+
+    :param note: as for `_is_as_noted`; None if there is none.
+    :param since: when that generation began, by its own clock.
+    """
+    heartbeat = history.heartbeat
+    match note:
+        case [str(beat), int(revision)] if heartbeat and heartbeat.beat != beat:
+            # An earlier one was on its way then, or has come back from a copy.
+            is_recent = since - heartbeat.written_at < _LONGEST_WRITE
+            is_known = is_recent or heartbeat.revision <= revision
+            return heartbeat.written_at > since or not is_known
+        case [str(), int(revision)] if heartbeat:  # as after ``e2d snapshot save``
+            last = history.last_listed
+            return bool(last and last.revision > revision and last.taken_at > since)
+    times = history.backup_times() + ([heartbeat.written_at] if heartbeat else [])
+    return max(times) > since + _CLOCK_SKEW

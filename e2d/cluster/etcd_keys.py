@@ -52,6 +52,7 @@ CLOCK = b"/.e2d/clock"
 DRILL = b"/.e2d/drill"
 RESTORED = b"/.e2d/restored"
 MOVED = b"/.e2d/moved"
+RIVALS = b"/.e2d/rivals"
 PATRONI = b"/.e2d/patroni"
 _LEAVING = b"/.e2d/leaving/"
 _ASKED = b"/.e2d/asked/"
@@ -390,6 +391,15 @@ def encode_moved(generation: int, moved_from: int) -> bytes:
     return _encode({"generation": generation, "from": moved_from})
 
 
+def encode_rivals(generation: int, folders: Iterable[str]) -> bytes:
+    """
+    Encode for the key `RIVALS` the backup folders that a generation does not succeed.
+
+    :param folders: none if an operator has chosen to keep this cluster.
+    """
+    return _encode({"generation": generation, "folders": sorted(folders)})
+
+
 def encode_size(size: SizeInForce) -> bytes:
     """Encode the cluster's target size for the key `SIZE`."""
     record: dict[str, object] = {"size": size.size, "configured": size.configured}
@@ -538,6 +548,13 @@ def read_moved(value: bytes | None, generation: int) -> int | None:
     first = record.if_valid("from", check.integer) or 0
     is_own = record.if_valid("generation", check.integer) == generation
     return first if is_own and 0 < first < generation else None
+
+
+def read_rivals(value: bytes | None, generation: int) -> tuple[str, ...] | None:
+    """Decode the folders in `RIVALS`; None if the value is of another generation."""
+    record = fields_in(value)
+    is_own = record.if_valid("generation", check.integer) == generation
+    return record.if_valid("folders", check.list_of(printable_text)) if is_own else None
 
 
 def _restored(value: bytes | None) -> ClusterID | None:

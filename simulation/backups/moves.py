@@ -393,6 +393,7 @@ def _restore(world: World, random: Random) -> str:
     past = [e for e in sources[0].past if e.state.revision <= answer.revision]
     state = answer.state.restored(first - answer.revision)
     life = world.new_life(past, state, proposal.cluster_id)
+    life.lacks_writes = False
     life.become(
         life.state.written([(LINEAGE, encode_lineage(LINEAGE_ID, generation), 0)])
     )
@@ -425,6 +426,7 @@ def _by_hand(world: World, random: Random) -> str:
     )
     revision, writes = past[-1].state.revision, random.choice([0, 0, 3, 15])
     life = world.new_life(past, past[-1].state.restored(bump), cluster_id)
+    life.lacks_writes |= is_same and not bump  # its Raft log has gone back
     _put(world, life, random, writes)
     world.serve(life, Disk())
     return (

@@ -9,6 +9,7 @@ Note [What takes time to notice]
 - Only the store tells a cluster of its clone. That takes two surveys and a heartbeat.
 - A clone that has ended cannot be told from one that is cut off, nor an earlier
   generation that runs again from the original beside a clone. So the choice stays open.
+- A cluster that lacks another's writes may ask for an operator, too.
 - Two clusters may begin the same generation at once. Then a snapshot has to be named.
 - While users are unsaved, the newest state may lack authentication. Then it is enough
   that the refusal offers that state by name.
@@ -91,7 +92,7 @@ class Promises:
             firsts += [
                 each.first for each in world.stays if each.life in (life, *rivals)
             ]
-        if not firsts and not self._is_forked(cluster):
+        if not (firsts or life.lacks_writes or self._is_forked(cluster)):
             return False
         since = max(world.bucket.calm_since, life.wrote_at, *firsts)
         return world.now < since + RIVAL_SECONDS
@@ -127,6 +128,7 @@ class Promises:
         for life in world.lives:
             life.silent_until = min(life.silent_until, world.now)
         world.wait(QUIET_SECONDS + 2 * world.snapshot_seconds)
+        self._keep_if_asked()
         write(world, random)
         world.wait(2.5)
         time = world.now
@@ -142,6 +144,16 @@ class Promises:
                     self._oracle.fail("clone takes over", f"newest: {answer.source}")
         elif not self._is_forked(world.clusters[0]):
             self._check_old_logs()
+
+    def _keep_if_asked(self) -> None:
+        """An operator keeps the only cluster, if it has a reason to ask."""
+        world = self._world
+        first, *others = world.clusters
+        survey = first.daemon.survey
+        has_reason = first.life.lacks_writes or self._is_forked(first)
+        if has_reason and not others and survey and survey.rivals:
+            world.keep(first)
+            world.wait(QUIET_SECONDS + 2 * world.snapshot_seconds)
 
     def _shares_generation(self, cluster: Cluster) -> bool:
         """See Note [What takes time to notice]."""

@@ -35,6 +35,8 @@ class Life:
     :ivar told_ttls: when etcd was asked for a lease, which one, and its answer.
     :ivar fits_store: whether its folder had nothing but its own past, from its own
         address, when it began.
+    :ivar lacks_writes: whether it began from an old disk or by hand, without the writes
+        of another cluster, and no operator has kept it since.
     :ivar wrote_at: when it first wrote to the store.
     :ivar silent_until: until when etcd does not tell the revision of its users.
     """
@@ -49,6 +51,7 @@ class Life:
     born_at: float = field(init=False)
     ended_at: float = field(default=inf, init=False)
     fits_store: bool = field(default=False, init=False)
+    lacks_writes: bool = field(default=False, init=False)
     wrote_at: float = field(default=inf, init=False)
     silent_until: float = field(default=-inf, init=False)
 

@@ -20,6 +20,7 @@ from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage, read_keys
 from e2d.config.configuration import Configuration
 from e2d.model import ClusterID
+from e2d.operations.keeping import begin_kept_generation
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from simulation.backups.etcd import LifeClient
 from simulation.backups.product import (
@@ -220,6 +221,7 @@ class World:
         lineage = state.keys.get(LINEAGE)
         own = read_keys([(LINEAGE, lineage.value)] if lineage else []).generation
         life.fits_store = all(map(life.had, self._stored_states.get(own, ())))
+        life.lacks_writes = not all(life.had(each.state) for each in self.lives)
         return life
 
     def serve(self, life: Life, disk: Disk) -> None:
@@ -241,6 +243,18 @@ class World:
         cluster.process.kill()
         cluster.daemon.stop()
         self.clusters.remove(cluster)
+
+    def keep(self, cluster: Cluster) -> None:
+        """Do what ``e2d recover --keep`` does on a cluster that serves."""
+        keys = read_keys((key, e.value) for key, e in cluster.life.state.keys.items())
+        used = (each.folder.generation for each in self.stays)
+        generation = 1 + max(*used, *self.claimed, keys.generation)
+
+        async def command(given: Surroundings) -> None:
+            assert await begin_kept_generation(given.client, keys, generation)
+
+        self.run_command(cluster.life, command)
+        cluster.life.lacks_writes = False
 
     def take_image(self) -> None:
         """Copy the disk of the first cluster."""

@@ -54,11 +54,12 @@ def origin(run: RecoveryRun) -> None:
 
 
 def clone(run: RecoveryRun) -> None:
-    """The cluster starts and takes the next generation, and the origin answers late."""
+    """The cluster starts and takes a new generation, and the origin answers late."""
     cluster, content = settled(run), run.store.truth.content
     hosts, path = run.hosts, heartbeat_path(cluster.own)
     run.switch_off(hosts)
-    beat(cluster, cluster.own)
+    last = decode_heartbeat(content[path], cluster.own, ())
+    content[path] = encode_heartbeat(evolve(last, is_shared=True), None)
     run.switch_on(hosts)
     run.until(run.is_whole)
     run.simulation.run(ANSWER_SECONDS)

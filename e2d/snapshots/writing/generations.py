@@ -9,6 +9,9 @@ differ, it raises the cluster's generation, which gives the cluster a new folder
 
 A single voter at another address does so too, since it may be a clone. If nothing else
 differs, it notes that in etcd, so that no node reports a restore.
+
+A new generation never settles a choice that is an operator's. So its rivals are noted
+in etcd together with its number, for the node that will write its first heartbeat.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
 
 from attrs import define, evolve, field
@@ -28,7 +32,7 @@ from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogName
 from e2d.archive.contents import Table
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.histories import Histories, LiveState
+from e2d.archive.histories import MAX_WATCHED, NOTED_AT, RIVAL, Histories, LiveState
 from e2d.archive.manifest import (
     ClusterHeartbeat,
     encode_heartbeat,
@@ -39,10 +43,13 @@ from e2d.archive.segments import Header, Segment
 from e2d.cluster.etcd_keys import (
     LINEAGE,
     MOVED,
+    RIVALS,
     SNAPSHOT,
     encode_lineage,
     encode_moved,
+    encode_rivals,
     read_moved,
+    read_rivals,
 )
 from e2d.cluster.maintenance.defrag import has_space_alarm
 from e2d.interfaces import (
@@ -57,9 +64,11 @@ from e2d.interfaces import (
 from e2d.model.changes import MAX_BACKLOG, Change
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.change_log import LogReader
+from e2d.snapshots.reading.claims import restore_claim_name
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.outline import catalogue_in
+from e2d.snapshots.stores.adapters import AdaptedStore
 
 _REVISIONS_BEFORE_END = 5
 """How many revisions before the end of the backups are compared with etcd."""
@@ -84,6 +93,9 @@ revisions, which an idle cluster never gets past. Comparing less often is safe, 
 clone begins by writing a heartbeat.
 """
 
+_STOPPING_SECONDS = 60.0
+"""Seconds after a restore's claim in which the old members may not have seen it yet."""
+
 
 @define(eq=False, repr=False, kw_only=True)
 class GenerationCheck:
@@ -96,6 +108,8 @@ class GenerationCheck:
     :param changes: reads key changes from the same member as ``client``, to compare
         them with the change log; None to skip that comparison.
     :param address: that member's peer address; see `LiveState`.
+    :param is_agent: whether something else runs etcd. Then each restore is one by
+        hand, and a new generation begins without rivals.
     :ivar checked: the folder that is known to be this cluster's.
     :ivar heartbeat: that folder's heartbeat, as last read.
     :ivar setbacks: how often the heartbeat was gone, or older than before.
@@ -106,6 +120,7 @@ class GenerationCheck:
     _store: ISnapshotStore
     _keys: Callable[[], Awaitable[SnapshotKeys]]
     address: str | None = None
+    _is_agent: bool = False
     _log: Logger = field(factory=Logger)
     checked: ClusterFolder | None = field(default=None, init=False)
     heartbeat: ClusterHeartbeat | None = field(default=None, init=False)
@@ -217,7 +232,11 @@ class GenerationCheck:
         return not await _must_move(histories, folder, live)
 
     async def move(
-        self, folder: ClusterFolder, heartbeat: ClusterHeartbeat | None = None
+        self,
+        folder: ClusterFolder,
+        heartbeat: ClusterHeartbeat | None = None,
+        *,
+        has_diverged: bool = False,
     ) -> None:
         """
         Give the cluster a higher generation, unless another node has done so.
@@ -225,12 +244,22 @@ class GenerationCheck:
         :param heartbeat: the old folder's heartbeat. If a second cluster has noted
             there that it shares the folder, the next number is skipped: that cluster
             takes it, although the store may not show this yet.
+        :param has_diverged: whether the caller has found other writes in the folder.
         """
         self.checked = None
-        generation = (await self._histories()).next_generation(folder)
+        histories = await self._histories()
+        generation = histories.next_generation(folder)
         if heartbeat is not None and heartbeat.is_shared:
             generation = max(generation, folder.generation + 2)
-        if await self._raise_generation(folder, generation):
+        live = await self._read_after(histories, folder)
+        lacks_writes = (
+            has_diverged
+            or live.is_set_back(heartbeat, histories.of(folder).last_revision)
+            or await self._differs(folder)
+        )
+        lacked = [folder] if lacks_writes else []
+        rivals = await self._note_rivals(histories, folder, generation, lacked)
+        if await self._raise_generation(folder, generation, *rivals):
             self._log.warn(
                 "Backups continue as generation {new}, because this etcd's data may"
                 " differ from generation {old}, as after a disk was rolled back,"
@@ -244,11 +273,13 @@ class GenerationCheck:
     async def _follow_address(self, folder: ClusterFolder) -> None:
         """Begin a generation for a single voter whose data matches its backups."""
         self.checked = None
-        generation = (await self._histories()).next_generation(folder)
+        histories = await self._histories()
+        generation = histories.next_generation(folder)
+        rivals = await self._note_rivals(histories, folder, generation, [])
         last = await self._client.get(MOVED)
         first = last and read_moved(last.value, folder.generation)
         note = Put(MOVED, encode_moved(generation, first or folder.generation))
-        if await self._raise_generation(folder, generation, note):
+        if await self._raise_generation(folder, generation, note, *rivals):
             self._log.warn(
                 "Backups continue as generation {new}, because the only voter has moved"
                 " to {address}. Snapshots of earlier generations are never pruned"
@@ -259,6 +290,36 @@ class GenerationCheck:
                 address=self.address,
             )
 
+    async def _note_rivals(
+        self,
+        histories: Histories,
+        folder: ClusterFolder,
+        generation: int,
+        lacked: Iterable[ClusterFolder],
+    ) -> list[Put]:
+        """
+        Return the write that notes a new generation's rivals in etcd, if it has any.
+
+        They are the rivals of the old ``folder``, all later generations, and the
+        folders with writes that etcd lacks (``lacked``).
+        """
+        if self._is_agent:
+            return []
+        later = [
+            history.folder
+            for history in histories.all
+            if history.folder.lineage == folder.lineage
+            and history.folder.generation > folder.generation
+        ]
+        others = {*await answer(histories.rivals), *later} - {folder}
+        inherited = await self._rivals_of(folder) or ()
+        rivals = sorted({*inherited, *map(str, (*others, *lacked))})[-MAX_WATCHED:]
+        return [Put(RIVALS, encode_rivals(generation, rivals))] if rivals else []
+
+    async def _rivals_of(self, folder: ClusterFolder) -> tuple[str, ...] | None:
+        stored = await self._client.get(RIVALS)
+        return stored and read_rivals(stored.value, folder.generation)
+
     async def _raise_generation(
         self, folder: ClusterFolder, generation: int, *notes: Put
     ) -> bool:
@@ -268,7 +329,9 @@ class GenerationCheck:
         put = Put(LINEAGE, encode_lineage(folder.lineage, generation))
         return (await self._client.transact([unchanged], [put, *notes], [])).succeeded
 
-    async def follows(self, folder: ClusterFolder) -> Mapping[str, object] | None:
+    async def follows(
+        self, folder: ClusterFolder, now_at: datetime
+    ) -> Mapping[str, object] | None:
         """
         Return the heartbeat's ``follows`` field, which describes earlier generations;
         None if there are none, or they are not known.
@@ -279,13 +342,36 @@ class GenerationCheck:
             return self.heartbeat.follows
         if folder.generation == 1:
             return None
+        rivals = await self._rivals_of(folder)
+        notes: dict[str, object] = {}
         with suppress(StoreError):  # a wrong note would show two clusters for good
-            histories = Histories(
-                contents_of(self._store, await catalogue_in(self._store))
-            )
-            # An emptied store may get the earlier generations back.
-            return await answer(partial(histories.follows, folder)) or None
-        return None
+            catalogue = await catalogue_in(self._store)
+            histories = Histories(contents_of(self._store, catalogue))
+            notes |= await answer(partial(histories.follows, folder)) or {}
+            is_claimed = folder.generation in catalogue.claimed
+            if notes and (is_claimed or rivals == ()):
+                notes.setdefault(NOTED_AT, now_at.isoformat())
+            if is_claimed:
+                notes |= await self._outlived_claim(folder, catalogue)
+        # An emptied store may get the earlier generations back.
+        return notes | dict.fromkeys(rivals or (), RIVAL) or None
+
+    async def _outlived_claim(
+        self, folder: ClusterFolder, catalogue: Catalogue
+    ) -> dict[str, str]:
+        """
+        Note as rivals the clusters that went on while a restored one had yet to start.
+        """
+        store = AdaptedStore(self._store)
+        claim = restore_claim_name(folder.lineage, folder.generation)
+        since = (await store.age(claim) or 0.0) - _STOPPING_SECONDS
+        earlier = sorted(other for other in catalogue.with_heartbeat if other < folder)
+        notes = {}
+        for other in earlier[-MAX_WATCHED:] if since > 0 else ():
+            age = await store.age(heartbeat_path(other))
+            if age is not None and age < since:
+                notes[str(other)] = RIVAL
+        return notes
 
     async def _histories(self, catalogue: Catalogue | None = None) -> Histories:
         contents = contents_of(

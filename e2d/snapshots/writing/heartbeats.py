@@ -165,7 +165,8 @@ class HeartbeatWriter:
             confirming = self._taker.generations.confirm(folder, self._last_beat)
             if not await stalls.wait(confirming):
                 raise NotReady("the cluster has begun a new generation")
-            return await stalls.wait(self._taker.generations.follows(folder))
+            noting = self._taker.generations.follows(folder, self._wall_clock())
+            return await stalls.wait(noting)
 
 
 @define(eq=False, repr=False, kw_only=True)

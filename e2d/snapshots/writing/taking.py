@@ -198,7 +198,7 @@ class SnapshotTaker:
     :param wall_clock: the current time as an aware datetime.
     :param nonce: returns random bytes, given their number.
     :param changes: reads the member's changes, to compare them with the backups. It is
-        passed to `GenerationCheck`, as is ``address``.
+        passed to `GenerationCheck`, as are ``address`` and ``is_agent``.
     :param is_own: whether a store folder matches the cluster identity on this node's
         disk; called in a thread.
     :param stored_line: reads the etcd minor version that the database records
@@ -223,6 +223,7 @@ class SnapshotTaker:
     _nonce: Callable[[int], bytes]
     _changes: IChangeSource | None = None
     _address: str | None = None
+    _is_agent: bool = False
     _is_own: Callable[[ClusterFolder], bool] = lambda _folder: True
     _when_full: Callable[[], ClusterFolder | None] = lambda: None
     _is_exclusive: bool = False
@@ -243,6 +244,7 @@ class SnapshotTaker:
             client=self._client,
             changes=self._changes,
             address=self._address,
+            is_agent=self._is_agent,
             store=self._store,
             keys=lambda: self._run_in_pool(self._keys),
         )
@@ -465,7 +467,7 @@ class SnapshotTaker:
         :raises SnapshotFailed: the store did not answer.
         """
         path = heartbeat_path(state.folder)
-        with as_failure(StoreError, ArchiveError):
+        with as_failure(EtcdError, StoreError, ArchiveError):
             with suppress(ObjectMissing):
                 await BackupStore(self._store).heartbeat_file(state.folder)
                 return
@@ -476,7 +478,9 @@ class SnapshotTaker:
                 written_at=self._wall_clock(),
                 beat=self._nonce(_VERSION_BYTES).hex(),
                 members=(),
-                follows=await self.generations.follows(state.folder),
+                follows=await self.generations.follows(
+                    state.folder, self._wall_clock()
+                ),
             )
             keys = await self._run_in_pool(self._keys)
             await self._store.write(path, encode_heartbeat(heartbeat, keys.signing_key))

@@ -138,6 +138,7 @@ def make_taker(
             read_identity(f"{configuration.data_dir}/e2d"), folder
         ),
         is_exclusive=configuration.is_agent,
+        is_agent=configuration.is_agent,
         stored_line=lambda: cluster_line(configuration.data_dir),
         nonce=secrets.token_bytes,
     )

@@ -218,7 +218,8 @@ class LossTests(Case):
         self.saving.put(LINEAGE, encode_lineage(OURS, 2))
         self.remove("")
         folder = result(self.saving.taker.observe()).folder
-        self.assertIsNone(result(self.saving.taker.generations.follows(folder)))
+        noting = self.saving.taker.generations.follows(folder, self.saving.wall_clock())
+        self.assertIsNone(result(noting))
 
     def test_other_address(self) -> None:
         """Writers with other URLs for the store find a loss, keep it and accept it."""

@@ -418,7 +418,7 @@ class ChangeLogService(Service):
                 self._position = await self._after_gap(folder, reached, mark, reason)
             return False
         except Diverged:
-            await self._taker.generations.move(folder)
+            await self._taker.generations.move(folder, has_diverged=True)
             self._position = self._stored = None
             raise NotReady("the cluster was restored with etcd's own tools") from None
 

@@ -4,7 +4,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import Secret
-from e2d.interfaces import StoreError
+from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
+from e2d.interfaces import Put, StoreError
+from e2d.snapshots.reading.claims import restore_claim_name
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from tests.snapshots.writing.changes.logged import Logging, result
@@ -60,6 +62,14 @@ class PointCase(LogCase):
         """The cluster finds that it is not the one in its folder."""
         folder = result(self.saving.taker.observe()).folder
         result(self.saving.taker.generations.move(folder))
+        self.log.write(5)
+
+    def restored_as(self, generation):
+        """The cluster goes on as a generation that a restore has claimed."""
+        lineage = result(self.saving.taker.observe()).folder.lineage
+        self.store.content[restore_claim_name(lineage, generation)] = b"{}"
+        put = Put(LINEAGE, encode_lineage(lineage, generation))
+        result(self.saving.etcd.transact([], [put], []))
         self.log.write(5)
 
     def chosen(self, wanted, generation=None):

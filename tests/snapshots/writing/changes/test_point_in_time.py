@@ -176,8 +176,7 @@ class GenerationTests(PointCase):
         beat = decode_heartbeat(self.store.content[name], self.first, ())
         beat = evolve(beat, beat="x", written_at=self.saving.wall_clock())
         self.store.content[name] = encode_heartbeat(beat, None)
-        self.next_generation()
-        self.store.content[f"{OURS}/000003.json"] = b"{}"
+        self.restored_as(3)
         self.assertEqual(self.chosen(None).base.folder.generation, 3)
         self.assertRaisesRegex(NotRestorable, "at that time", self.chosen, moment)
         contents = contents_of(self.store, result(catalogue_in(self.store)))
