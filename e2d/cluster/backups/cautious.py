@@ -95,7 +95,7 @@ def _is_switched_off(own: Writer, situation: Situation) -> bool:
 
 
 def _absent_one_may_encrypt(situation: Situation, others: Sequence[Writer]) -> bool:
-    """Whether an agent that encrypted is gone, or a voter is missing or unheard."""
+    """Whether an agent that encrypted is gone, or a voter is missing or silent."""
     if (agents := situation.observation.agents) is not None:
         return agents.any_has_encrypted
     if (membership := situation.membership) is None:

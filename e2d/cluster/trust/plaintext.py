@@ -1,8 +1,9 @@
 """
 Keeps a cluster without TLS away from the network, unless ``insecure`` permits it.
 
-Only a bootstrap needs that permission. A restart, a join and a restore go on as the
-cluster was, so that an upgrade or a disaster never waits for a new setting.
+A bootstrap needs that permission, and so does a restore that may open a cluster that
+served on loopback. Otherwise a restart, a join and a restore go on as the cluster was,
+so that an upgrade or a disaster does not wait for a new setting.
 """
 
 from __future__ import annotations
