@@ -88,7 +88,8 @@ def init_cluster(stack: ExitStack, size: int, snapshot: Keys) -> list[Daemon]:
     secrets = files.cluster_secrets()
     nodes = [plain_node(stack) for _ in peers]
     for number, node in enumerate(nodes):
-        _adopt(node, text, secrets)
+        # The other side may be a release that knows no permit for a new cluster.
+        _adopt(node, text.replace("requireSnapshot: true", ""), secrets)
         node.configure(overrideName=f"n{number}", gossipAddr=peers[number])
     return nodes
 

@@ -14,6 +14,7 @@ from e2d.archive.names import (
     FOUNDING_CLAIM,
     LEFT_MARK,
     MANIFEST_SUFFIX,
+    PERMIT,
     RESTORE_CLAIM,
     SNAPSHOT_SUFFIX,
     ClusterFolder,
@@ -186,13 +187,14 @@ def _is_metadata(text: str, sizes: Mapping[str, int]) -> bool:
     Whether the object named ``text`` is only bookkeeping, which the catalogue omits.
 
     That is a claim, a note of prunes or drills, a reading of the store's clock, the
-    mark of a store that was left, or the manifest of a listed snapshot.
+    mark of a store that was left, the permit for a new cluster, or the manifest of a
+    listed snapshot.
 
     :param sizes: the sizes of the store's objects, by name.
     """
     if FOUNDING_CLAIM.fullmatch(text) or RESTORE_CLAIM.fullmatch(text):
         return True
-    if text == LEFT_MARK:
+    if text in {LEFT_MARK, PERMIT}:
         return True
     if text.endswith(("/pruned.json", "/verified.json", f"/{CLOCK_NAME}")):
         return True

@@ -30,6 +30,7 @@ __all__ = [
     "FOUNDING_CLAIM",
     "LEFT_MARK",
     "MANIFEST_SUFFIX",
+    "PERMIT",
     "RESTORE_CLAIM",
     "SNAPSHOT_SUFFIX",
     "TIME_FORMAT",
@@ -47,6 +48,9 @@ CLOCK_NAME = "clock"
 FOUNDING_CLAIM = re.compile(r"founding-(?P<number>[0-9]{6})\.json")
 RESTORE_CLAIM = re.compile(r"(?P<lineage>[0-9a-f]{16})/(?P<generation>[0-9]{6})\.json")
 """Matches the name of a restore's claim. See `e2d.snapshots.reading.claims`."""
+
+PERMIT = "new-cluster.json"
+"""See Note [The permit] in `e2d.cluster.bootstrap.store`."""
 
 LEFT_MARK = "left.json"
 """The name of the mark of a store that was left: `e2d.snapshots.reading.left_mark`."""

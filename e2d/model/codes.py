@@ -361,7 +361,7 @@ class Code(Enum):
     """e2d cannot determine whether the snapshot store is empty."""
 
     SNAPSHOT_REQUIRED = "E2D-H09", _halt()
-    """``recovery.requireSnapshot`` is set, so an empty cluster is never created."""
+    """``recovery.requireSnapshot`` is set, and the empty store has no permit."""
 
     VANISHED = "E2D-H10", _halt()
     """etcd runs on a data directory that is no longer there."""

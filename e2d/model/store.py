@@ -34,7 +34,7 @@ class StoreState(Enum):
     """Whether the snapshot store has anything to restore."""
 
     EMPTY = "empty"
-    """A full listing of the store found nothing, except perhaps bootstrap claims."""
+    """A full listing found nothing, except perhaps bootstrap claims and the permit."""
     HOLDS = "holds"
     """The snapshot store has objects, whether e2d understands them or not."""
     UNCLEAR = "unclear"
@@ -223,6 +223,8 @@ class StoreAnswer:
     :param watched_for: the seconds for which the store has answered without a failure.
     :param is_partial: whether the first check is unfinished, and has read only
         ``claims``.
+    :param has_permit: whether the store is empty, and has an unused permit for a new
+        cluster.
     :param elsewhere: where there are backups that the store lacks.
     :param unmounted: why the check may have read the wrong disk, as when the store's
         volume is not mounted.
@@ -245,6 +247,7 @@ class StoreAnswer:
     clusters: tuple[StoredCluster, ...] = field(default=(), kw_only=True)
     claims: tuple[RestoreClaim, ...] = field(default=(), kw_only=True)
     foundings: tuple[FoundingClaim, ...] = field(default=(), kw_only=True)
+    has_permit: bool = field(default=False, kw_only=True)
     elsewhere: Elsewhere = field(default=Elsewhere(), kw_only=True)
     unmounted: str | None = field(default=None, kw_only=True)
     left_for: str | None = field(default=None, kw_only=True)

@@ -25,7 +25,6 @@ from e2d.snapshots.writing.changes.upkeep import log_bases
 from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.heartbeats import (
     HeartbeatService,
-    HeartbeatWriter,
     heartbeat_interval,
 )
 from e2d.snapshots.writing.pruning import Pruner
@@ -113,7 +112,7 @@ def make_backups(
     )
     heartbeats = HeartbeatService(
         clock=clock,
-        writer=HeartbeatWriter(
+        writer=context.parts.heartbeats(
             taker=taker,
             store=store,
             keys=context.keys,

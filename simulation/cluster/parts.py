@@ -29,6 +29,7 @@ from e2d.snapshots.writing.changes.service import ChangeLogService
 from e2d.snapshots.writing.changes.upkeep import LogUpkeep
 from e2d.snapshots.writing.claiming import StoreClaims
 from e2d.snapshots.writing.duties import SnapshotDuties
+from e2d.snapshots.writing.heartbeats import HeartbeatWriter
 from simulation.etcd.data_directory import FakeDataDirectory, FakeMount
 
 __all__ = ["REAL_PARTS", "DaemonParts"]
@@ -58,6 +59,7 @@ class DaemonParts:
     duties: type[SnapshotDuties] = SnapshotDuties
     store_check: type[StoreCheck] = StoreCheck
     claims: type[StoreClaims] = StoreClaims
+    heartbeats: type[HeartbeatWriter] = HeartbeatWriter
     change_log: type[ChangeLogService] = ChangeLogService
     recorder: type[Recorder] = Recorder
     upkeep: type[LogUpkeep] = LogUpkeep

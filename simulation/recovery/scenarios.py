@@ -186,6 +186,7 @@ SCENARIOS = {
     "lost_twice_lies": _S(stories.lost_twice, faults=LIES),
     "local_stores": _S(stories.local_stores, faults=KILLS),
     "lying_store": _S(stories.lying_store),
+    "backups_hidden": _S(stories.backups_hidden, evolve(STORED, require_snapshot=True)),
     "lost_answers": _S(stories.lost_answers),
     "generation_skipped": _S(stories.generation_skipped),
     "two_groups": _S(stories.two_groups, AFTER),

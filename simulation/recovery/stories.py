@@ -9,8 +9,9 @@ from itertools import combinations
 from attrs import evolve
 
 from e2d.archive.manifest import HEARTBEAT_NAME
-from e2d.archive.names import RESTORE_CLAIM
+from e2d.archive.names import PERMIT, RESTORE_CLAIM
 from e2d.cluster.recovery.withdrawing import Withdrawal
+from e2d.interfaces import RemovalDenied
 from e2d.model import Pause, SnapshotSource, format_id
 from e2d.model.codes import Code
 from simulation.cluster.daemon import Host
@@ -103,6 +104,24 @@ def lying_store(run: RecoveryRun) -> None:
     run.replace(hosts)
     run.simulation.run(LONG_ENOUGH / 2)
     shared_store(run).set_fault(None)
+
+
+def backups_hidden(run: RecoveryRun) -> None:
+    """
+    The store hides all but its permit, if it still has one, when the empty machines
+    come. Every other store forbids deleting.
+    """
+    truth = shared_store(run).truth
+    truth.content[PERMIT] = b"{}"
+    if run.simulation.seed % 2:
+        truth.refused["remove"] = RemovalDenied("403")
+    run.replace(run.form())
+    hidden = {
+        name: truth.content.pop(name) for name in sorted({*truth.content} - {PERMIT})
+    }
+    if run.within(LONG_ENOUGH / 2, lambda: len(run.checks.opened) > 1):
+        run.checks.violated("empty cluster", "the backups were only hidden")
+    truth.content.update(hidden)
 
 
 def lost_answers(run: RecoveryRun) -> None:

@@ -244,9 +244,10 @@ def mentions_in(source):
 
 _MENTIONS = {
     "cli/backups/reading.py": {"e2d snapshot verify"},
+    "cli/init/compose.py": {"e2d recover --new-cluster"},
     "cli/init/instructions.py": {"e2d status", "e2d scale 3"},
-    "cli/init/settings.py": {"e2d scale 3"},
-    "cli/init/store.py": {"e2d run"},
+    "cli/init/settings.py": {"e2d scale 3", "e2d recover --new-cluster"},
+    "cli/init/store.py": {"e2d run", "e2d recover --new-cluster"},
     "cli/keys/commands.py": {"e2d keys history"},
     "cli/keys/history.py": {"e2d keys diff"},
     "cli/keys/restore_keys.py": {"e2d keys history"},
@@ -256,6 +257,7 @@ _MENTIONS = {
     "config/configuration.py": {"e2d run --insecure", "e2d run --listen all"},
     "config/kinds.py": {"e2d config show"},
     "config/sections/etcd.py": {"e2d restart --rolling"},
+    "config/sections/recovery.py": {"e2d recover --new-cluster"},
     "undo/past.py": {"e2d keys history"},
 }
 """Where messages only name a command, as ``--help`` does."""

@@ -3,6 +3,7 @@
 import errno
 import os
 import pwd
+import re
 import shutil
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -43,7 +44,7 @@ class InitTests(SynchronousTestCase):
 
     def init(self, words=""):
         """Run the command."""
-        arguments = [*words.split(), "--out-dir", str(self.out)]
+        arguments = ["--store=none", *words.split(), "--out-dir", str(self.out)]
         return CliRunner().invoke(init, arguments, catch_exceptions=False)
 
     def written(self, words="", change=str, warned: tuple[str, ...] = ()):
@@ -70,6 +71,13 @@ class InitTests(SynchronousTestCase):
         self.assertEqual((node.required_cluster_size, node.tls), (1, True))
         self.assertEqual(node.certs.client_common_name, "e2d")
         self.assertTrue(node.certs.json_gateway)
+
+    def test_store_is_a_choice(self):
+        """Without ``--store`` nothing is written, and an agent needs a real one."""
+        done = CliRunner().invoke(init, ["--out-dir", str(self.out)])
+        self.assertEqual((done.exit_code, self.out.exists()), (2, False))
+        self.assertIn("--store none", done.output)
+        self.assertIn("--agent needs --store", self.init("--agent").output)
 
     def test_passwords(self):
         """Root's password is private, is kept, and is never printed."""
@@ -103,7 +111,7 @@ class InitTests(SynchronousTestCase):
         self.assertIn("E2D_IN_IMAGE=1", (root / "packaging/Containerfile").read_text())
         self.patch(instructions, "SERVICE_DATA", str(self.out))
         runner = CliRunner(env={"E2D_IN_IMAGE": "1"})
-        said = runner.invoke(init, ["--out-dir", str(self.out)]).output
+        said = runner.invoke(init, ["--store=none", "--out-dir", str(self.out)]).output
         [page] = (word for word in said.split() if word.endswith(".rst"))
         self.assertTrue((root / page).exists())
         self.assertNotIn(f"WARNING: {self.out}", said)
@@ -112,7 +120,8 @@ class InitTests(SynchronousTestCase):
     def in_compose(self, words="--peers etcd-0"):
         """Run the command as the service ``init`` of the project ``two``."""
         runner = CliRunner(env={"E2D_COMPOSE_PROJECT": "two"})
-        return runner.invoke(init, [*words.split(), "--out-dir", str(self.out)])
+        arguments = ["--store=none", *words.split(), "--out-dir", str(self.out)]
+        return runner.invoke(init, arguments)
 
     def test_in_compose(self):
         """The steps are those of the project."""
@@ -134,7 +143,7 @@ class InitTests(SynchronousTestCase):
         ):
             shutil.rmtree(self.out / "node")
             kept.write_text(start + recovery)
-            self.assertIn("delete", self.in_compose().output)
+            self.assertIn("--new-cluster", self.in_compose().output)
             node = settings.checked((self.out / "node/e2d.yaml").read_text())
             self.assertTrue(node.recovery.require_snapshot)
             self.assertEqual(kept.read_text(), start + recovery)
@@ -143,6 +152,16 @@ class InitTests(SynchronousTestCase):
         before = self.contents()
         self.assertEqual(self.in_compose().exit_code, 1)
         self.assertEqual(self.contents(), before)
+
+    def test_kept_keys_permit_nothing(self):
+        """With an existing ``keep/``, the store is left as it is."""
+        self.in_compose()
+        shutil.rmtree(self.out / "node")
+        (backups := self.out.parent / "backups").mkdir()
+        with (self.out / "keep/node/e2d.yaml").open("a") as file:
+            file.write(f"snapshot: {{file: 'file://{backups}/'}}\n")
+        done = self.in_compose(f"--peers etcd-0 --store {backups}")
+        self.assertEqual((done.exit_code, os.listdir(backups)), (0, []))
 
     def test_unfit_keep(self):
         """Another cluster's ``keep/`` is refused, and so is one without its key."""
@@ -181,10 +200,9 @@ class InitTests(SynchronousTestCase):
         self.assertIn("IGNORES your proxy", said)
 
     def test_store_later(self):
-        """The section in the comment gives encrypted backups."""
-        node = self.written(
-            change=lambda t: t.replace("#sn", "sn").replace("#  ", "  ")
-        )
+        """The commented sections give encrypted backups, and require them."""
+        node = self.written(change=lambda text: re.sub(r"(?m)^#(?! \S)", "", text))
+        self.assertTrue(node.recovery.require_snapshot)
         self.assertTrue(node.snapshot.encryption)
         self.assertEqual(node.snapshot.key_files, ("/x/pki/escrow.pub",))
 

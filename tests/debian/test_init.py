@@ -51,7 +51,7 @@ class InitTests(DebianTestCase):
         """A single node grows by the steps that ``e2d scale`` prints."""
         first, *others = hosts = [self.installed(number) for number in (1, 2, 3)]
         work = f"{SHARED}/growing"
-        said = first.sh(f"mkdir {work}; cd {work}; e2d init")
+        said = first.sh(f"mkdir {work}; cd {work}; e2d init --store none")
         first.sh("\n".join([f"cd {work}", *re.findall(PASTED, said)]))
         first.wait_serving()
         put = "e2d etcdctl put steady/$((++n)) x && echo steady/$n >>/root/written"

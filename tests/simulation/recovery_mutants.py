@@ -34,6 +34,7 @@ _STEPS = "convergence.recovery_steps"
 _FIRST_WRITE = "operations.first_write"
 _CHECK = "snapshots.reading.polling"
 _CLAIMS = "snapshots.writing.claiming"
+_HEARTBEATS = "snapshots.writing.heartbeats"
 _SURVEY = "snapshots.reading.before_start"
 _READING = "snapshots.reading.change_log"
 _RECORDING = "snapshots.writing.changes.recording"
@@ -48,6 +49,7 @@ _COPIED = (
     "snapshots.writing.duties",
     _CHECK,
     _CLAIMS,
+    _HEARTBEATS,
     _SURVEY,
     "archive.change_log",
     "archive.contents",
@@ -100,6 +102,7 @@ def changed_parts(name: str, edits: tuple[Edit, ...]) -> DaemonParts:
         duties=modules["snapshots.writing.duties"].SnapshotDuties,
         store_check=modules[_CHECK].StoreCheck,
         claims=modules[_CLAIMS].StoreClaims,
+        heartbeats=modules[_HEARTBEATS].HeartbeatWriter,
         change_log=modules[_LOG].ChangeLogService,
         recorder=modules[_RECORDING].Recorder,
         upkeep=modules[_UPKEEP].LogUpkeep,
@@ -447,6 +450,22 @@ MUTANTS = (
         "a replacement that starts early halts for good",
         ("twin_replaces", 0, "comeback"),
         (_TWINS, "return _OVERLAP_INTERVALS *", "return 0.0 *"),
+    ),
+    # -- the permit for an empty cluster
+    _mutant(
+        "an empty store needs no permit",
+        ("backups_hidden", 0, "empty cluster"),
+        _always("cluster.bootstrap.store", "situation.recovery.store.has_permit"),
+    ),
+    _mutant(
+        "the permit outlasts the first backup",
+        ("backups_hidden", 0, "empty cluster"),
+        _never(_HEARTBEATS, "not self._has_used_permit"),
+    ),
+    _mutant(
+        "a permit that cannot be deleted stays valid",
+        ("backups_hidden", 1, "empty cluster"),
+        (_CLAIMS, 'await store.write(PERMIT, b"")', "pass"),
     ),
     # -- the holders of locks
     _mutant(

@@ -32,6 +32,7 @@ SHORT = (
     "elsewhere",
     "lost_twice",
     "lying_store",
+    "backups_hidden",
     "two_foundings",
     "partition_after",
     "twin",

@@ -146,10 +146,21 @@ def recovery_options(command: Callable[..., Any]) -> Callable[..., Any]:
     " deleted.",
 )
 @click.option("--stop", is_flag=True, help="Stop a restore that is not committed yet.")
+@click.option(
+    "--new-cluster",
+    is_flag=True,
+    help="Restore nothing, but permit one empty cluster in spite of"
+    " recovery.requireSnapshot. The store must be readable, and have no backups.",
+)
 @recovery_options
 @daemon_options
 def recover(
-    where: DaemonLocation, *, keep: str | None, stop: bool, options: RecoveryOptions
+    where: DaemonLocation,
+    *,
+    keep: str | None,
+    stop: bool,
+    new_cluster: bool,
+    options: RecoveryOptions,
 ) -> None:
     """
     Bring a cluster back that has lost its quorum for good.
@@ -160,8 +171,17 @@ def recover(
     until the cluster serves. Ctrl-C cancels the restore, unless the new cluster is
     committed already.
     """
-    if stop and (keep is not None or options.now or options.gone):
-        raise WrongUsage("--stop cannot be combined with --keep, --now or --gone")
+    if stop + new_cluster + bool(keep is not None or options.now or options.gone) > 1:
+        alone = "--new-cluster" if new_cluster else "--stop"
+        others = "--stop, --keep" if new_cluster else "--keep"
+        raise WrongUsage(f"{alone} cannot be combined with {others}, --now or --gone")
+    if new_cluster:
+        from e2d.cli.init.permit import permit_new_cluster
+
+        permit_new_cluster(
+            where, dry_run=options.dry_run, yes=options.yes, as_json=options.as_json
+        )
+        return
     body = {**options.body, "stop": stop, **({} if keep is None else {"keep": keep})}
 
     async def give(daemon: DaemonClient) -> Document:

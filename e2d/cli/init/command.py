@@ -19,6 +19,8 @@ from e2d.config import Configuration
 from e2d.interfaces import IDaemonReactor, StoreError
 from e2d.status.text import printable
 
+_NO_STORE = "none"
+
 
 @click.command()
 @click.option("--name", metavar="NAME", help="The cluster's name. Default: e2d.")
@@ -50,8 +52,8 @@ from e2d.status.text import printable
     "--store",
     "url",
     metavar="URL",
-    help="An empty place for the backups: s3://bucket/path/, az://container/path/, or"
-    " a directory.",
+    help="Required. An empty place for the backups: s3://bucket/path/,"
+    " az://container/path/, or a directory. For no backups, give none.",
 )
 @click.option(
     "--passwords",
@@ -83,12 +85,14 @@ def init(
     Write a secure configuration for a new cluster, or for a backup agent.
 
     Run it once for the whole cluster. node/ is the same for every machine, and keep/
-    has all that you need if they are lost. Nothing is overwritten or started.
+    has all that you need if they are lost. Nothing is overwritten or started. A
+    cluster's store gets the object new-cluster.json, which permits the first start.
 
     Without --peers or --discovery, node/ is for one machine only. To add more later,
     run e2d scale there.
     """
     _check_options(url, peers, discovery, size, network, passwords or None, agent=agent)
+    url = None if url == _NO_STORE else url
     directory = Path(out_dir)
     project = None if agent else compose.project()
     if project and (directory / "keep").exists():
@@ -147,8 +151,13 @@ def _check_options(url: str | None, *of_a_cluster: object, agent: bool) -> None:
         raise WrongUsage(
             "--agent takes no --peers, --discovery, --size, --network or --passwords"
         )
-    if agent and url is None:
+    if agent and url in {None, _NO_STORE}:
         raise WrongUsage("--agent needs --store, such as --store s3://bucket/path/")
+    if url is None:
+        raise WrongUsage(
+            "--store is missing: give a place for the backups, such as --store"
+            " s3://bucket/path/ or a directory, or --store none for no backups"
+        )
 
 
 @contextmanager

@@ -18,7 +18,7 @@ REUSED = (
     "keep/ was already here, so its settings apply, whatever the options say.",
     "Nodes with empty volumes wait for the backups of its cluster. Name its store",
     "again, in node/e2d.yaml or as E2D_BACKUPS in .env. If that cluster never ran,",
-    "delete the line 'requireSnapshot: true' from node/e2d.yaml.",
+    "start the nodes, and run `e2d recover --new-cluster` in one of them.",
 )
 
 _UNFIT = "Put the right keep/ here, or move it away to create a new cluster"

@@ -66,11 +66,15 @@ _RECOVERY = """
 # Writes that neither they nor the backups have are then lost.
 recovery:
   mode: survivor
+  # A store that looks empty may not be mounted. So an empty cluster also needs a
+  # permit there, which `e2d init` writes, or else `e2d recover --new-cluster`.
+  requireSnapshot: true
 """
 """
-The section of the configuration that turns on automatic recovery from a lost quorum.
+The section of the configuration that turns on automatic recovery from a lost quorum,
+and forbids an empty cluster without a permit.
 
-It is only written if there is a backup store. A majority that is merely cut off keeps
+It is only in force if there is a backup store. A majority that is merely cut off keeps
 writing its heartbeat, which shows the other nodes that it is not lost.
 """
 
@@ -240,7 +244,12 @@ def cluster_text(
 {as_yaml(security)}
 # Backups. The escrow key decrypts them even after the CA has been replaced.
 # The URL must end with a slash.
-{backups + recovery if snapshot else indent(backups, "#")}"""
+{backups + recovery if snapshot else _commented(backups + recovery)}"""
+
+
+def _commented(text: str) -> str:
+    """Put a comment sign before each line that has a key."""
+    return indent(text, "#", lambda line: line.strip()[:1] not in {"", "#"})
 
 
 def agent_text(name: str | None, etcd: Keys, snapshot: Keys) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from e2d.archive.names import is_foreign
+from e2d.archive.names import PERMIT, is_foreign
 from e2d.cli.backups.access import store_threads
 from e2d.cli.init.service_needs import HIDDEN_FROM_SERVICE, with_account
 from e2d.cli.terminal import Failed, WrongUsage, print_note
@@ -57,22 +57,27 @@ def settings_for(url: str, out_dir: Path) -> dict[str, object]:
 
 async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> str:
     """
-    Check that the store is empty and usable, and say what was tested.
+    Check that the store is empty and usable, and say what was tested. For a cluster,
+    leave the permit for its first start there.
 
     :raises Failed: the store cannot be listed, written or read, or is not empty.
     """
-    from e2d.snapshots.opening import make_store
+    from e2d.snapshots.opening import make_store, unmounted
     from e2d.snapshots.reading.lost import look_elsewhere
     from e2d.snapshots.stores.adapters import try_upload
+    from e2d.snapshots.writing.claiming import write_permit
 
     advice = "Nothing was written"
     if not configuration.is_agent:
         advice += (
-            ". If only the nodes can reach the store, leave out --store, and then"
-            " uncomment it in e2d.yaml"
+            ". If only the nodes can reach the store, give --store none, and then"
+            " uncomment the sections snapshot and recovery in e2d.yaml"
         )
     with store_threads(reactor) as pool:
         store = make_store(configuration, pool.run)
+        # A permit below the mount point would count whenever the mount is missing.
+        if reason := await pool.run(lambda: unmounted(store.url)):
+            raise Failed(f"{reason}. {advice}")
         try:
             await _require_empty(store)
             lost = await look_elsewhere(store, None, reactor)
@@ -83,13 +88,19 @@ async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> st
             if problem := lost.unchecked or lost.failure:
                 print_note(str(problem))
             await try_upload(store, _TEST_OBJECT)
-            return f"The store {store.url} is empty. {await _try_object(store)}."
+            tested = f"The store {store.url} is empty. {await _try_object(store)}."
+            if not configuration.is_agent:
+                await write_permit(store)
+                tested += f" Left {PERMIT} there, which permits the first start."
         except StoreError as error:
             raise Failed(f"{error}. {advice}") from None
+    return tested
 
 
 async def _require_empty(store: ISnapshotStore) -> None:
-    names = [stored.name for stored in (await store.objects_after("", 4)).objects]
+    page = await store.objects_after("", 4)
+    # An earlier `e2d init` has left a permit, if the operator has begun again.
+    names = [stored.name for stored in page.objects if stored.name != PERMIT]
     if store.url.startswith("file://"):
         names += _closed_folders(Path(store.url.removeprefix("file://")))
     if not names:
@@ -162,12 +173,20 @@ def prepare(configuration: Configuration) -> Iterator[str]:
     """
     url = configuration.snapshot.file
     if url is None:
-        yield "there are NO BACKUPS until you set the section snapshot in e2d.yaml"
+        yield (
+            "there are NO BACKUPS until you set the sections snapshot and recovery in"
+            " e2d.yaml"
+        )
         return
     if not url.startswith("file://"):
         return
     path = url.removeprefix("file://")
     yield f"all machines must share {path}, and it must survive their loss"
+    if not configuration.is_agent:
+        yield (
+            f"if the nodes' {path} is not this machine's, it lacks the permit: run"
+            " `e2d recover --new-cluster` on one of them"
+        )
     if f"{os.path.realpath(path)}/".startswith(_CLOSED_TO_SERVICE):
         yield (
             f"the service CANNOT write to {path}, only `e2d run` can; for the service,"
@@ -183,15 +202,18 @@ def _give_to_service(path: str) -> bool:
     """
     Chown a directory to the user ``e2d``, and return whether that user now owns it.
 
-    It is only changed if root owns it, and it is empty, not shared and not a link.
+    It is only changed if root owns it, and it is empty, not shared and not a link. The
+    permit goes to that user too, who could not delete it in a sticky directory.
     """
     with suppress(KeyError, OSError):
         user = pwd.getpwnam("e2d")
         info = os.stat(path)
         is_shared = info.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
-        is_empty = set(os.listdir(path)) <= {"lost+found"}
+        is_empty = set(os.listdir(path)) <= {"lost+found", PERMIT}
         is_link = os.path.realpath(path) != os.path.normpath(path)
         if info.st_uid == 0 and is_empty and not is_shared and not is_link:
             os.chown(path, user.pw_uid, user.pw_gid)
+        with suppress(OSError):
+            os.lchown(os.path.join(path, PERMIT), user.pw_uid, user.pw_gid)
         return os.stat(path).st_uid == user.pw_uid
     return False

@@ -7,11 +7,19 @@ Groups of nodes that cannot reach each other can each agree on a bootstrap. If t
 share a store, only one proposer can create the claim there, and only that proposer
 commits. The claim is kept, so a store that is wrongly listed as empty still prevents a
 second bootstrap.
+
+Note [The permit]
+
+A store whose mount is missing, or whose objects were deleted, looks like a new one. So
+with ``recovery.requireSnapshot``, an empty store also needs an object by which an
+operator has said that it is new. Only its listed size is looked at, since another user
+may have written it. The cluster deletes it with its first heartbeat, or empties it
+where deleting is forbidden, so that it cannot outlast the backups.
 """
 
 from __future__ import annotations
 
-from e2d.advice import Advice, joined
+from e2d.advice import Advice, Command, joined
 from e2d.advice.problem import Problem, retried
 from e2d.advice.recovery import restore_command
 from e2d.cluster.jobs import job_for, start_when_due
@@ -37,29 +45,23 @@ def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
         reason = "listening for a node that still has data: " + halt.reason
         waiting = Wait(code=Code.LISTENING, reason=reason, remedy=halt.remedy)
         return waiting if _has_just_joined(situation) else halt
-    if situation.policy.require_snapshot:
-        return _snapshot_required(situation.observation.store)
     forbids = None if situation.policy.store is None else _store_forbids(situation)
-    return forbids or _backups_remembered(situation)
+    return forbids or _backups_remembered(situation) or _lacks_permit(situation)
 
 
-def _snapshot_required(store: StoreAnswer | None) -> Halt:
-    required = (
-        "this node has no data and recovery.requireSnapshot is set, so no empty cluster"
-        " is created"
-    )
-    if store is not None and (error := store.error):
-        reason = "cannot check the snapshot store: " + error.text + f"; {required}"
-        return Halt(code=Code.SNAPSHOT_REQUIRED, reason=reason, remedy=retried(error))
-    is_empty = store is not None and store.state is StoreState.EMPTY
+def _lacks_permit(situation: Situation) -> Halt | None:
+    """Halt if an empty store may be the wrong one. See Note [The permit]."""
+    if not situation.policy.require_snapshot or situation.recovery.store.has_permit:
+        return None
     return Halt(
         code=Code.SNAPSHOT_REQUIRED,
-        reason=("the snapshot store is empty, " if is_empty else "") + required,
+        reason="the snapshot store is empty, this node has no data and"
+        " recovery.requireSnapshot is set, so no empty cluster is created",
         remedy=Advice(
             "check that snapshot.file is correct and mounted, or restore a snapshot (",
             restore_command("FILE"),
-            "); only for a new cluster, remove recovery.requireSnapshot from the"
-            " configuration until it is serving",
+            "); only for a new cluster, run ",
+            Command("e2d recover --new-cluster"),
         ),
     )
 

@@ -70,8 +70,9 @@ class Recovery:
         Boolean(),
         default=False,
         shared=Shared.YES,
-        about="Never create an empty cluster. Recommended once the cluster has its "
-        "first backup.",
+        about="Create an empty cluster only if the empty store has a permit, which "
+        "`e2d init`, the cloud modules and `e2d recover --new-cluster` write. The "
+        "first two also set this key.",
     )
     max_age: float | None = key(
         "recovery.maxAge",

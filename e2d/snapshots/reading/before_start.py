@@ -30,6 +30,7 @@ from e2d.archive.names import (
     CLOCK_NAME,
     FOUNDING_CLAIM,
     LEFT_MARK,
+    PERMIT,
     RESTORE_CLAIM,
     ClusterFolder,
     SnapshotName,
@@ -99,11 +100,12 @@ class StoreSurvey:
             for name, size in outline.sizes.items()
             if not name.endswith(f"/{CLOCK_NAME}")
         }
+        has_permit = sizes.pop(PERMIT, 0) > 0
         claims = await self._claims(sizes)
         has_original = await self._store.original() is not None
         foundings = sorted(filter(FOUNDING_CLAIM.fullmatch, sizes))
         if len(foundings) == len(sizes) and not has_original:
-            return await self._empty(foundings), {}
+            return evolve(await self._empty(foundings), has_permit=has_permit), {}
         catalogue = await outline.catalogue()
         heartbeats = await self._heartbeats(sizes, claims)
         catalogue = evolve(catalogue, with_heartbeat=frozenset(heartbeats))

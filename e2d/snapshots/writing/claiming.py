@@ -25,12 +25,20 @@ from zope.interface import implementer
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import encode_signed
+from e2d.archive.names import PERMIT
 from e2d.archive.signatures import (
     MAX_SIGNATURES,
     sign_replacement,
 )
 from e2d.cluster.recovery.documents import proposal_to_json
-from e2d.interfaces import IClaims, ISnapshotStore, JobFailed, ObjectMissing, StoreError
+from e2d.interfaces import (
+    IClaims,
+    ISnapshotStore,
+    JobFailed,
+    ObjectMissing,
+    RemovalDenied,
+    StoreError,
+)
 from e2d.model import (
     GIVEN_FILE,
     FoundingClaim,
@@ -40,9 +48,12 @@ from e2d.model import (
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.claims import FORMAT, restore_claim_name
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.snapshots.stores.objects import exists, read_document
 
 LONGEST_GAP = 4
 """The most consecutive generations that may lack a claim. See Note [Gaps]."""
+
+_PERMIT_CONTENT = b'{"format": 1}\n'
 
 
 @implementer(IClaims)
@@ -121,6 +132,31 @@ async def mark_as_used(store: ISnapshotStore, keys: SnapshotKeys) -> None:
     """
     name, document = _encode(FoundingClaim(number=1, proposal_id=""))
     await store.create(name, encode_signed(document, keys.signing_key))
+
+
+async def write_permit(store: ISnapshotStore) -> None:
+    """
+    Permit one empty cluster: see Note [The permit] in `e2d.cluster.bootstrap.store`.
+
+    :raises StoreError: the store failed.
+    """
+    await store.write(PERMIT, _PERMIT_CONTENT)
+
+
+async def use_up_permit(store: ISnapshotStore) -> None:
+    """
+    Delete the permit for an empty cluster, or empty it if the store forbids deleting.
+
+    :raises StoreError: the store failed.
+    """
+    # Most stores have none. A needless deletion would leave a marker, or be denied.
+    with suppress(StoreError):  # another user's file can be deleted unread
+        if not await exists(store, PERMIT) or not await read_document(store, PERMIT):
+            return
+    try:
+        await store.remove(PERMIT)
+    except RemovalDenied:
+        await store.write(PERMIT, b"")
 
 
 def _encode(claim: FoundingClaim | RestoreClaim) -> tuple[str, dict[str, object]]:

@@ -33,7 +33,7 @@ from e2d.interfaces import (
 )
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.stores.stalls import StallWatch
-from e2d.snapshots.writing.claiming import mark_as_used
+from e2d.snapshots.writing.claiming import mark_as_used, use_up_permit
 from e2d.snapshots.writing.taking import NotReady, SnapshotTaker, as_failure
 from e2d.support.files import RunInPool
 from e2d.support.repeats import RepeatFilter
@@ -89,6 +89,7 @@ class HeartbeatWriter:
     _route: Route | None = None
     _last_beat: str | None = field(default=None, init=False)
     _has_marked: bool = field(default=False, init=False)
+    _has_used_permit: bool = field(default=False, init=False)
 
     @property
     def url(self) -> str:
@@ -151,6 +152,10 @@ class HeartbeatWriter:
             with suppress(StoreError):  # it is tried again with the next heartbeat
                 await stalls.wait(mark_as_used(self._store, keys))
                 self._has_marked = True
+        if not self._has_used_permit:
+            with suppress(StoreError):  # likewise
+                await stalls.wait(use_up_permit(self._store))
+                self._has_used_permit = True
 
     async def _confirm(
         self, folder: ClusterFolder, stalls: StallWatch

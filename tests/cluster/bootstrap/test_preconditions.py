@@ -31,7 +31,7 @@ from e2d.model import (
     UndecodableMeta,
 )
 from e2d.model.codes import Code
-from e2d.model.store import Elsewhere
+from e2d.model.store import Elsewhere, FoundingClaim
 from tests.cluster.builders import (
     ALONE,
     FIVE,
@@ -126,7 +126,7 @@ class ConfigurationTests(PreconditionTests):
         young = evolve(stored, listening_since=NOW - 1.0)
         self.assertIn("2 snapshots", self.refused(Code.LISTENING, young, policy))
         self.refused(Code.STORE_HOLDS, stored, policy)
-        self.refused(Code.SNAPSHOT_REQUIRED, stored, strict)
+        self.refused(Code.STORE_HOLDS, stored, strict)
 
     def test_remedy_of_the_store(self) -> None:
         """The halt for a store's error has that error's remedy."""
@@ -151,12 +151,25 @@ class ConfigurationTests(PreconditionTests):
         self.assertIn("in the copy", self.refused(Code.LISTENING, young, policy))
 
     def test_where_a_snapshot_is_required(self) -> None:
-        """With ``recovery.requireSnapshot`` no empty cluster is founded."""
-        policy = evolve(ALONE, require_snapshot=True)
-        self.refused(Code.SNAPSHOT_REQUIRED, PENDING, policy)
+        """With ``recovery.requireSnapshot`` an empty store is not enough."""
+        policy = evolve(ALONE, require_snapshot=True, store="snapshot.file")
+        self.refused(Code.LISTENING, PENDING, policy)
         halt = self.asked(evolve(PENDING, store=StoreAnswer(StoreState.EMPTY)), policy)
+        self.assertIs(halt.code, Code.SNAPSHOT_REQUIRED)
         self.assertRegex(halt.reason, "^the snapshot store is empty")
-        self.assertRegex(halt.remedy, "^check that snapshot.file is correct")
+        self.assertRegex(halt.remedy, "mounted.*snapshot restore.*--new-cluster")
+
+    def test_permit(self) -> None:
+        """A permit allows an empty cluster, but outweighs no sign of an earlier one."""
+        policy = evolve(ALONE, require_snapshot=True, store="snapshot.file")
+        store = StoreAnswer(StoreState.EMPTY, has_permit=True)
+        self.allowed(evolve(PENDING, store=store), policy)
+        claimed = evolve(store, foundings=(FoundingClaim(number=1, proposal_id="a"),))
+        self.refused(Code.STORE_HOLDS, evolve(PENDING, store=claimed), policy)
+        emptied = evolve(store, elsewhere=Elsewhere(places=("a copy",), ways=("go",)))
+        self.refused(Code.STORE_EMPTIED, evolve(PENDING, store=emptied), policy)
+        unmounted = evolve(store, unmounted="not mounted")
+        self.refused(Code.STORE_UNCLEAR, evolve(PENDING, store=unmounted), policy)
 
     def test_required_store_fails(self) -> None:
         """Then the halt has the store's error and its remedy, and no other advice."""
@@ -174,7 +187,7 @@ class ConfigurationTests(PreconditionTests):
             ),
         ):
             halt = self.asked(evolve(PENDING, store=store), policy)
-            self.assertIs(halt.code, Code.SNAPSHOT_REQUIRED)
+            self.assertIs(halt.code, Code.STORE_UNCLEAR)
             self.assertIn("403", halt.reason)
             self.assertEqual(halt.remedy, f"{remedy}; e2d retries")
 

@@ -57,7 +57,7 @@ spec: {selector: {app: parent}, ports: [{port: 80}]}
 
 def prepare_namespace(kube: Kubernetes, directory: Path) -> None:
     """Make ``shop``, which admits only restricted pods, and the Secrets of `SECURE`."""
-    must(run(E2D, "init", "--out-dir", directory))
+    must(run(E2D, "init", "--store=none", "--out-dir", directory))
     for line in (
         "create namespace shop",
         "label namespace shop pod-security.kubernetes.io/enforce=restricted",

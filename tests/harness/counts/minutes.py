@@ -25,6 +25,7 @@ from twisted.python.failure import Failure
 
 import e2d
 from e2d.api.service import ApiService
+from e2d.archive.names import PERMIT
 from e2d.cli.init import files, settings
 from e2d.config import HostFacts, load
 from e2d.support.machine.clock import wall_clock
@@ -89,6 +90,7 @@ class Cluster:
         self.network = MemoryNetwork(seed)
         self.world = EtcdWorld(self.network.clock, random.Random(seed))
         self.buckets = {url: fakes.Bucket(url) for url in STORES.values()}
+        self.buckets[STORES["store"]].content[PERMIT] = b"{}"
         self.requests = Counter()
         self.problems = []
         self._has_settled = False

@@ -11,6 +11,7 @@ from contextlib import closing
 
 import yaml
 
+from e2d.archive.names import PERMIT
 from e2d.cli.init import files, settings
 from tests.harness.etcd.lines import newest
 from tests.harness.nodes.daemon import Daemon
@@ -60,6 +61,7 @@ def count_modules() -> dict[str, Counter]:
 
 def _configure_as_init(node: Daemon) -> None:
     (node.root / "store").mkdir()
+    (node.root / "store" / PERMIT).write_text("{}")
     snapshot = {"file": f"file://{node.root}/store/"}
     text = settings.cluster_text(None, settings.members(None, None, 1), snapshot)
     files.write(node.root, text, files.cluster_secrets())

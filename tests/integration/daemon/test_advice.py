@@ -168,14 +168,14 @@ class ConfigurationTests(AdviceTestCase):
         self.changed(node, discovery=None)
 
     def test_a_snapshot_is_required(self) -> None:
-        """E2D-H09: taken out for the very first start, and put back."""
+        """E2D-H09: the very first start is permitted."""
         node = self.daemon(newest(), recovery={"requireSnapshot": True})
         (node.root / "backups").mkdir()
         node.configure(snapshot={"file": f"file://{node.root}/backups/"})
         node.start()
         self.told(node, "E2D-H09")
-        self.changed(node, recovery=None)
-        self.changed(node, recovery={"requireSnapshot": True})
+        follow(node, "E2D-H09", "e2d recover --new-cluster")
+        self.assert_well(node)
 
     def test_a_store(self) -> None:
         """E2D-H07: the directory is made, and a cluster founded."""

@@ -9,6 +9,7 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SkipTest
 
+from e2d.archive.names import PERMIT
 from tests.archive.snapshot_names import FOLDER
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.stores.azurite import container_token, shared_azurite
@@ -67,7 +68,7 @@ class StoreTests(SynchronousTestCase):
         self.assertEqual(done.returncode, 0, done)
 
     def test_directory(self):
-        """It must exist and be empty, and it stays empty."""
+        """It must exist and be empty, and gets only the permit, even twice."""
         store = self.root / "store"
         self.assertIn("no such directory", self.init("store", 1))
         self.assertIn("is not a URL", self.init("my store", 2))
@@ -79,11 +80,21 @@ class StoreTests(SynchronousTestCase):
         self.assertRegex(self.init("store", 1), "#recycle/.*empty folder")
         (store / "#recycle").rmdir()
         self.assertIn("deleting work", self.init("store", 0))
-        self.assertEqual(os.listdir(store), [])
         self.assertIn(f"file://{store}/", (self.root / "node/e2d.yaml").read_text())
+        self.root = Path(self.enterContext(TemporaryDirectory()))
+        self.assertIn("--new-cluster", self.init(store, 0))
+        self.assertEqual(os.listdir(store), [PERMIT])
+
+    def test_not_mounted(self):
+        """No permit is left below a mount point."""
+        (store := self.root / "store").mkdir()
+        (self.root / "fstab").write_text(f"server:/backups {store} nfs defaults 0 0\n")
+        self.variables["LIBMOUNT_FSTAB"] = "fstab"
+        self.assertIn("not mounted", self.init("store", 1))
+        self.assertEqual(os.listdir(store), [])
 
     def test_s3(self):
-        """A profile's endpoint is written, its key is not, and nothing remains."""
+        """A profile's endpoint is written, its key is not, and the permit remains."""
         server, bucket = self.s3()
         self.variables["AWS_SECRET_ACCESS_KEY"] = "wrong"
         self.assertIn("Nothing was written", self.init(f"s3://{bucket}/a", 1))
@@ -101,16 +112,18 @@ class StoreTests(SynchronousTestCase):
         self.assertNotIn(CREDENTIALS["AWS_SECRET_ACCESS_KEY"], text + said)
         self.list_as_service(said, **CREDENTIALS)
         client = server.client()
-        self.assertNotIn("Contents", client.list_objects_v2(Bucket=bucket))
+        [left] = client.list_objects_v2(Bucket=bucket)["Contents"]
+        self.assertEqual(left["Key"], f"a/{PERMIT}")
         self.assertNotIn("Uploads", client.list_multipart_uploads(Bucket=bucket))
 
     @long
     def test_no_deleting(self):
-        """A bucket that keeps everything is accepted, and stays empty."""
+        """A bucket that keeps everything is accepted, and gets only the permit."""
         server, bucket = self.s3()
         server.keep_everything(bucket)
         self.assertRegex(self.init(f"s3://{bucket}/", 0), "E2D-W61.*not tested")
-        self.assertNotIn("Contents", server.client().list_objects_v2(Bucket=bucket))
+        [left] = server.client().list_objects_v2(Bucket=bucket)["Contents"]
+        self.assertEqual(left["Key"], PERMIT)
 
     @long
     def test_locked(self):

@@ -356,6 +356,15 @@ class ClaimTests(SynchronousTestCase):
             self.successResultOf(backups.founding_claim(FIRST.name)), FIRST
         )
 
+    def test_released_permit(self):
+        """A permit leaves a store empty, and counts unless it was emptied."""
+        permit = (RELEASED / "new-cluster-1.json").read_bytes()
+        for content, counts in ((permit, True), (b"", False)):
+            store = MemorySnapshotStore(content={"new-cluster.json": content})
+            answer, _ = self.successResultOf(StoreSurvey(store, KEYS).run())
+            self.assertIs(answer.state, StoreState.EMPTY)
+            self.assertIs(answer.has_permit, counts)
+
     def test_edited(self):
         """
         An edited claim stops no member, and a damaged one still has its generation.

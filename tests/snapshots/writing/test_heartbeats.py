@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import LogLevel
 
 from e2d.archive.manifest import HEARTBEAT_NAME, ClusterHeartbeat, decode_heartbeat
-from e2d.archive.names import ClusterFolder
+from e2d.archive.names import PERMIT, ClusterFolder
 from e2d.cluster.etcd_keys import (
     LINEAGE,
     SIZE,
@@ -14,7 +14,7 @@ from e2d.cluster.etcd_keys import (
     encode_lineage,
     encode_size,
 )
-from e2d.interfaces import StoreError
+from e2d.interfaces import RemovalDenied, StoreError
 from tests.snapshots.saved import INTERVAL, NOON, OURS
 from tests.snapshots.writing.cases import SavingCase
 
@@ -50,6 +50,30 @@ class HeartbeatTests(SavingCase):
         """A store that no founding has claimed is claimed with the first heartbeat."""
         self.start()
         self.assertIn("founding-000001.json", self.store.content)
+
+    def test_uses_up_the_permit(self) -> None:
+        """The permit is deleted, at the next heartbeat if that fails at first."""
+        self.store.content[PERMIT] = b"{}"
+        self.store.refused = {"remove": StoreError("busy")}
+        self.start()
+        self.assertEqual(self.store.content[PERMIT], b"{}")
+        self.store.refused = {}
+        self.saving.pass_seconds(INTERVAL)
+        self.assertNotIn(PERMIT, self.store.content)
+
+    def test_permit_stays(self) -> None:
+        """A permit that may not be deleted is emptied."""
+        self.store.content[PERMIT] = b"{}"
+        self.store.refused = {"remove": RemovalDenied("403")}
+        self.start()
+        self.assertEqual(self.store.content[PERMIT], b"")
+
+    def test_without_permit(self) -> None:
+        """Nothing is deleted from a store that has no permit."""
+        self.saving.heartbeats.startService()
+        self.addCleanup(self.saving.heartbeats.stopService)
+        self.assertEqual(self.written_after(1), 0)
+        self.assertNotIn("remove", self.store.calls)
 
     def test_long_snapshot(self) -> None:
         """Heartbeats go on while a snapshot is being taken."""

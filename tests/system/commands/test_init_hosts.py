@@ -78,7 +78,7 @@ class HostsTests(SynchronousTestCase):
         """The only peer's name is 127.0.1.1, and the network comes up after init."""
         run = self.machine(1, DEBIAN)
         run("ip address flush eth0")
-        said = run("e2d init --peers db1 --network 10.77.0.0/24")
+        said = run("e2d init --store none --peers db1 --network 10.77.0.0/24")
         self.assertIn("waiting for an address in 10.77.0.0/24", said)
         run("ip address add 198.51.100.1/24 dev eth0")
         run("ip address add 10.77.0.1/24 dev eth0")
@@ -88,7 +88,7 @@ class HostsTests(SynchronousTestCase):
     def test_red_hat(self):
         """The only peer's name is not in the file, and nothing else resolves it."""
         run = self.machine(1, RED_HAT)
-        said = run("e2d init --peers db1 --network eth0")
+        said = run("e2d init --store none --peers db1 --network eth0")
         self.assertIn("cannot resolve db1", said)
         run("echo 10.77.0.1 db1 >>/etc/hosts")
         self.follow(said, run)
@@ -105,6 +105,6 @@ class HostsTests(SynchronousTestCase):
         runs = [self.machine(number, hosts) for number, hosts in enumerate(kinds, 1)]
         runs[1]("ip address add 198.51.100.2/24 dev eth0")
         runs[1]("ip address add fe80::2/64 dev eth0")
-        said = runs[0]("e2d init --peers db1,db2,db3")
+        said = runs[0]("e2d init --store none --peers db1,db2,db3")
         self.assertIn("would use 10.77.0.1", said)
         self.follow(said, *runs)

@@ -114,7 +114,7 @@ class AgentValuesTests(SynchronousTestCase):
 
     def test_config_check(self) -> None:
         """e2d accepts the file, with only those files that the pod would have."""
-        must(run(E2D, "init", "--out-dir", self.directory))
+        must(run(E2D, "init", "--store=none", "--out-dir", self.directory))
         client = self.directory / "keep/client"
         secrets = {
             "ca.crt": (client / "ca.crt").read_text(),

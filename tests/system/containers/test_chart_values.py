@@ -77,7 +77,7 @@ class ValuesTests(SynchronousTestCase):
     def test_config_check(self) -> None:
         """e2d accepts the file, with the mounts' paths pointed at real files."""
         here = self.directory
-        must(run(E2D, "init", "--out-dir", here))
+        must(run(E2D, "init", "--store=none", "--out-dir", here))
         (here / "password").touch(0o600)
         (here / "password").write_text(PASSWORD)
         (here / "backup.key").touch(0o600)

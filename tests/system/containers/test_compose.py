@@ -182,7 +182,7 @@ class ComposeTests(ComposeTestCase):
         self.engine("volume", "rm", *(f"e2d_{each}" for each in SERVICES))
         self.new_checkout()
         shutil.copytree(keep, self.project / "keep")
-        self.assertIn("'requireSnapshot: true'", self.compose(INIT))
+        self.assertIn("recover --new-cluster", self.compose(INIT))
         self.assertIn("requireSnapshot", (self.project / "node/e2d.yaml").read_text())
         self.bring_back()
         etcdctl = (

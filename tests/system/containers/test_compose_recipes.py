@@ -50,6 +50,7 @@ class RecipeTests(ComposeTestCase):
         self.shell("chown 1000 .; " + recipe("compose-one-init"))
         self.assertEqual(self.shell("git init -q; git --git-dir=.git status -s"), "")
         (self.project / "compose.yaml").write_text(recipe("compose-one"))
+        self.shell(recipe("compose-one-permit"))
         client = ("keep/client", "shop_default", "etcd")
         self.compose("up --detach --wait")
         self.client(*client, "put", "greeting", "hello")

@@ -211,7 +211,7 @@ ROWS = (
     ),
     alone(
         store.required_store_unreadable,
-        "H09",
+        "H07",
         "permission",
         "do: .*chown",
         never=REMOVAL,
@@ -219,7 +219,7 @@ ROWS = (
     ),
     alone(
         store.required_store_name_unknown,
-        "H09",
+        "H07",
         UNRESOLVED,
         "do: .*DNS",
         never=REMOVAL,
