@@ -41,6 +41,22 @@ resource "aws_s3_bucket_lifecycle_configuration" "store" {
   }
 }
 
+# Permits the first, empty cluster, which deletes it. Only the apply that creates the keys writes
+# it. A later apply that misses it writes outside the store instead, where it means nothing.
+resource "aws_s3_object" "permit" {
+  bucket  = aws_s3_bucket_versioning.store.bucket
+  key     = local.is_first_apply ? "${local.backups}new-cluster.json" : "permit-used"
+  content = jsonencode({ format = 1 })
+  override_provider {
+    default_tags {
+      tags = {}
+    }
+  }
+  lifecycle {
+    ignore_changes = [key, content]
+  }
+}
+
 # Each version of the launch template names a version of this object, and those never expire.
 # If the key changed with the package, an apply would delete the package of the old template.
 resource "aws_s3_object" "package" {

@@ -5,6 +5,9 @@
 locals {
   # An instance copies every parameter below this path to /etc/e2d/pki.
   pki_parameters = "/e2d/${var.name}/pki"
+
+  created_now    = "Created at ${plantimestamp()}"
+  is_first_apply = aws_ssm_parameter.escrow_key.description == local.created_now
 }
 
 resource "terraform_data" "first_name" {
@@ -69,12 +72,13 @@ resource "aws_ssm_parameter" "ca_cert" {
 }
 
 resource "aws_ssm_parameter" "escrow_key" {
-  name   = "/e2d/${var.name}/escrow.key"
-  type   = "SecureString"
-  key_id = aws_kms_key.parameters.key_id
-  value  = tls_private_key.first_escrow.private_key_pem
+  name        = "/e2d/${var.name}/escrow.key"
+  description = local.created_now
+  type        = "SecureString"
+  key_id      = aws_kms_key.parameters.key_id
+  value       = tls_private_key.first_escrow.private_key_pem
   lifecycle {
-    ignore_changes = [value]
+    ignore_changes = [description, value]
   }
 }
 

@@ -167,5 +167,5 @@ resource "aws_autoscaling_group" "nodes" { # for the cause of a time-out, run: a
     ignore_changes = [initial_lifecycle_hook]
   }
   # At a destroy, too: the nodes need their rights to save the last writes.
-  depends_on = [aws_iam_role_policy.node, aws_lb_listener.etcd]
+  depends_on = [aws_iam_role_policy.node, aws_lb_listener.etcd, aws_s3_object.permit]
 }

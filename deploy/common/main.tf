@@ -27,7 +27,7 @@ locals {
     caKey               = "/etc/e2d/pki/ca.key"
     certs               = { clientCommonName = "e2d", jsonGateway = true }
     discovery           = var.discovery
-    recovery            = { mode = "survivor" }
+    recovery            = { mode = "survivor", requireSnapshot = true }
     snapshot            = { file = var.store, encryption = true }
   }
   # The settings add to these lists.

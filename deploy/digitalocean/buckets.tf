@@ -5,6 +5,7 @@ locals {
   spaces         = "https://${var.region}.digitaloceanspaces.com"
   store          = "${local.spaces}/${digitalocean_spaces_bucket.store.name}/backups/"
   package_sha256 = filesha256(var.package)
+  is_first_apply = try(digitalocean_spaces_bucket_object.ca["ca.key"].metadata.created, "") == plantimestamp()
 }
 
 resource "digitalocean_spaces_bucket" "store" {
@@ -32,6 +33,19 @@ resource "digitalocean_spaces_bucket" "store" {
   depends_on = [digitalocean_spaces_bucket_object.ca, tls_private_key.escrow]
 }
 
+# Permits the first, empty cluster, which deletes it. Only the apply that creates the keys writes
+# it. A later apply that misses it writes outside the store instead, where it means nothing.
+resource "digitalocean_spaces_bucket_object" "permit" {
+  region  = var.region
+  bucket  = digitalocean_spaces_bucket.store.name
+  key     = local.is_first_apply ? "backups/new-cluster.json" : "permit-used"
+  acl     = "private"
+  content = jsonencode({ format = 1 })
+  lifecycle {
+    ignore_changes = [key, content]
+  }
+}
+
 resource "digitalocean_spaces_bucket" "boot" {
   name          = "${local.prefix}-boot"
   region        = var.region
@@ -50,7 +64,9 @@ resource "digitalocean_spaces_bucket_object" "ca" {
   key      = each.key
   acl      = "private"
   content  = each.key == "ca.key" ? local.ca_key : local.ca_cert
+  metadata = { created = plantimestamp() }
   lifecycle {
+    ignore_changes = [metadata]
     precondition {
       condition     = (var.ca_cert == null) == (var.ca_key == null)
       error_message = "Give both ca_cert and ca_key, or neither."

@@ -60,5 +60,9 @@ resource "digitalocean_droplet" "node" {
     replace_triggered_by = [digitalocean_volume.node[count.index].id]
   }
   # At a destroy, too: the nodes need their key to Spaces until they have stopped.
-  depends_on = [digitalocean_firewall.node, digitalocean_spaces_bucket_object.credentials]
+  depends_on = [
+    digitalocean_firewall.node,
+    digitalocean_spaces_bucket_object.credentials,
+    digitalocean_spaces_bucket_object.permit,
+  ]
 }

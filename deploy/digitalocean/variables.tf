@@ -139,7 +139,7 @@ variable "settings" {
   nullable    = false
   validation {
     condition     = can(keys(var.settings))
-    error_message = "The settings must be an object, such as { recovery = { requireSnapshot = true } }."
+    error_message = "The settings must be an object, such as { evictAfter = \"10m\" }."
   }
 }
 

@@ -22,8 +22,10 @@ from threading import Lock
 from typing import Any
 from wsgiref.types import WSGIApplication
 
+import boto3
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
+from botocore.config import Config
 from botocore.credentials import Credentials
 from moto.core.base_backend import BackendDict
 from werkzeug import Request, Response
@@ -119,6 +121,15 @@ class Account:
         droplets = self.resources["droplets"].copy().values()
         return sorted(droplets, key=lambda droplet: droplet["name"])
 
+    def spaces(self) -> Any:  # noqa: ANN401 - boto3 has no types
+        """The owner's client for Spaces."""
+        client = boto3.Session("owner", SECRET, region_name="us-east-1").client(
+            "s3", endpoint_url=self.url, config=Config(proxies={})
+        )
+        client.meta.events.register("before-send", _to_spaces)
+        self._case.addCleanup(client.close)
+        return client
+
     @cached_property
     def _s3(self) -> WSGIApplication:
         from moto.moto_server import werkzeug_app  # noqa: PLC0415 - slow, and often needless
@@ -173,6 +184,10 @@ class Account:
         if request.method == "DELETE":
             del known[rest[0]]
         return (200, {kind[:-1]: known[rest[0]]}) if rest[0] in known else (204, None)
+
+
+def _to_spaces(request: AWSRequest, **_others: object) -> None:
+    request.headers["Host"] = "spaces.test"
 
 
 def _completed(kind: str, asked: dict[str, Any], number: int) -> dict[str, Any]:

@@ -8,8 +8,8 @@ import os
 import shutil
 import subprocess
 import traceback
-from collections.abc import Iterable, Mapping
-from contextlib import ExitStack
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from datetime import datetime
 from io import BytesIO
 from pathlib import Path
@@ -60,6 +60,7 @@ class Tofu:
             raise SkipTest("needs OpenTofu: run scripts/fetch opentofu")
         private = shutil.ignore_patterns(".terraform*", "*.tfstate*", "*.tfvars*")
         shutil.copytree(ROOT / "deploy", directory / "deploy", ignore=private)
+        self._module = module
         self.directory = directory / "deploy" / module
         self.variables: dict[str, object] = {}
         self.plugins = directory / "plugins"
@@ -110,6 +111,21 @@ class Tofu:
         self.run("apply", "-auto-approve")
         state = json.loads((self.directory / "terraform.tfstate").read_text())
         return {name: output["value"] for name, output in state["outputs"].items()}
+
+    @contextmanager
+    def as_of(self, commit: str, *names: str) -> Iterator[None]:
+        """Put an earlier commit's versions of some of the module's files in place."""
+        present = {name: (self.directory / name).read_text() for name in names}
+        for name in names:
+            path = os.path.normpath(f"deploy/{self._module}/{name}")
+            command = ["git", "-C", ROOT, "show", f"{commit}:{path}"]
+            old = subprocess.run(command, capture_output=True, text=True, check=False)
+            if old.returncode:
+                raise SkipTest(f"needs a clone with the commit {commit}")
+            (self.directory / name).write_text(old.stdout)
+        yield
+        for name, text in present.items():
+            (self.directory / name).write_text(text)
 
     def _run(self, *arguments: str) -> str:
         ended = subprocess.run(

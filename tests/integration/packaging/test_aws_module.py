@@ -19,6 +19,7 @@ import yaml
 from attrs import evolve
 from cryptography.x509 import load_pem_x509_certificate
 
+from e2d.archive.names import PERMIT
 from e2d.cluster.etcd_keys import DrillRecord
 from e2d.config import HostFacts, load
 from e2d.model.codes import Code
@@ -40,6 +41,7 @@ from tests.harness.clouds.opentofu import (
     make_subnets,
     publish_image,
 )
+from tests.harness.containers.chart import RELEASE_1_6
 from tests.options import long, scaled
 
 ACCOUNT = "123456789012"
@@ -72,6 +74,11 @@ class ModuleCase(SynchronousTestCase):
             Path="/e2d/orders", Recursive=True, WithDecryption=True
         )
         return {Path(one["Name"]).name: one["Value"] for one in found["Parameters"]}
+
+    def stored(self):
+        """The names of the objects in the snapshot store."""
+        listed = self.s3.list_objects_v2(Bucket=BUCKET, Prefix="backups/")
+        return [Path(one["Key"]).name for one in listed.get("Contents", ())]
 
     def assert_issued(self, certificate, ca):
         """The CA has signed this certificate."""
@@ -152,6 +159,7 @@ class ModuleTests(ModuleCase):
         self.assert_node(outputs)
         self.assert_rights(outputs["role"])
         self.assert_hooks_come_first()
+        self.assertEqual(self.stored(), [PERMIT])
         self.assertEqual(
             [(one["TreatMissingData"], one["AlarmActions"]) for one in self.alarms()],
             [("breaching", [TOPIC])] * 3,
@@ -171,7 +179,9 @@ class ModuleTests(ModuleCase):
         self.assertNotIn("PRIVATE KEY", str(self.files(1)))
         configuration = self.configuration(1)
         self.assertNotIn("acknowledged", configuration)
-        self.assertEqual(configuration["recovery"], {"mode": "survivor"})
+        self.assertEqual(
+            configuration["recovery"], {"mode": "survivor", "requireSnapshot": True}
+        )
         self.assertTrue(configuration["snapshot"]["encryption"])
         self.assertEqual(configuration["snapshot"]["s3"], {"region": REGION})
         balancer = urlsplit(outputs["endpoint"]).hostname
@@ -223,7 +233,7 @@ class ModuleTests(ModuleCase):
         package = self.directory / "e2d_2.0_arm64.deb"
         package.write_text("second")
         settings = {
-            "recovery": {"requireSnapshot": True},
+            "recovery": {"maxAge": "1h"},
             "etcd": {"version": "3.6"},
             "certs": {"altNames": ["etcd.example.com"]},
             "evictAfter": "2m",
@@ -239,13 +249,37 @@ class ModuleTests(ModuleCase):
         self.assertEqual(self.template(2)["InstanceType"], "m6g.large")
         configuration = self.configuration(2)
         self.assertEqual(
-            configuration["recovery"], {"mode": "survivor", "requireSnapshot": True}
+            configuration["recovery"],
+            {"mode": "survivor", "requireSnapshot": True, "maxAge": "1h"},
         )
         self.assertEqual(configuration["certs"]["altNames"][1:], ["etcd.example.com"])
         self.assertEqual(self.parameters(), keys)
         self.assert_refused(["renamed"], name="other")
         noise = Random(0).randbytes(16000).hex()
         self.assert_refused(["16 KB"], settings={"etcd": {"env": {"A": noise}}})
+
+    @long
+    def test_permit_once(self):
+        """A saved plan writes the permit. It stays until it is used, and no longer."""
+        self.tofu.run("plan", "-out=plan")
+        self.tofu.run("apply", "plan")
+        self.tofu.apply(running=False)
+        self.assertEqual(self.stored(), [PERMIT])
+        self.s3.delete_object(Bucket=BUCKET, Key=f"backups/{PERMIT}")
+        self.tofu.apply()
+        self.assertEqual(self.stored(), [])
+        self.tofu.run("plan", "-detailed-exitcode")
+
+    @long
+    def test_after_1_6(self):
+        """The store of an existing cluster gets no permit."""
+        with self.tofu.as_of(
+            RELEASE_1_6, "bucket.tf", "keys.tf", "main.tf", "../common/main.tf"
+        ):
+            self.tofu.apply()
+        self.tofu.apply()
+        self.assertEqual(self.stored(), [])
+        self.assertTrue(self.configuration(2)["recovery"]["requireSnapshot"])
 
     @long
     def test_new_ca_at_zero(self):
@@ -367,6 +401,7 @@ class ExampleTests(ModuleCase):
         self.destroy()
         self.assertTrue(kms.describe_key(KeyId=key)["KeyMetadata"]["Enabled"])
         self.assertEqual(self.tofu.apply()["ca_cert"], first["ca_cert"])
+        self.assertEqual(self.stored(), ["snapshot"])
 
         self.destroy()
         state = self.tofu.directory / "terraform.tfstate"
@@ -381,7 +416,7 @@ class ExampleTests(ModuleCase):
         self.assertEqual(self.parameters(), keys)
         self.assertEqual(last["escrow_key"], first["escrow_key"])
         self.assert_issued(last["client_cert"], first["ca_cert"])
-        self.s3.head_object(Bucket=BUCKET, Key="backups/snapshot")
+        self.assertEqual(self.stored(), ["snapshot"])
 
 
 class HealthTests(ReadsCase, SynchronousTestCase):

@@ -7,13 +7,17 @@ from pathlib import Path
 
 import yaml
 
+from e2d.archive.names import PERMIT
 from e2d.config import HostFacts, load
 from tests.docs.pages import blocks
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.clouds.digitalocean import VPC, Account
 from tests.harness.clouds.discovery_sources import TOKEN
 from tests.harness.clouds.opentofu import Tofu, TofuFailed
+from tests.harness.containers.chart import RELEASE_1_6
 from tests.options import long
+
+STORE = f"e2d-orders-{VPC[:8]}-backups"
 
 
 def planned(tofu: Tofu, *options: str) -> dict[str, dict]:
@@ -128,6 +132,37 @@ class ModuleTests(SynchronousTestCase):
         }
         self.assertEqual(admitted, {"22": ["10.77.0.0/24"], "2379": ["10.77.0.0/24"]})
 
+    def stored(self) -> list[str]:
+        """The names of the objects in the bucket of the backups."""
+        listed = self.account.spaces().list_objects_v2(Bucket=STORE)
+        return [one["Key"] for one in listed.get("Contents", ())]
+
+    @long
+    def test_permit_once(self) -> None:
+        """The permit outlasts a failed apply, and is not written again once used."""
+        tofu = self.account.module(self.package)
+        address, self.account.balancer_ip = self.account.balancer_ip, ""
+        self.assertRaises(TofuFailed, tofu.apply)
+        self.account.balancer_ip = address
+        tofu.run("apply", "-auto-approve", "-replace=digitalocean_loadbalancer.etcd")
+        self.assertEqual(self.stored(), [f"backups/{PERMIT}"])
+        self.assertIn("requireSnapshot", self.account.droplets()[0]["user_data"])
+        self.account.spaces().delete_object(Bucket=STORE, Key=f"backups/{PERMIT}")
+        tofu.apply()
+        self.assertEqual(self.stored(), ["permit-used"])
+        self.assertEqual(planned(tofu), {})
+
+    @long
+    def test_after_1_6(self) -> None:
+        """The store of an existing cluster gets no permit."""
+        tofu = self.account.module(self.package)
+        with tofu.as_of(RELEASE_1_6, "buckets.tf", "main.tf"):
+            main = tofu.directory / "main.tf"  # the old provider lacks this argument
+            main.write_text(main.read_text().replace("graceful_shutdown = true", ""))
+            tofu.apply()
+        tofu.apply()
+        self.assertEqual(self.stored(), ["permit-used"])
+
     @long
     def test_changes(self) -> None:
         """A change touches no droplet or volume, but the ones that are replaced."""
@@ -143,7 +178,7 @@ class ModuleTests(SynchronousTestCase):
             "instance_type": "c-4",
             "disk_gib": 20,
             "ssh_keys": ["2"],
-            "settings": {"recovery": {"requireSnapshot": True}},
+            "settings": {"recovery": {"maxAge": "1h"}},
         }
         package = "digitalocean_spaces_bucket_object.package"
         self.assertEqual(set(planned(tofu)), {package})
