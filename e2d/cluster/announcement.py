@@ -7,6 +7,7 @@ from typing import assert_never
 
 from attrs import evolve
 
+from e2d.cluster.backups.behind import own_end
 from e2d.cluster.backups.change_log import snapshot_interval
 from e2d.cluster.backups.snapshots import gives_way
 from e2d.cluster.conditions import Condition, EtcdNotAnswering
@@ -191,6 +192,8 @@ def own_state(
     hides_store = observation.store_fails and observation.quorum
     hides_store |= has_minority_store(situation)  # older nodes then skip it, too
     hides_store |= gives_way(situation, snapshot_interval(situation))
+    # An etcd that stops may have gone far beyond the data that it was started on.
+    is_stopping = isinstance(observation.child, Stopping)
     return PeerState(
         data=data,
         member=member,
@@ -225,6 +228,7 @@ def own_state(
         only_line=observation.only_line,
         admission=admission_to_report(situation.membership),
         spares=spares_to_report(situation.membership),
+        data_end=(before and before.data_end) if is_stopping else own_end(observation),
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()

@@ -44,6 +44,7 @@ from typing import assert_never
 
 from e2d.advice import ELSEWHERE, Advice, Command, joined, on_nodes
 from e2d.advice.recovery import gone_option
+from e2d.cluster.backups.behind import held_back
 from e2d.cluster.conditions import Condition, PeersUnheard
 from e2d.cluster.etcd_keys import CHANGE, PREFIX, SIZE
 from e2d.cluster.membership.members import title
@@ -159,6 +160,7 @@ def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step
                 or must_not_run(situation, situation.recovery.local.holds)
                 or await_old_holders(situation)
                 or _claims_unread(situation)
+                or held_back(situation)
             )
         case StopForRestart() | StartDefrag():
             return _restart_forbidden(situation)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import assert_never
 
 from e2d.cluster.announcement import health_conditions
+from e2d.cluster.backups.behind import held_back_conditions, stop_behind
 from e2d.cluster.backups.change_log import backup_conditions
 from e2d.cluster.backups.other_store import other_writer_conditions
 from e2d.cluster.backups.read_back import writer_conditions
@@ -136,6 +137,7 @@ WHILE_DOWN: tuple[Rule, ...] = (
 )
 
 WHILE_STARTING: tuple[Rule, ...] = (
+    stop_behind,
     clients_elsewhere,
     set_aside_removed,
     auth_blocked,
@@ -242,6 +244,7 @@ def conditions(situation: Situation) -> Sequence[Condition]:
         *leader_conditions(situation),
         *reach_conditions(situation),
         *quorum_conditions(observation),
+        *held_back_conditions(situation),
         *cut_off_conditions(situation),
         *twin_conditions(situation),
         *behind_conditions(situation),

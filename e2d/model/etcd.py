@@ -140,6 +140,32 @@ class LogPosition:
     index: int
 
 
+@frozen(kw_only=True)
+class DataEnd:
+    """
+    How far a member's data reaches, or a cluster's had reached.
+
+    :param index: the index of the last entry in the Raft log.
+    :param revision: the revision of the database.
+    """
+
+    index: int
+    revision: int
+
+    def values(self) -> list[object]:
+        """Encode the end as a list, for other nodes."""
+        return [self.index, self.revision]
+
+    @classmethod
+    def from_values(cls, values: object) -> DataEnd | None:
+        """Decode the end of another node's data; None if it is invalid."""
+        match values:
+            case [int(index), int(revision), *_]:
+                return cls(index=index, revision=revision)
+            case _:
+                return None
+
+
 class InitialState(Enum):
     """etcd's ``--initial-cluster-state``: of the cluster, not of the member."""
 

@@ -7,7 +7,7 @@ from enum import Enum
 from attrs import field, frozen
 
 from e2d.model.bootstrap import BootstrapRecord, Invitation
-from e2d.model.etcd import LogPosition, MinorVersion, line_text, parse_line
+from e2d.model.etcd import DataEnd, LogPosition, MinorVersion, line_text, parse_line
 from e2d.model.gossip import MemberRef
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 from e2d.model.maintenance import MaintenanceReport
@@ -268,6 +268,7 @@ class PeerState:
     :param store_id: as in `e2d.cluster.policy.Policy`; None from e2d 1.4 or older.
     :param spares: the nodes that wait only because the cluster has all its members;
         sent by the coordinator, except by e2d 1.5 or older.
+    :param data_end: where its data ends, until etcd serves; None from e2d 1.6.
     """
 
     data: DataKind | None
@@ -300,6 +301,7 @@ class PeerState:
     admission: Admission | None = None
     store_id: str | None = None
     spares: tuple[NodeID, ...] = ()
+    data_end: DataEnd | None = None
 
 
 @frozen(kw_only=True)

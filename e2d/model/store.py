@@ -9,7 +9,7 @@ from enum import Enum
 from attrs import asdict, field, frozen
 
 from e2d.advice.problem import Problem, printed
-from e2d.model.etcd import EtcdMember
+from e2d.model.etcd import DataEnd, EtcdMember
 from e2d.model.identities import ClusterID, MemberID, Revision
 from e2d.model.recovery import RestoreOffer, RestoreProposal, SnapshotSource
 
@@ -77,6 +77,8 @@ class StoredCluster:
     :param raft_term: the Raft term at the cluster's last heartbeat; 0 if it is not
         known.
     :param raft_index: likewise, the Raft index.
+    :param end: what a majority of its voters had at least; None without a heartbeat
+        whose signature passes.
     :param cluster_name: None if it is not known.
     :param interval: seconds between two heartbeats; None if it is not known.
     :param is_logged: whether its change log was up to date at its last heartbeat.
@@ -112,6 +114,7 @@ class StoredCluster:
     backup_at: datetime | None = field(default=None, eq=False)
     raft_term: int = 0
     raft_index: int = field(default=0, eq=False)
+    end: DataEnd | None = field(default=None, eq=False)
     cluster_name: str | None = None
     interval: float | None = None
     is_logged: bool = False

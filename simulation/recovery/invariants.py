@@ -127,6 +127,10 @@ class RecoveryInvariants:
         """Note that a fault deletes ``member/`` of a disk."""
         self._data[disk] = [d for d in self._data.get(disk, ()) if d is not disk.etcd]
 
+    def forget_disk(self, disk: FakeDisk) -> None:
+        """Note that a fault has overwritten a whole disk."""
+        self._data.pop(disk, None)
+
     def violated(self, name: str, detail: str) -> NoReturn:
         """End the run."""
         simulation = self._simulation

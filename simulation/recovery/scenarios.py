@@ -18,7 +18,13 @@ from simulation.cluster.ring import MakeRing, instant_ring
 from simulation.cluster.simulation import PATIENCE, ClusterSimulation
 from simulation.cluster.stores import SimulatedStore
 from simulation.etcd.data_directory import FakeDataDirectory
-from simulation.recovery import list_stories, log_stories, stories, twin_stories
+from simulation.recovery import (
+    image_stories,
+    list_stories,
+    log_stories,
+    stories,
+    twin_stories,
+)
 from simulation.recovery.faults import (
     DISK_LOSSES,
     KILLS,
@@ -74,7 +80,10 @@ class RecoveryScenario:
     ``unwanted``
         Nothing is restored or set aside where the story says so.
     ``untold``
-        Both sides report two clusters that nothing has stopped.
+        Both sides report two clusters that nothing has stopped, and a node says why
+        it halts.
+    ``old data``
+        Rolled-back disks serve no client unless an operator has chosen them.
     ``comeback``
         Once the faults end, there is one healthy cluster again in bounded time.
 
@@ -203,6 +212,7 @@ SCENARIOS = {
     "partition_outage": _S(stories.outage_beside_a_partition, AFTER),
     "twin": _S(twin_stories.beside_a_pause),
     "twin_alone": _S(twin_stories.lies_in_wait, size=1),
+    "twin_from_image": _S(twin_stories.from_an_image, size=1),
     "twin_waits": _S(twin_stories.lies_in_wait),
     "twin_restarts": _S(twin_stories.restarts_early, HOURLY),
     "twin_interrupted": _S(twin_stories.is_interrupted, size=1),
@@ -277,6 +287,16 @@ SCENARIOS = {
     "survivors_interrupted": _S(
         stories.survivors_interrupted, size=5, make_ring=gossip_ring
     ),
+    "image_alone": _S(image_stories.all_rolled_back, size=1),
+    "image_of_all": _S(image_stories.all_rolled_back),
+    "image_of_majority": _S(image_stories.majority_rolled_back),
+    "image_without_store": _S(image_stories.one_without_store),
+    "image_after_heartbeat": _L(image_stories.after_the_heartbeat, size=1),
+    "power_cut": _L(image_stories.power_cut),
+    "power_cut_alone": _L(image_stories.power_cut, size=1),
+    "power_cut_store_hangs": _S(image_stories.store_hangs),
+    "follower_first": _S(image_stories.follower_first),
+    "follower_without_gossip": _S(image_stories.follower_without_gossip),
     "paused": _S(stories.paused),
     "manual": _S(stories.left_to_a_person, evolve(STORED, restores_snapshots=False)),
     "too_old": _S(stories.left_to_a_person, evolve(STORED, max_backup_age=100.0)),

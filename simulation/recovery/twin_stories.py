@@ -90,6 +90,24 @@ def beside_a_pause(run: RecoveryRun) -> None:
     _end(run, twin)
 
 
+def from_an_image(run: RecoveryRun) -> None:
+    """The twin has an old copy of the disk, and an operator follows its first halt."""
+    (original,) = run.form()
+    image = run.simulation.world.copy(original.name)
+    assert image is not None
+    run.simulation.run(NOTICED)
+    (twin,) = run.add(1)
+    image.write_to(twin.machine.mount)
+    run.split([original], [twin])
+    run.simulation.move(twin, original.place)
+    run.simulation.start(twin)
+    run.simulation.run(1.0)
+    _expect_code(run, [twin], Code.ROLLED_BACK)
+    run.command(twin)
+    run.expect_no_restore(NOTICED)
+    _end(run, [twin])
+
+
 def lies_in_wait(run: RecoveryRun) -> None:
     """The twin is forgotten and restarts, while the cluster loses its store."""
     old = run.form()

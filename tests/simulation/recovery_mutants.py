@@ -18,6 +18,7 @@ from tests.simulation.cluster_mutants import COPIED
 
 __all__ = ["MUTANTS", "RecoveryMutant", "changed_parts"]
 
+_BEHIND = "cluster.backups.behind"
 _CHOOSING = "cluster.recovery.choosing"
 _FENCING = "cluster.recovery.fencing"
 _OLD = "cluster.recovery.old_members"
@@ -413,7 +414,7 @@ MUTANTS = (
     _mutant(
         "an address proves that its voter is gone",
         ("twin", 0, "unwanted"),
-        _never(_WATCHING, "_needs_age(view, cluster, all_fences)"),
+        _never(_WATCHING, "_needs_age(situation, cluster, all_fences)"),
     ),
     _mutant(
         "an old heartbeat needs no watch at all",
@@ -466,6 +467,57 @@ MUTANTS = (
         "a permit that cannot be deleted stays valid",
         ("backups_hidden", 1, "empty cluster"),
         (_CLAIMS, 'await store.write(PERMIT, b"")', "pass"),
+    ),
+    # -- disks that are behind the store
+    _mutant(
+        "a rolled-back disk starts",
+        ("image_alone", 0, "lost write"),
+        ("cluster.guards", "or held_back(situation)", ""),
+        _never(_BEHIND, "isinstance(halt, Halt)"),
+    ),
+    _mutant(
+        "only the heartbeat counts, and not the change log after it",
+        ("image_after_heartbeat", 0, "lost write"),
+        (_SURVEY, "max(0, saved - heartbeat.revision)", "0"),
+    ),
+    _mutant(
+        "one good voter releases a majority that is behind",
+        ("image_of_majority", 0, "untold"),
+        (_BEHIND, "2 * (1 + len(behind)) > size", "size == 1"),
+    ),
+    _mutant(
+        "a voter that has started etcd is not behind",
+        ("image_without_store", 0, "lost write"),
+        (
+            _BEHIND,
+            "observation.child, Serving)",
+            "observation.child, Starting | Serving)",
+        ),
+    ),
+    _mutant(
+        "an etcd that started before the store answered goes on",
+        ("image_without_store", 0, "untold"),
+        _never(_BEHIND, "isinstance(halt, Halt)"),
+    ),
+    _mutant(
+        "a follower halts like a sole voter",
+        ("follower_first", 0, "unwanted"),
+        _always(_BEHIND, "2 * (1 + len(behind)) > size"),
+    ),
+    _mutant(
+        "a follower waits for a quorum that needs it",
+        ("follower_first", 0, "comeback"),
+        _never(_BEHIND, "len(behind) < len(voters)"),
+    ),
+    _mutant(
+        "a follower without gossip never starts",
+        ("follower_without_gossip", 0, "comeback"),
+        _never(_BEHIND, "stored.alive_after is not None"),
+    ),
+    _mutant(
+        "an old copy of a disk proves that its cluster is down",
+        ("twin_from_image", 0, "unwanted"),
+        _never(_WATCHING, "is_behind(situation)"),
     ),
     # -- the holders of locks
     _mutant(

@@ -41,6 +41,8 @@ from e2d.model.recovery import TwinSighting
 TWIN_SEEN = "a cluster with these nodes' addresses or disks was alive elsewhere"
 """The reason in a twin's order to stop. It identifies stored orders: never reword."""
 
+_HALTS_OF_A_COPY = (Code.APART, Code.ROLLED_BACK)
+
 _OVERLAP_INTERVALS = 10.0
 """For how many of `long_interval` a cluster may run beside its replacement."""
 
@@ -146,7 +148,7 @@ def twin_halt(situation: Situation) -> Halt:
 
 def explain_twin(step: Wait | Halt, situation: Situation) -> Wait | Halt:
     """Replace a wait or halt for a lost cluster, if these nodes are its twin."""
-    looks_lost = step.code.traits.looks_lost or step.code is Code.APART
+    looks_lost = step.code.traits.looks_lost or step.code in _HALTS_OF_A_COPY
     is_twin = has_twin(situation) or is_stopped_for_twin(situation)
     if looks_lost and is_twin and _lacks_quorum(situation):
         return twin_halt(situation)

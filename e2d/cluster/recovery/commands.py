@@ -9,6 +9,7 @@ from attrs import evolve, frozen
 
 from e2d.advice import Advice, Command, joined, on_nodes
 from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
+from e2d.cluster.backups.behind import is_superseded
 from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
 from e2d.cluster.diagnosis.twins import has_twin, twin_halt
 from e2d.cluster.guards import recovery_forbidden
@@ -345,7 +346,7 @@ def _order(situation: Situation, command: RecoveryCommand) -> RecoveryOrder | Re
         return _order_to_keep(situation, command.keep, order)
     if view.order is not None and view.has_work:
         return _amend(situation, view.order, command)
-    if view.held:
+    if view.held and not is_superseded(situation):
         return _order_from_survivors(situation, order)
     return _order_from_newest_backup(situation, order)
 

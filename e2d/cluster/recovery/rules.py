@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from e2d.cluster.backups.behind import held_back
 from e2d.cluster.conditions import Condition, PromisesAwaited, StoredVotersBehind
 from e2d.cluster.damage import damage_restore
 from e2d.cluster.guards import forbidden
@@ -72,6 +73,7 @@ def _starts_first(situation: Situation) -> bool:
         and view.local.holds is not None
         and (view.order is None or view.order.kind is OrderKind.STOP)
         and why_stopped(situation) is None
+        and held_back(situation) is None
         and damage_restore(situation) is None
     )
 

@@ -37,6 +37,7 @@ from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from math import inf
 
+from e2d.cluster.backups.behind import is_behind
 from e2d.cluster.conditions import Condition, QuorumUnheard, SeemsLost
 from e2d.cluster.policy import Policy
 from e2d.cluster.recovery.fencing import (
@@ -236,7 +237,11 @@ def _watches(
         ):
             left = WATCHED_INTERVALS * interval - min(cluster.still_for, lost_for)
             yield left, delay if interval > HEARTBEAT_SECONDS else Delay.NONE
-        elif not hurried and cluster.voters and _needs_age(view, cluster, all_fences):
+        elif (
+            not hurried
+            and cluster.voters
+            and _needs_age(situation, cluster, all_fences)
+        ):
             wanted = WATCHED_INTERVALS * (cluster.interval or interval)
             unproved = max(wanted - cluster.age_when_seen, min(wanted, SHORTEST_WATCH))
             yield unproved - cluster.still_for, Delay.NONE
@@ -248,14 +253,16 @@ def _watches(
 
 
 def _needs_age(
-    view: RecoveryView, stored: StoredCluster, all_fences: Sequence[Fence]
+    situation: Situation, stored: StoredCluster, all_fences: Sequence[Fence]
 ) -> bool:
     """
     Whether a restore needs a cluster's heartbeat to be old: Note [The store's clock].
 
     An operator may replace a cluster that runs on these nodes, and is still writing.
+    But disks that are behind the store may be copies of those that it runs on.
     """
-    if view.order is None or view.order.by is None:
+    order = situation.recovery.order
+    if order is None or order.by is None or is_behind(situation):
         return True
     own = [fence for fence in all_fences if fence.cluster_id == stored.cluster_id]
     in_place = with_gone(own, lambda voter: voter.moved)

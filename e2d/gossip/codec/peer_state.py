@@ -52,7 +52,7 @@ from e2d.model import (
     VoterList,
     proposal_problem,
 )
-from e2d.model.etcd import line_text, parse_line
+from e2d.model.etcd import DataEnd, line_text, parse_line
 from e2d.model.instances import read_instance_id
 from e2d.model.maintenance import MaintenanceReport
 from e2d.model.peer_state import Admission, read_confirmations, read_settings
@@ -174,6 +174,7 @@ def _optional_values(state: PeerState) -> Sequence[object]:
         state.admission and state.admission.values(),
         state.store_id,
         [bytes.fromhex(spare) for spare in state.spares[:_MAX_PEERS]] or None,
+        state.data_end and state.data_end.values(),
     ]
     while values and (values[-1] is None or values[-1] is False):
         values.pop()
@@ -222,6 +223,7 @@ def read_peer_state(value: object) -> PeerState:
         admission=Admission.from_values(fields.pull()),
         store_id=fields.pull_optional(read_text, "the store", MAX_STORE_BYTES),
         spares=fields.pull_optional(_read_spares) or (),
+        data_end=DataEnd.from_values(fields.pull()),
     )
 
 

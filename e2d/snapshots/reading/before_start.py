@@ -48,6 +48,7 @@ from e2d.model import (
     StoredCluster,
     StoreState,
 )
+from e2d.model.etcd import DataEnd
 from e2d.model.recovery import RestoreOffer
 from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
 from e2d.snapshots.reading.choosing import BackupChooser
@@ -142,7 +143,9 @@ class StoreSurvey:
         )
         if has_original and not heartbeats and all(claim.proposal for claim in claims):
             summary = self._with_original(summary)
-        summary = await answer(partial(_with_clusters, summary, contents, heartbeats))
+        summary = await answer(
+            partial(_with_clusters, summary, contents, heartbeats, self._keys)
+        )
         if LEFT_MARK in sizes or not outline.is_whole:
             summary = await self._unless_left(summary, heartbeats)
         return summary, heartbeats
@@ -363,17 +366,28 @@ def _require_heartbeats(
 
 
 def _with_clusters(
-    summary: StoreAnswer, contents: Contents, folders: Iterable[ClusterFolder]
+    summary: StoreAnswer, contents: Contents, heartbeats: Heartbeats, keys: SnapshotKeys
 ) -> StoreAnswer:
     histories = Histories(contents)
     return evolve(
         summary,
         rivals=tuple(rival.generation for rival in histories.rivals()),
-        clusters=tuple(_cluster(histories.of(folder)) for folder in folders),
+        clusters=tuple(
+            _cluster(histories.of(folder), file and file.if_valid(keys.required))
+            for folder, file in heartbeats.items()
+        ),
     )
 
 
-def _cluster(history: History) -> StoredCluster:
+def _end(heartbeat: ClusterHeartbeat, saved: int) -> DataEnd:
+    # Each revision that was backed up after the heartbeat took an entry of the log.
+    later = max(0, saved - heartbeat.revision)
+    return DataEnd(
+        index=heartbeat.raft_index + later, revision=heartbeat.revision + later
+    )
+
+
+def _cluster(history: History, signed: ClusterHeartbeat | None) -> StoredCluster:
     folder = history.folder
     heartbeat = history.heartbeat
     route = heartbeat.route if heartbeat else None
@@ -399,6 +413,7 @@ def _cluster(history: History) -> StoredCluster:
         backup_at=backup_at,
         raft_term=0 if heartbeat is None else heartbeat.raft_term,
         raft_index=0 if heartbeat is None else heartbeat.raft_index,
+        end=signed and _end(signed, saved),
         cluster_name=None if heartbeat is None else heartbeat.cluster_name,
         interval=None if heartbeat is None else heartbeat.interval,
         written_through=route.store_id if route else None,

@@ -22,6 +22,7 @@ from e2d.model import (
     NodeName,
     PeerState,
 )
+from e2d.model.etcd import DataEnd
 from e2d.model.maintenance import MaintenanceReport, ReportedRestart
 from e2d.model.peer_state import Admission, Confirmation
 from e2d.model.summary import NodeSummary, Setting
@@ -159,6 +160,14 @@ class ReadingTests(SynchronousTestCase):
         state = evolve(PEER_STATE, knows_clones=True)
         self.assertEqual(peer_state_values(state)[20:], [True])
         self.assertEqual(read_peer_state(peer_state_values(state)), state)
+
+    def test_data_end(self) -> None:
+        """It comes after all that e2d 1.6 reads, and an invalid one is left out."""
+        state = evolve(PEER_STATE, data_end=DataEnd(index=7, revision=5))
+        *before, last = peer_state_values(state)
+        self.assertEqual((len(before), last), (30, [7, 5]))
+        self.assertEqual(read_peer_state([*before, last]), state)
+        self.assertEqual(read_peer_state([*before, ["7"]]), PEER_STATE)
 
     def test_confirmations(self) -> None:
         """An empty list arrives too, since it tells this e2d from an older one."""

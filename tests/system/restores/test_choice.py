@@ -13,7 +13,7 @@ from tests.harness.etcd.histories import rows
 from tests.harness.etcd.lines import newest, on_each_line
 from tests.harness.nodes.cluster_node import Places
 from tests.harness.nodes.clusters import FORMING
-from tests.harness.nodes.copies import start_unanswered
+from tests.harness.nodes.copies import serve_unanswered
 from tests.harness.nodes.daemon import E2D
 from tests.harness.nodes.releases import OLD_WATCH, install
 from tests.harness.snapshots.change_log import LOGGED, PASSWORD
@@ -114,8 +114,7 @@ class OtherHistoryTests(ChoiceCase):
         """A node with that disk, at other addresses."""
         clone = self.cluster_.add("copy", places=Places(), overrideName="n1")
         shutil.copytree(image, clone.data)
-        start_unanswered(clone, self.node)
-        clone.wait_ready()
+        serve_unanswered(clone, self.node)
         return clone
 
     def test_clone(self) -> None:

@@ -5,6 +5,7 @@ import shutil
 from e2d.archive.names import ClusterFolder
 from tests.harness.clients.load import Gateway, GatewayError
 from tests.harness.manual.advice import follow
+from tests.harness.nodes.copies import store_away
 from tests.harness.snapshots.change_log import LOGGED
 from tests.harness.snapshots.restores import await_code, await_no_quorum, set_aside
 from tests.harness.snapshots.undoing import numbered
@@ -66,7 +67,8 @@ class StoryTests(ChoiceCase):
         old = ClusterFolder.parse(str(log.parent.relative_to(self.store))).generation
         shutil.rmtree(node.data)
         image.rename(node.data)
-        node.serve()
+        with store_away(node):
+            node.serve()
         self.await_generation(node, old + 1)
         self.stored([self.gateway.put("other", "x") for _ in range(9)][-1], node)
         refused = self.keys(

@@ -13,7 +13,7 @@ from attrs import frozen
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each, on_each_line, on_newest_line
 from tests.harness.nodes.clusters import FORMING, POLL
-from tests.harness.nodes.copies import start_unanswered
+from tests.harness.nodes.copies import serve_unanswered
 from tests.harness.nodes.releases import install
 from tests.harness.ports import free_ports
 from tests.harness.snapshots.change_log import LOGGED, LogCase
@@ -142,8 +142,7 @@ class CloneTests(LogCase):
         origin.serve()
         origin.ctl("put", "side", "0")
         self.stored(self.put(cluster, origin), origin)
-        start_unanswered(clone, origin)
-        clone.wait_ready()
+        serve_unanswered(clone, origin)
         clone.ctl("put", "side", "1")
         node, other = (origin, clone)[kept], (clone, origin)[kept]
         for each in (node, other):
