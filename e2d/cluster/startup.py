@@ -6,9 +6,10 @@ Note [Local data wins]
 A node that has data starts etcd on it, regardless of the configured size and store, and
 even if it is paused. Its cluster needs it, and no empty node may take its place. The
 only delays are a check of the store, in `e2d.cluster.guards`, and after a move the
-question whether the data is a copy. A node may bootstrap a cluster only if its
-directory is `Empty`: there is no data, and no record that there ever was any.
-`Missing`, `Lost` and `Unreadable` look similar, but never allow a bootstrap.
+question whether the data is a copy. Data that is older than the store's is left to
+`e2d.cluster.backups.behind`. A node may bootstrap a cluster only if its directory is
+`Empty`: there is no data, and no record that there ever was any. `Missing`, `Lost` and
+`Unreadable` look similar, but never allow a bootstrap.
 
 Note [Removed]
 
