@@ -109,6 +109,27 @@ def split_row(row: bytes) -> tuple[bytes, bytes, int]:
     return key, value, lease - (1 << 64) if lease >> 63 else lease  # it is signed
 
 
+def check_row(revision_key: bytes, row: bytes) -> None:
+    """
+    Check that a row of the bucket ``key`` is well formed, and belongs to its revision.
+
+    :raises BboltError: it is damaged.
+    """
+    revision, separator, position = REVISION_KEY.unpack(
+        revision_key[: REVISION_KEY.size].ljust(REVISION_KEY.size)
+    )
+    suffix = revision_key[REVISION_KEY.size :]
+    is_valid = separator == b"_" and not (revision | position) >> 63
+    if row and suffix == b"t":
+        is_valid &= row == tombstone_row(key_in(row))
+    elif row:  # `e2d.archive.bump` writes an empty row
+        split_row(row)
+        is_valid &= len(revision_key) == REVISION_KEY.size and row.startswith(_KEY)
+        is_valid &= _MODIFIED + encode_varint(revision) in numbers_in(row)
+    if not is_valid:
+        raise BboltError("a row of the history is damaged")
+
+
 def lease_in(row: bytes) -> int:
     """The lease of an encoded ``KeyValue``, or 0. Most rows need not be split."""
     before_last_number = row[-_MAX_VARINT_BYTES - 1 : -1].rstrip(_VARINT_GOES_ON)

@@ -8,12 +8,22 @@ the usual one, which sets the old data aside last, when the new data is complete
 Note [The last write]
 
 Each write, also of a member or a lease, goes to the WAL first, so the WAL's
-modification time is that of the last write. etcd 3.5 to 3.7 find damage before they
-write to the WAL. If a failed start does write, the time is too late, and an operator
-decides. The time of a backup is from the same clock, since there is one voter. An idle
+modification time is that of the last write. e2d notes that time before it starts etcd,
+since a start that fails may change it. If such a start adds an entry, or an earlier e2d
+made it, the time is too late, and an operator decides.
+
+The time of a backup is from the same clock, since there is one voter. An idle
 cluster's backup is old, but each heartbeat with its revision shows that it is complete.
 A change log that reaches beyond the last heartbeat was stored after an outage. Its time
 does not count, since it has no users and roles, and no snapshot could save those.
+
+Note [Salvage]
+
+A database beside a damaged WAL may have acknowledged writes that the backups lack. So a
+job first checks it, and stores those writes as at a stop. The restore begins when the
+store shows them, and halts if they cannot be stored. Only a database whose content
+fails the check is given up. That check also decides about an error of etcd which damage
+and a failing disk can both cause.
 """
 
 from __future__ import annotations
@@ -22,13 +32,17 @@ from datetime import datetime, timedelta
 
 from attrs import evolve
 
-from e2d.advice import Advice
+from e2d.advice import Advice, Command
+from e2d.advice.recovery import restore_command
 from e2d.cluster.guards import recovery_forbidden
+from e2d.cluster.jobs import job_for, start_when_due
+from e2d.cluster.recovery.steps import Salvage, Salvaged, StartJob
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.model import (
     ChildFailed,
     HoldsMember,
+    JobKind,
     NewestBackup,
     ProblemKind,
     Serving,
@@ -38,6 +52,7 @@ from e2d.model import (
 )
 from e2d.model.codes import Code
 from e2d.model.recovery import DamageRestore
+from e2d.model.store import ClusterFolder
 
 FAILED_STARTS = 3
 """How many starts of etcd in a row must fail on damaged data."""
@@ -60,24 +75,126 @@ def damage_restore(situation: Situation) -> DamageRestore | None:
 
 
 def is_damaged(situation: Situation) -> bool:
-    """Whether ``recovery.onDamage`` is ``restore``, and the damage is certain."""
+    """
+    Whether ``recovery.onDamage`` is ``restore``, and the damage is certain, or is
+    likely and no check of the database has ruled it out: see Note [Salvage].
+    """
+    child = situation.observation.child
+    if not situation.policy.restores_damaged or isinstance(child, Starting | Serving):
+        return False
+    if _is_certain(situation):
+        return True
+    job = situation.observation.jobs.get(JobKind.SALVAGE)
+    is_cleared = (
+        job is not None
+        and job.result == Salvaged(is_intact=True)
+        and isinstance(job.request, Salvage)
+        and not job.request.is_certain
+        and job.request.written_at == _written_at(situation)
+    )
+    return _failed_starts(situation) >= FAILED_STARTS and not is_cleared
+
+
+def _failed_starts(situation: Situation) -> int:
+    """How often in a row etcd has failed, if its last error suggests damage."""
+    child = situation.observation.child
+    holds = isinstance(situation.observation.data, HoldsMember)
+    if not (holds and isinstance(child, ChildFailed)):
+        return 0
+    return child.times if child.problem.kind is ProblemKind.DATA_CORRUPT else 0
+
+
+def _is_certain(situation: Situation) -> bool:
     child = situation.observation.child
     data = situation.observation.data
-    if not situation.policy.restores_damaged:
-        return False
-    if isinstance(data, Unreadable):
-        return data.damaged is not None and not isinstance(child, Starting | Serving)
-    return (
-        isinstance(data, HoldsMember)
-        and isinstance(child, ChildFailed)
-        and child.problem.kind is ProblemKind.DATA_CORRUPT
-        and child.times_alike >= FAILED_STARTS
+    if not isinstance(data, HoldsMember):
+        return isinstance(data, Unreadable) and data.damaged is not None
+    return data.damage is not None or (
+        isinstance(child, ChildFailed)
+        and min(_failed_starts(situation), child.times_alike) >= FAILED_STARTS
         and (child.problem.proves_damage or data.is_truncated)
+    )
+
+
+def salvage_first(situation: Situation) -> StartJob | Wait | Halt | None:
+    """The step that must precede a restore over damaged data; see Note [Salvage]."""
+    if (damage := damage_restore(situation)) is None:
+        return None
+    view = situation.recovery
+    stored = view.stored[-1]
+    request = Salvage(
+        folder=ClusterFolder(
+            lineage=stored.lineage,
+            generation=stored.generation,
+            cluster_id=stored.cluster_id,
+        ),
+        written_at=damage.written_at,
+        is_certain=_is_certain(situation),
+    )
+    job = job_for(situation.observation, request)
+    newest = view.store.newest
+    if job and isinstance(job.result, Salvaged):
+        if newest and (newest.revision or 0) >= job.result.revision:
+            return None
+    elif start := start_when_due(situation.observation, request):
+        return start
+    if problem := job and (job.problem or job.last_problem):
+        return Halt(
+            code=Code.RESTORE_FAILED,
+            reason=Advice(
+                "the data is damaged, but a restore may lose writes that are intact in"
+                " etcd's database: ",
+                problem,
+            ),
+            remedy=Advice(
+                "fix the cause, and e2d retries; or, to restore without those writes,"
+                " run ",
+                restore_command(),
+            ),
+        )
+    return Wait(
+        code=Code.RESTORING,
+        reason="the data is damaged: before it restores, e2d checks etcd's database,"
+        " and stores its last writes",
+    )
+
+
+def restoring_remedy(situation: Situation) -> str | None:
+    """The advice in place of the steps by hand, if e2d restores or is about to."""
+    is_counting = 0 < _failed_starts(situation) < FAILED_STARTS
+    if not situation.policy.restores_damaged or _obstacle(situation):
+        return None
+    if not (is_counting or is_damaged(situation)):
+        return None
+    return Advice(
+        "wait: e2d restores damaged data by itself (recovery.onDamage); to prevent"
+        " that, run ",
+        Command("e2d recover --stop"),
+    )
+
+
+def halt_on_damage(situation: Situation) -> Halt | None:
+    """Halt instead of starting etcd on damage that it would not report."""
+    data = situation.observation.data
+    if not isinstance(data, HoldsMember) or data.damage is None:
+        return None
+    return Halt(
+        code=Code.UNREADABLE,
+        reason=data.damage,
+        remedy=Advice(
+            "delete nothing, and check the disk. To go on with the keys in the"
+            " database, run ",
+            Command("e2d recover"),
+            "; to take the newest backup instead, run ",
+            restore_command(),
+        ),
     )
 
 
 def explain_not_restored(step: Wait | Halt, situation: Situation) -> Wait | Halt:
     """Add why ``recovery.onDamage: restore`` does not act to a report of a failure."""
+    if step.code is Code.BACKING_OFF and (remedy := restoring_remedy(situation)):
+        return evolve(step, remedy=remedy)
     if is_damaged(situation):
         reason = _obstacle(situation)
     elif situation.policy.restores_damaged and isinstance(step, Halt):

@@ -5,7 +5,13 @@ from __future__ import annotations
 from typing import assert_never
 
 from e2d.cluster.observation import Observation
-from e2d.cluster.recovery.steps import CompareKeys, DiscardRestore, JobRequest, StartJob
+from e2d.cluster.recovery.steps import (
+    CompareKeys,
+    DiscardRestore,
+    JobRequest,
+    Salvage,
+    StartJob,
+)
 from e2d.model import FoundingClaim, Job, JobKind, RestoreClaim, RestoreRequest
 
 RETRY_SECONDS = 5.0
@@ -28,6 +34,8 @@ def kind_of(request: JobRequest) -> JobKind:
             return JobKind.CLAIM
         case CompareKeys():
             return JobKind.COMPARE
+        case Salvage():
+            return JobKind.SALVAGE
         case _:
             assert_never(request)
 

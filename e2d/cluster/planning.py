@@ -30,7 +30,7 @@ from e2d.cluster.bootstrap.proposal import (
     bootstrap_conditions,
 )
 from e2d.cluster.conditions import Condition
-from e2d.cluster.damage import explain_not_restored
+from e2d.cluster.damage import explain_not_restored, halt_on_damage
 from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.causes import (
     explain_by_failure,
@@ -126,6 +126,7 @@ ALWAYS: tuple[Rule, ...] = (
 WHILE_DOWN: tuple[Rule, ...] = (
     wait_for_recovery,
     set_aside_removed,
+    halt_on_damage,
     back_off,
     take_seat,
     data_not_read,

@@ -5,6 +5,7 @@ jobs.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import assert_never
 
@@ -25,6 +26,8 @@ from e2d.cluster.recovery.steps import (
     RaiseNoSpace,
     RecordRecovery,
     RecoveryStep,
+    Salvage,
+    Salvaged,
     StartJob,
     StopEtcd,
 )
@@ -64,6 +67,7 @@ class RecoveryRunner:
 
     :param client: a client of this node's own member.
     :param claims: None if there is no store.
+    :param salvage: does the job `Salvage`; None if there is no store.
     :ivar restores: how often restored data was put in its place.
     """
 
@@ -74,6 +78,7 @@ class RecoveryRunner:
     _jobs: JobRunner
     _restorer: IRestorer
     _claims: IClaims | None
+    _salvage: Callable[[Salvage], Awaitable[Salvaged]] | None = None
     _log: Logger = field(factory=Logger)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
     restores: int = field(default=0, init=False)
@@ -173,6 +178,10 @@ class RecoveryRunner:
             case CompareKeys():
                 progress(JobProgress("hashing the members' keys"))
                 return await self._compare(request)
+            case Salvage():
+                assert self._salvage is not None
+                progress(JobProgress("checking the database"))
+                return await self._salvage(request)
             case _:
                 assert_never(request)
 

@@ -9,6 +9,7 @@ from attrs import define, evolve, field, frozen
 from zope.interface import implementer
 
 from e2d.cluster.backups.stored_voters import stored_voters_warnings
+from e2d.cluster.damage import restoring_remedy
 from e2d.cluster.diagnosis.causes import nobody_is_reached, own_problems
 from e2d.cluster.diagnosis.clocks import CLOCK_REMEDY, PeerClocks
 from e2d.cluster.diagnosis.settings import differences, has_dropped_store, is_lasting
@@ -110,8 +111,11 @@ class Reporter(BaseReporter):
         observation = None if situation is None else situation.observation
         view = None if self._ring is None else self._ring.view()
         cluster = cluster_report(situation, self._step_runner.changes)
+        child = self._child_report(now, observation)
+        if situation is not None and (remedy := restoring_remedy(situation)):
+            child = evolve(child, remedy=remedy)
         report = evolve(
-            self._begin(self._child_report(now, observation), cluster, "not read yet"),
+            self._begin(child, cluster, "not read yet"),
             ring=None if view is None else self._ring_report(view, now, observation),
         )
         if situation is None:

@@ -83,6 +83,7 @@ class HoldsMember:
         same cases as ``last_entry``.
     :param written_at: when the log was last modified; None: not known.
     :param is_truncated: whether the database is known to be shorter than it says.
+    :param damage: one line, if etcd would start on this data although it is damaged.
     """
 
     member_id: MemberID
@@ -94,6 +95,7 @@ class HoldsMember:
     revision: int | None = field(default=None, eq=False)
     written_at: datetime | None = field(default=None, eq=False)
     is_truncated: bool = field(default=False, eq=False)
+    damage: str | None = field(default=None, eq=False)
 
 
 @frozen(kw_only=True)

@@ -16,6 +16,8 @@ class JobKind(Enum):
     """
     The job builds the data of a restored cluster, or deletes it if it is not needed.
     """
+    SALVAGE = "salvage"
+    """The job checks the database of damaged data, and stores its last writes."""
     CLAIM = "claim"
     """The job claims the snapshot store for one new or restored cluster."""
     COMPARE = "compare"

@@ -164,6 +164,7 @@ class BackupBuilder:
                 "gateways": gateways,
             },
             last_writes=self._after_etcd(last_writes, copy),
+            salvage=last_writes.salvage,
             store_check=check,
             key_settings=compared_keys.settings,
             claims=self._claims(),

@@ -27,6 +27,7 @@ from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.backups.read_back import lost_writes
 from e2d.cluster.backups.snapshots import own_snapshot, snapshots_are_late, unsaved_for
 from e2d.cluster.observation import Observation
+from e2d.cluster.recovery.steps import Salvage, Salvaged
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
 from e2d.config.sections.snapshot import Snapshots
@@ -146,6 +147,7 @@ class Backups(Feature):
 
     :param last_writes: the threads, and the services that store etcd's last writes when
         they stop. It is not a child: it must start earlier, and stop after etcd.
+    :param salvage: stores the last writes of damaged data.
     :param clean_up: deletes what a killed drill has left.
     :param reconnect: makes the store read its credentials again.
     :param tick: seconds between two writes to the change log.
@@ -166,6 +168,7 @@ class Backups(Feature):
     _heartbeats: HeartbeatService
     _drills: DrillService | None
     _changes: ChangeLogService | None = None
+    salvage: Callable[[Salvage], Awaitable[Salvaged]] | None = None
     _tick: float = 1.0
     _lag: WriterLag | None = None
     _store_warnings: Callable[[], Iterable[StatusWarning]] = tuple

@@ -90,6 +90,7 @@ def make_loop(
         jobs=jobs,
         restorer=restorer,
         claims=None if backups is None else backups.claims,
+        salvage=None if backups is None else backups.salvage,
     )
     changer = MembershipChanger(
         clock=reactor,

@@ -24,6 +24,7 @@ from e2d.cluster.etcd_keys import (
     encode_lineage,
     read_keys,
 )
+from e2d.cluster.recovery.steps import Salvage, Salvaged
 from e2d.config import HostFacts, load
 from e2d.config.configuration import Configuration
 from e2d.config.sections.snapshot import Compression
@@ -278,6 +279,14 @@ class Daemon:
             database.write(database_of(self._life.state))
             database.flush()
             return await self._last_writes.finish()
+
+    async def salvage(self, request: Salvage, content: bytes) -> Salvaged:
+        """Store the last writes in a database, as before a restore over damage."""
+        with NamedTemporaryFile() as database:
+            self._database.path = database.name
+            database.write(content)
+            database.flush()
+            return await self._last_writes.salvage(request)
 
     def report(self) -> SnapshotReport:
         """The backups' part of the status."""

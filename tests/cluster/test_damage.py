@@ -12,11 +12,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice.problem import Problem
 from e2d.cluster.conditions import SeemsLost
+from e2d.cluster.damage import restoring_remedy
 from e2d.cluster.recovery.commands import RecoveryCommand, preview
 from e2d.cluster.recovery.documents import record_from_json, record_to_json
-from e2d.cluster.recovery.steps import StartJob
+from e2d.cluster.recovery.steps import Salvage, Salvaged, StartJob
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import Halt, RestartMember
+from e2d.cluster.steps import Halt, RestartMember, Wait
 from e2d.model import (
     ClusterID,
     LogPosition,
@@ -27,7 +28,9 @@ from e2d.model import (
     StoreState,
     Unreadable,
 )
+from e2d.model.codes import Code
 from e2d.model.recovery import DamageRestore
+from e2d.model.store import ClusterFolder
 from e2d.status.sentences import damage_loss
 from tests.cluster.builders import (
     ALONE,
@@ -63,6 +66,13 @@ CRASH = NOON - timedelta(minutes=5)
 POLICY = evolve(ALONE, store="5d1f0a7b", restores_damaged=True)
 RESTORES = StartJob(REQUEST)
 BAD_WAL = Unreadable(reason="bad WAL", damaged=member_ref(1), written_at=CRASH)
+SALVAGE = Salvage(
+    folder=ClusterFolder(lineage=LINEAGE, generation=1, cluster_id=CLUSTER_ID),
+    written_at=CRASH,
+    is_certain=True,
+)
+CHECK = evolve(SALVAGE, is_certain=False)
+INTACT = Salvaged(is_intact=True)
 
 
 def damaged(*, written_at=CRASH, stored=None, newest=None, **changes):
@@ -83,6 +93,7 @@ def damaged(*, written_at=CRASH, stored=None, newest=None, **changes):
             newest=evolve(answer.newest, **(newest or {})),
         ),
     )
+    seen = with_job(seen, evolve(SALVAGE, written_at=written_at), result=INTACT)
     return evolve(seen, **changes)
 
 
@@ -107,6 +118,10 @@ LATE = damaged(written_at=CRASH + 61 * SECOND)
 NO_LOG = damaged(written_at=NOON, stored={"heartbeat_at": NOON})
 AGAIN = damaged(recovery_record=restored_before(timedelta(hours=23)))
 GROWN = damaged(data=evolve(damaged().data, members=(member(1), member(2))))
+STORED = Salvaged(is_intact=True, revision=9)
+UNLISTED = with_job(damaged(), SALVAGE, result=STORED)
+REFUSED = with_job(damaged(), SALVAGE, problem="access denied", failures=1)
+AHEAD = damaged(data=evolve(damaged().data, damage="ahead"), child=PENDING.child)
 
 
 class RestoreTests(SynchronousTestCase):
@@ -207,6 +222,80 @@ class RestoreTests(SynchronousTestCase):
         self.assertEqual(record_to_json(record), document)
 
 
+class SalvageTests(SynchronousTestCase):
+    """The writes in an intact database are stored before the restore."""
+
+    def test_first(self):
+        """No backup is fetched until the job has ended."""
+        self.assertEqual(step(damaged(jobs={}), POLICY), StartJob(SALVAGE))
+        seen = with_job(with_child(retry_at=NOW), SALVAGE, running=True)
+        self.assertEqual(step(seen, POLICY).code, Code.RESTORING)
+
+    def test_store_shows_them(self):
+        """An earlier answer of the store would restore less."""
+        self.assertIsInstance(step(UNLISTED, POLICY), Wait)
+        listed = with_job(damaged(newest={"revision": 9}), SALVAGE, result=STORED)
+        self.assertEqual(step(listed, POLICY), RESTORES)
+
+    def test_refused(self):
+        """It halts with the reason and both answers, and tries again."""
+        halt = step(REFUSED, POLICY)
+        self.assertIsInstance(halt, Halt)
+        self.assertIn("access denied", halt.reason)
+        self.assertRegex(halt.remedy, "retries.*e2d snapshot restore")
+        later = with_job(damaged(), SALVAGE, problem="denied", failures=1, ago=5.0)
+        self.assertEqual(step(later, POLICY), StartJob(SALVAGE))
+
+    def test_unreadable(self):
+        """A database that fails its checks is restored over."""
+        seen = with_job(damaged(), SALVAGE, result=Salvaged(is_intact=False))
+        self.assertEqual(step(seen, POLICY), RESTORES)
+
+    def test_other_damage(self):
+        """The result for an earlier damage does not count."""
+        seen = damaged(written_at=CRASH + SECOND, jobs=damaged().jobs)
+        self.assertIsInstance(step(seen, POLICY).request, Salvage)
+
+    def test_check_decides(self):
+        """After a fault address, e2d restores only if the database is damaged."""
+        seen = with_child(problem=FAULT, retry_at=NOW)
+        self.assertEqual(step(seen, POLICY), StartJob(CHECK))
+        for outcome, wanted in (
+            ({"result": Salvaged(is_intact=False)}, StartJob),
+            ({"result": INTACT}, RestartMember),
+            ({"problem": "Input/output error", "failures": 1}, Halt),
+        ):
+            self.assertIsInstance(
+                step(with_job(seen, CHECK, **outcome), POLICY), wanted
+            )
+
+    def test_no_steps_by_hand(self):
+        """From the first failure on the advice is to wait, unless e2d will not act."""
+        first = with_child(times=1, times_alike=1, gave_up=False)
+        self.assertIn("by itself", step(first, POLICY).remedy)
+        self.assertIn("by itself", restoring_remedy(Situation(damaged(), POLICY)))
+        self.assertIsNone(restoring_remedy(Situation(LATE, POLICY)))
+
+
+class DatabaseAheadTests(SynchronousTestCase):
+    """The examination has found damage on which etcd would start."""
+
+    def test_halts(self):
+        """By default an operator chooses between the database and the backup."""
+        halt = step(AHEAD, evolve(POLICY, restores_damaged=False))
+        self.assertEqual((halt.code, halt.reason), (Code.UNREADABLE, "ahead"))
+        self.assertRegex(halt.remedy, "e2d recover.*e2d snapshot restore")
+
+    def test_restores(self):
+        """No start of etcd is needed to prove it."""
+        self.assertEqual(step(AHEAD, POLICY), RESTORES)
+
+    def test_no_start(self):
+        """Nor is etcd started if the restore is refused."""
+        halt = step(evolve(AHEAD, pause=PAUSE), POLICY)
+        self.assertEqual(halt.code, Code.UNREADABLE)
+
+
 class RefusalTests(SynchronousTestCase):
     """One condition fails, and the halt names it."""
 
@@ -232,8 +321,10 @@ class RefusalTests(SynchronousTestCase):
         """Other failures, a single one, and a possible disk error do not count."""
         full = failed(10, gave_up=True, kind=ProblemKind.DISK_FULL)
         self.refused(damaged(child=evolve(full, times_alike=10)), "does not prove")
-        self.refused(with_child(times_alike=2), "does not prove")
-        self.refused(with_child(problem=FAULT), "does not prove")
+        self.refused(with_child(times=2, times_alike=2), "does not prove")
+        checked = with_job(damaged(), CHECK, result=INTACT)
+        self.refused(with_child(checked, times_alike=2), "does not prove")
+        self.refused(with_child(checked, problem=FAULT), "does not prove")
         denied = Unreadable(reason="permission denied")
         self.refused(damaged(data=denied, child=PENDING.child), "does not prove")
 
@@ -331,9 +422,19 @@ class MutantTests(SynchronousTestCase):
 
     def caught(self, old, new, seen):
         """The mutant restores."""
+        mutant = self.mutant(old, new)
+        self.assertIsNotNone(mutant.damage_restore(Situation(seen, POLICY)))
+
+    def mutant(self, old, new):
+        """The rules, with other text."""
         wanted = ("cluster.damage",)
         (mutant,) = load_changed(old, wanted, [(wanted[0], old, new)], wanted).values()
-        self.assertIsNotNone(mutant.damage_restore(Situation(seen, POLICY)))
+        return mutant
+
+    def test_old_listing(self):
+        """The restore would take the backup from before the last writes."""
+        mutant = self.mutant(">= job.result.revision", ">= 0")
+        self.assertIsNone(mutant.salvage_first(Situation(UNLISTED, POLICY)))
 
     def test_heartbeat_alone(self):
         """Heartbeats go on while the backups fail."""

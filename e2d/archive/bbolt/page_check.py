@@ -92,7 +92,11 @@ class PageCheck:
         second = parse_meta(read(first.page_size, META_BYTES))
         if second is None:
             raise _damaged(1, "is not a valid meta page")
-        meta = max(first, second, key=lambda meta: meta.transaction)
+        return cls.at(read, max(first, second, key=lambda meta: meta.transaction))
+
+    @classmethod
+    def at(cls, read: Callable[[int, int], bytes], meta: Meta) -> PageCheck:
+        """As `of`, for the transaction of one meta page, whatever the other is."""
         end = meta.page_count * meta.page_size
         if not 0 < end < 1 << 62 or not read(end - 1, 1):
             raise _damaged(meta.page_count - 1, "is beyond the end of the file")

@@ -22,7 +22,7 @@ from attrs import evolve
 from e2d.advice import Advice, Command, on_nodes
 from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
 from e2d.cluster.conditions import PromisesAwaited, QuorumUnheard, SeemsLost
-from e2d.cluster.damage import damage_restore
+from e2d.cluster.damage import damage_restore, salvage_first
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
 from e2d.cluster.instances import InstanceView
 from e2d.cluster.jobs import job_for, start_when_due
@@ -159,7 +159,7 @@ def _wanted_proposal(situation: Situation, choice: Choice) -> RestoreProposal | 
         return other if isinstance(other, Halt) else waits or other
     if waits and not view.has_work and any(map(_still_writes, view.stored)):
         return waits  # each new backup would be fetched, for nothing
-    data = _prepare(situation, choice)
+    data = salvage_first(situation) or _prepare(situation, choice)
     if not isinstance(data, RestoredData):
         return (waits or data) if isinstance(data, Wait) else data
     return (

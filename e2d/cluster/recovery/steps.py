@@ -16,6 +16,7 @@ from e2d.model import (
     RestoreRequest,
     SnapshotSource,
 )
+from e2d.model.store import ClusterFolder
 
 
 @frozen
@@ -30,8 +31,40 @@ class CompareKeys:
     member_ids: frozenset[MemberID]
 
 
+@frozen(kw_only=True)
+class Salvage:
+    """
+    Check the database of data that seems damaged, and store what the backups lack.
+
+    :param written_at: the last write to that data.
+    :param is_certain: whether the damage is. If not, the database is only checked.
+    """
+
+    folder: ClusterFolder
+    written_at: datetime
+    is_certain: bool
+
+
+@frozen
+class Salvaged:
+    """
+    The result of `Salvage`.
+
+    :param is_intact: whether the database has passed its checks.
+    :param revision: the revision that a restore must reach; 0 for any.
+    """
+
+    is_intact: bool
+    revision: int = 0
+
+
 JobRequest = (
-    RestoreRequest | DiscardRestore | RestoreClaim | FoundingClaim | CompareKeys
+    RestoreRequest
+    | DiscardRestore
+    | RestoreClaim
+    | FoundingClaim
+    | CompareKeys
+    | Salvage
 )
 
 
@@ -150,6 +183,8 @@ def _describe_job(request: JobRequest) -> str:
             line = "reserving the snapshot store for a new cluster"
         case CompareKeys():
             line = "checking that all voters of the restored cluster have the same keys"
+        case Salvage():
+            line = "checking the database of the damaged data, to store its last writes"
         case _:
             assert_never(request)
     return line

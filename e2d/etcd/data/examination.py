@@ -37,6 +37,14 @@ and the same join may start again. That ends when the member has served, and it 
 applies to a member that another program started. Nothing is lost by it: whatever the
 leader sends, entries or a snapshot of Raft, is in the log before it has any effect, and
 so are terms and votes.
+
+Note [Database ahead]: etcd may drop the rest of a damaged log, and then skips each new
+entry whose index its database has applied (etcd#18534). A member with other voters gets
+the lost entries again. It may even be ahead after a mere crash, since from 3.6 on it
+applies what the others have committed while it still writes its own log (etcd#22655).
+A sole voter syncs each entry first, though not the commit index. The index of a
+restore, or of a leader's snapshot, is in the log before it is in the database. So only
+damage puts a sole voter's database ahead of its log's last entry.
 """
 
 from __future__ import annotations
@@ -44,12 +52,13 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import datetime
 
 from attrs import evolve, field, frozen
 
 from e2d.archive.bbolt.reader import BboltError
 from e2d.etcd.data.breadcrumb import find_breadcrumb
-from e2d.etcd.data.database import is_truncated, summarize_database
+from e2d.etcd.data.database import is_truncated, read_applied_index, summarize_database
 from e2d.etcd.data.layout import (
     require_link_targets,
     require_listed_mounts,
@@ -74,7 +83,7 @@ from e2d.etcd.data.records import (
 )
 from e2d.etcd.data.swap import last_set_aside, unfinished_swap
 from e2d.etcd.data.wal import CachedLogReader, WalError, WalHead, last_modified
-from e2d.etcd.data.wal_tail import read_tail
+from e2d.etcd.data.wal_tail import read_tail, read_torn_tail
 from e2d.interfaces import DataDirectoryError
 from e2d.model import (
     BootstrapProposal,
@@ -86,6 +95,7 @@ from e2d.model import (
     Joining,
     LogPosition,
     Lost,
+    MemberID,
     Missing,
     NeverWritten,
     NodeName,
@@ -114,6 +124,12 @@ class DirectoryExaminer:
     state_directory: str | None
     _read_last_entry: CachedLogReader[LogPosition | None] = field(
         factory=lambda: CachedLogReader(read_tail), init=False, eq=False
+    )
+    _read_torn_tail: CachedLogReader[LogPosition | None] = field(
+        factory=lambda: CachedLogReader(read_torn_tail), init=False, eq=False
+    )
+    _written_at: dict[object, datetime | None] = field(
+        factory=dict, init=False, eq=False
     )
     _read_membership: CachedLogReader[LoggedMembers | None] = field(
         factory=lambda: CachedLogReader(read_logged_members), init=False, eq=False
@@ -260,7 +276,7 @@ class DirectoryExaminer:
         in_database = files.members or ()
         logged = None if files.database_in_use else self._read_membership(wal)
         in_log = logged or LoggedMembers()
-        return HoldsMember(
+        data = HoldsMember(
             member_id=log.member_id,
             cluster_id=log.cluster_id,
             name=_node_name(log, (*in_log.members, *in_database)),
@@ -271,6 +287,29 @@ class DirectoryExaminer:
             written_at=last_modified(wal),
             is_truncated=is_truncated(database_in(self.path)),
         )
+        if _possible_voters(in_database, in_log.members) == {log.member_id}:
+            data = self._with_lost_entries(data, wal)
+        return data if files.database_in_use else self._with_last_write(data)
+
+    def _with_last_write(self, data: HoldsMember) -> HoldsMember:
+        """Keep the log's time until it gets an entry: a failed start may touch it."""
+        key = data.member_id, data.cluster_id, data.last_entry
+        if data.last_entry is None or key not in self._written_at:
+            self._written_at.clear()
+            self._written_at[key] = data.written_at
+        return evolve(data, written_at=self._written_at[key])
+
+    def _with_lost_entries(self, data: HoldsMember, wal: str) -> HoldsMember:
+        """Add the damage if the log ends too early: see Note [Database ahead]."""
+        applied = read_applied_index(database_in(self.path))
+        end = self._read_torn_tail(wal) or data.last_entry
+        if end is None or applied <= end.index:
+            return data
+        damage = (
+            f"the data is damaged: etcd can read {wal} only up to entry {end.index},"
+            f" but its database has applied entry {applied}"
+        )
+        return evolve(data, damage=damage)
 
     def _revision(self) -> int | None:
         path = database_in(self.path)
@@ -305,6 +344,22 @@ def _node_name(log: WalHead, members: Sequence[EtcdMember]) -> NodeName | None:
     """
     names = (member.name for member in members if member.member_id == log.member_id)
     return next((NodeName(name) for name in names if name), None)
+
+
+def _possible_voters(
+    in_database: Sequence[EtcdMember], in_log: Sequence[EtcdMember]
+) -> set[MemberID]:
+    """
+    The members in the database, but for those that the log also lists as learners.
+
+    A log that ends too early has an old list, and a database may miss a promotion.
+    """
+    learners = {one.member_id for one in in_log if one.role is EtcdRole.LEARNER}
+    return {
+        member.member_id
+        for member in in_database
+        if member.role is EtcdRole.VOTER or member.member_id not in learners
+    }
 
 
 def _list_without_learners(members: tuple[EtcdMember, ...]) -> tuple[EtcdMember, ...]:

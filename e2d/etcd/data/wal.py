@@ -10,6 +10,13 @@ checksum so far, the next one the ids of the member and the cluster.
 Note [Cost of reading a log]: a file has 64 MB and up to a million records. Etcd checks
 all of them in Go, which would take Python ten seconds. So `read_blocks` reads only the
 lengths of the records, and its callers parse the few records that they need.
+
+Note [Torn records]: etcd refuses to start on most damage. But it takes a record of the
+newest file for an interrupted write if it reaches beyond the file's end, if a field
+reaches beyond the record's end, or if it is invalid and its part of some sector is all
+zeros (``decodeRecord`` in ``server/storage/wal/decoder.go``). It then drops that record
+and all later ones, as it does after a length of zero. So only the records with zeros or
+with an unusual head need their checksum verified.
 """
 
 from __future__ import annotations
@@ -18,14 +25,17 @@ import os
 import re
 import sys
 from array import array
+from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from functools import lru_cache
 from itertools import islice
 from typing import Generic, TypeVar
 
 from attrs import define, field, frozen
 
+from e2d.archive.rows import encode_varint
 from e2d.model import ClusterID, MemberID
 
 HEAD_BYTES = 64 * 1024
@@ -63,6 +73,17 @@ _RECORD_LENGTH = 8
 _RECORD_LENGTH_MASK = (1 << 56) - 1
 
 _WORD_BYTES = 4
+
+_ZERO_SECTOR = bytes(512)
+_ZERO_WORD = bytes(_RECORD_LENGTH)
+"""The least that the end of a record can have of a sector."""
+
+_RECORD_HEAD = re.compile(
+    rb"\x08[\x01-\x05]\x10[\x80-\xff]*[\x00-\x7f]\x1a([\x80-\xff]*[\x00-\x7f])"
+)
+"""A record's type and checksum, and the size of its data."""
+
+_encoded_size = lru_cache(maxsize=4096)(encode_varint)
 
 _VARINT_BYTES = 10
 _UINT64_MASK = (1 << 64) - 1
@@ -222,13 +243,57 @@ def _records(block: bytes) -> Iterator[tuple[Record, int]]:
         length = int.from_bytes(block[at : at + _RECORD_LENGTH], "little")
         if length == 0:
             return
-        size = length & _RECORD_LENGTH_MASK
-        padding = length >> 56 & 0x7 if length >> 63 else 0
+        size, padding = _size_and_padding(length)
         start = at + _RECORD_LENGTH
         at = at + _RECORD_LENGTH + size + padding
         if at > len(block):
             return
         yield parse_record(block[start : start + size]), at
+
+
+def _size_and_padding(length: int) -> tuple[int, int]:
+    return length & _RECORD_LENGTH_MASK, length >> 56 & 0x7 if length >> 63 else 0
+
+
+def first_torn_record(path: str) -> int | None:
+    """
+    The offset at which etcd would cut off the newest WAL file at its start. Blocks.
+
+    See Note [Torn records].
+
+    :return: None if etcd would keep all records up to the first length of zero.
+    """
+    with open(path, "rb", buffering=BLOCK_BYTES) as file:
+        file_bytes = os.fstat(file.fileno()).st_size
+        offset = 0
+        before = b""
+        while length := int.from_bytes(file.read(_RECORD_LENGTH), "little"):
+            size, padding = _size_and_padding(length)
+            end = offset + _RECORD_LENGTH + size + padding
+            if end > file_bytes:
+                return offset
+            padded = file.read(size + padding)
+            message = padded[:size]
+            if _may_be_torn(padded, size) and not _is_intact(message, before):
+                return offset
+            offset, before = end, message
+    return None
+
+
+def _may_be_torn(padded: bytes, size: int) -> bool:
+    head = _RECORD_HEAD.match(padded)
+    if head is None or head[1] != _encoded_size(size - head.end()):
+        return True
+    return padded.endswith(_ZERO_WORD) or _ZERO_SECTOR in padded
+
+
+def _is_intact(message: bytes, before: bytes) -> bool:
+    try:
+        record = parse_record(message)
+        is_first = not before and record.kind == CHECKSUM_RECORD
+        return is_first or (record.kind > 0 and record.follows(parse_record(before)))
+    except WalError:
+        return False
 
 
 @frozen
@@ -246,11 +311,11 @@ class Block:
     content: bytes
     record_words: Sequence[int]
 
-    def last_record_offsets(self, last: int) -> list[int]:
-        """
-        The file offsets of the final ``last`` records in this block of a WAL file.
-        """
-        return [self.start + word * _WORD_BYTES for word in self.record_words[-last:]]
+    def last_record_offsets(self, last: int, end: float) -> list[int]:
+        """The file offsets of this block's final ``last`` records before ``end``."""
+        count = bisect_left(self.record_words, (end - self.start) / _WORD_BYTES)
+        words = self.record_words[max(0, count - last) : count]
+        return [self.start + word * _WORD_BYTES for word in words]
 
 
 def read_blocks(descriptor: int) -> Iterator[Block]:
@@ -302,6 +367,12 @@ class Record:
     kind: int
     checksum: int
     data: bytes
+
+    def follows(self, before: Record) -> bool:
+        """Whether this record's checksum continues that of another."""
+        if self.kind == CHECKSUM_RECORD:
+            return self.checksum == before.checksum
+        return self.checksum == crc32c(before.checksum, self.data)
 
 
 def read_record_at(descriptor: int, offset: int) -> Record:

@@ -17,15 +17,15 @@ before it. Note [Cost of reading a log] of `e2d.etcd.data.wal` explains why.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from math import inf
 
 from e2d.etcd.data.wal import (
-    CHECKSUM_RECORD,
     ENTRY_RECORD,
     SNAPSHOT_RECORD,
     Record,
     RecordTooLarge,
     WalError,
-    crc32c,
+    first_torn_record,
     integer_field,
     log_files,
     opened,
@@ -64,10 +64,29 @@ def read_tail(path: str) -> LogPosition | None:
         return None
 
 
-def _read(path: str) -> LogPosition | None:
+def read_torn_tail(path: str) -> LogPosition | None:
+    """
+    Find the last entry before a torn record, from which on etcd would drop all. Blocks.
+
+    See Note [Torn records] of `e2d.etcd.data.wal`. Etcd must not run.
+
+    :param path: the path of ``member/wal``.
+    :return: None if there is no such record, or the entry is not known.
+    """
+    try:
+        files = log_files(path)
+        torn = first_torn_record(files[-1]) if files else None
+        if torn is None:
+            return None
+        return _read(path, torn) or LogPosition(term=0, index=0)
+    except (OSError, WalError):
+        return None
+
+
+def _read(path: str, end: float = inf) -> LogPosition | None:
     """Find the term and index at which a WAL ends; see Note [End of the log]."""
     snapshot = None
-    for record, _ in records_backwards(path):
+    for record, _ in records_backwards(path, end):
         values = dict(protobuf_fields(record.data))
         if record.kind == ENTRY_RECORD:
             entry = LogPosition(
@@ -81,17 +100,18 @@ def _read(path: str) -> LogPosition | None:
     return _furthest(snapshot)
 
 
-def records_backwards(path: str) -> Iterator[tuple[Record, int]]:
+def records_backwards(path: str, end: float = inf) -> Iterator[tuple[Record, int]]:
     """
     Yield a WAL's last valid records, newest first, with their file offsets. Blocks.
 
     :param path: the path of ``member/wal``.
+    :param end: the offset in the newest file from which on records are left out.
     :raises WalError: the next one is damaged, or beyond `TAIL_RECORDS`.
     """
     newest_files = log_files(path)[-TAIL_FILES:]
     for position, file in enumerate(reversed(newest_files)):
         with opened(file) as descriptor:
-            offsets = _last_record_offsets(descriptor)
+            offsets = _last_record_offsets(descriptor, inf if position else end)
             yield from _verified_backwards(descriptor, offsets, newest=position == 0)
         if len(offsets) >= TAIL_RECORDS:
             raise WalError(
@@ -127,7 +147,7 @@ def _verified_backwards(
                 raise
             continue
         if later is not None:
-            if _follows(later, record):
+            if later.follows(record):
                 yield later, offsets[position + 1]
             elif not newest or position < len(offsets) - 2:
                 raise WalError("a checksum at the end of the WAL is wrong")
@@ -136,15 +156,10 @@ def _verified_backwards(
     # first of the whole file, it is only the checksum so far.
 
 
-def _follows(record: Record, before: Record) -> bool:
-    if record.kind == CHECKSUM_RECORD:
-        return record.checksum == before.checksum
-    return record.checksum == crc32c(before.checksum, record.data)
-
-
-def _last_record_offsets(descriptor: int) -> Sequence[int]:
-    """The offsets of the last `TAIL_RECORDS` records of a WAL file."""
+def _last_record_offsets(descriptor: int, end: float) -> Sequence[int]:
+    """The offsets of the last `TAIL_RECORDS` records of a WAL file before ``end``."""
     offsets: list[int] = []
     for block in read_blocks(descriptor):
-        offsets = [*offsets, *block.last_record_offsets(TAIL_RECORDS)][-TAIL_RECORDS:]
+        offsets += block.last_record_offsets(TAIL_RECORDS, end)
+        del offsets[:-TAIL_RECORDS]
     return offsets

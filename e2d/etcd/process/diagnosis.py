@@ -75,8 +75,23 @@ _CORRUPT_REMEDY = Advice(
     "; if it is the only member, restore a snapshot: see `e2d explain E2D-H01`",
 )
 
+_BAD_CONTENT = (
+    # A WAL record, or a row of the database, cannot be decoded.
+    r"discovery failed error=proto:|unexpected block type|conflicting metadata"
+    r"|unmarshal should never fail|wal: (?:slice bounds out of range|snapshot mismatch)"
+    r"|failed to unmarshal (?:'?\w+pb\.|lease)|failed to parse member id"
+    r"|couldn't read (?:removed )?members from backend"
+    # The revisions in the database contradict each other.
+    r"|invalid separator in bucket key|negative revision|invalid revision length"
+    r"|unexpected smaller revision|range failed to find revision pair"
+    # A page is invalid. bbolt takes each for an array of the greatest possible length.
+    r"|has unexpected type/flags|invalid page type"
+    r"|out of range \S+ with (?:length|capacity) \d{9}"
+)
+"""What etcd 3.4 to 3.7 say about a wrong byte that no checksum has caught."""
+
 _PROOF_OF_DAMAGE = re.compile(
-    r"crc mismatch|invalid database|checksum error|file size too small"
+    rf"{_BAD_CONTENT}|crc mismatch|invalid database|checksum error|file size too small"
     r"|freepages: failed to get all reachable pages"
     r"|Page expected to be|page \d+ already|snapshot file doesn't exist"
     r"|max entry size limit|wal: (?:snapshot|file) not found|unexpected EOF"
@@ -236,7 +251,8 @@ _RULES = (
         r"crc mismatch|invalid database|freepages|Page expected to be|page \d+ already"
         r"|checksum error|failed to recover v3 backend|failed to open database"
         r"|unexpected fault address|is out of range|CORRUPT|corrupt|unexpected EOF"
-        r"|snap: |wal: |walpb: |failed to (?:open|read|restore) WAL|fail to read WAL",
+        r"|snap: |wal: |walpb: |failed to (?:open|read|restore) WAL|fail to read WAL"
+        rf"|{_BAD_CONTENT}",
         ProblemKind.DATA_CORRUPT,
         "the data is damaged: {line}",
         _CORRUPT_REMEDY,

@@ -49,7 +49,7 @@ from e2d.etcd.process.lifecycle import (
     build_lifecycle,
 )
 from e2d.etcd.process.log_file import LogFile, LogFollower
-from e2d.etcd.process.log_lines import LogLine
+from e2d.etcd.process.log_lines import LogLevel, LogLine
 from e2d.etcd.process.preflight import DiskState, disk_state
 from e2d.etcd.process.procfs import is_database_open
 from e2d.etcd.process.versions import version_warnings
@@ -125,7 +125,7 @@ class EtcdSupervisor:
             reactor,
             LogFile(log_path(self._settings.data_dir)),
             run_in_pool,
-            self._last_lines.append,
+            self._keep_line,
             on_any_line=on_log_line,
             hidden=lambda: hidden_levels(self._settings),
         )
@@ -142,6 +142,12 @@ class EtcdSupervisor:
             log=self._log,
         )
         self._lifecycle = build_lifecycle(self._process)
+
+    def _keep_line(self, line: LogLine) -> None:
+        """Keep a line of etcd's log, but let no long trace displace a fatal error."""
+        lines = self._last_lines
+        if len(lines) < _LINES_KEPT or lines[0].level is not LogLevel.FATAL:
+            lines.append(line)
 
     def state(self) -> ChildState:
         """The present state of the etcd process."""

@@ -5,7 +5,8 @@ Note [A database ahead of its log]: from 3.6 on, a follower may apply committed 
 before they are in its WAL, so a crash can leave them in the database alone
 (https://github.com/etcd-io/etcd/issues/22655). ``--force-new-cluster`` refuses such
 data, or gets the members wrong. But the log then has nothing that the database lacks,
-so only the database is copied, and restored like a snapshot.
+so only the database is copied, and restored like a snapshot. The same is done if etcd
+would cut off the log at a damaged record that the database has applied.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from e2d.advice import Advice, Command
 from e2d.etcd.data.database import read_applied_index
 from e2d.etcd.data.wal import WalError, log_files, read_newest_head
 from e2d.etcd.data.wal_commit import commit_whole_log
-from e2d.etcd.data.wal_tail import read_tail
+from e2d.etcd.data.wal_tail import read_tail, read_torn_tail
 from e2d.interfaces import JobFailed, ReportProgress
 from e2d.model import JobProgress, SurvivorSource, format_id
 from e2d.support.files import database_in
@@ -52,7 +53,8 @@ def copy_survivor(
                 " etcd first"
             ) from None
         _check(member, source)
-        is_ahead = read_applied_index(database.name) > source.last_entry.index
+        end = read_torn_tail(os.path.join(member, "wal")) or source.last_entry
+        is_ahead = read_applied_index(database.name) > end.index
         for path in (directory, copy, f"{copy}/snap", f"{copy}/wal"):
             os.mkdir(path, 0o700)
         files = [database.name] if is_ahead else _files_of(member)

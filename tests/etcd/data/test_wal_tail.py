@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.etcd.data import wal
 from e2d.etcd.data.wal import CachedLogReader
-from e2d.etcd.data.wal_tail import TAIL_RECORDS, read_tail
+from e2d.etcd.data.wal_tail import TAIL_RECORDS, read_tail, read_torn_tail
 from e2d.model import LogPosition
 from tests.etcd import original
 from tests.etcd.written_logs import FILE_BYTES, WrittenLog
@@ -218,3 +218,41 @@ class OnceReadTests(Tails):
     def test_nothing(self) -> None:
         """Without a log the result is None."""
         self.assertIsNone(CachedLogReader(read_tail)(str(self.path)))
+
+
+class TornTailTests(Tails):
+    """`read_torn_tail` finds where etcd would cut off a log of five entries."""
+
+    def torn(self, offset: int, content: bytes, value=b"v" * 1200):
+        """The result if the third entry has other bytes at an offset."""
+        log = WrittenLog().snapshot(0, 0).entry(1, 1).entry(1, 2)
+        start = len(log.files[0]) + offset
+        log.entry(1, 3, value).entry(1, 4).entry(1, 5)
+        log.files[0][start : start + len(content)] = content
+        log.write(self.path)
+        return read_torn_tail(str(self.path))
+
+    def test_intact(self) -> None:
+        """Zeros in a value are no damage."""
+        self.assertIsNone(self.torn(0, b"", bytes(1200)))
+
+    def test_zeros(self) -> None:
+        """The lengths lead beyond a sector of zeros, but etcd does not get there."""
+        self.assertEqual(self.torn(400, bytes(512)), at(1, 2))
+        self.assertEqual(self.tail(), at(1, 5))
+
+    def test_wrong_byte_among_zeros(self) -> None:
+        """Etcd takes that for an interrupted write too."""
+        self.assertEqual(self.torn(100, b"?", bytes(1200)), at(1, 2))
+
+    def test_beyond_the_file(self) -> None:
+        """The upper half of a length is wrong."""
+        self.assertEqual(self.torn(5, b"\1"), at(1, 2))
+
+    def test_beyond_the_record(self) -> None:
+        """The length is too short for the data."""
+        self.assertEqual(self.torn(1, b"\1"), at(1, 2))
+
+    def test_wrong_checksum(self) -> None:
+        """Etcd refuses to start on that."""
+        self.assertIsNone(self.torn(100, b"?"))

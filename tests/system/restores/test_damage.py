@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import os
+import re
+import signal
 from collections.abc import Callable
 from pathlib import Path
 
@@ -11,10 +13,11 @@ from e2d.archive.bbolt.reader import open_database
 from e2d.etcd.data.wal_tail import records_backwards
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each_line, on_newest_line
+from tests.harness.faults.scene import in_mounts, with_mounts
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL, Cluster
 from tests.harness.snapshots.change_log import LOGGED, LogCase
-from tests.harness.snapshots.restores import await_code, set_aside
+from tests.harness.snapshots.restores import await_code, command, set_aside
 from tests.harness.watching import until
 from tests.options import long
 
@@ -40,6 +43,39 @@ def torn_wal(member: Path) -> None:
     overwrite(wal_of(member), offsets[5] + 500, b"?" * 400)
 
 
+def zeroed_block(member: Path) -> None:
+    """A sector within a record is zeros: etcd would drop the rest, and run."""
+    records = records_backwards(str(member / "wal"))
+    offsets = [at for record, at in records if len(record.data) > 1000]
+    overwrite(wal_of(member), (offsets[5] + 560) // 512 * 512, bytes(512))
+
+
+def record_head(member: Path) -> None:
+    """One byte in the header of a record is wrong: "proto: wrong wireType"."""
+    offsets = [at for _, at in records_backwards(str(member / "wal"))]
+    overwrite(wal_of(member), offsets[10] + 8, b"\x0d")
+
+
+def in_rows(member: Path, old: bytes, new: bytes) -> None:
+    """Change bytes of the database, also in the old copies of their page."""
+    content = (member / "snap/db").read_bytes()
+    assert old in content
+    overwrite(member / "snap/db", 0, content.replace(old, new))
+
+
+def row(member: Path) -> None:
+    """One byte in a row is wrong. Etcd touches the WAL before it fails on that."""
+    in_rows(member, b"\x0a\x07large-3", b"\x0d\x07large-3")
+
+
+def element(member: Path) -> None:
+    """A page says that a key is far beyond the file: "unexpected fault address"."""
+    content = (member / "snap/db").read_bytes()
+    size = open_database(lambda at, size: content[at : at + size]).meta.page_size
+    for found in re.finditer(b"large-3", content):
+        overwrite(member / "snap/db", found.start() // size * size + 23, b"\x10")
+
+
 def wal_header(member: Path) -> None:
     """The first sector of the WAL is zeros."""
     overwrite(wal_of(member), 0, bytes(512))
@@ -60,21 +96,24 @@ def truncated(member: Path) -> None:
 class DamageCase(LogCase):
     """A single node with a change log."""
 
-    def crashed(self, etcd: EtcdLine) -> tuple[Cluster, Node]:
-        """The node has lost power, after its writes were stored."""
+    def crashed(self, etcd: EtcdLine, on_damage="restore") -> tuple[Cluster, Node]:
+        """The node has lost power, before the store had the key ``unsaved``."""
         cluster = self.backed_up(
             etcd,
             requiredClusterSize=1,
             discovery=None,
             snapshot={**self.directory(), **LOGGED},
-            recovery={"mode": "survivor", "onDamage": "restore"},
+            recovery={"mode": "survivor", "onDamage": on_damage},
         )
         node = cluster.add("n1")
         node.serve()
-        cluster.write(node, 2)
+        self.stored(self.put(cluster, node), node)  # from here on in the change log
         for number in range(10):
-            answer = node.ctl("put", f"large-{number}", "x" * 1000, "-w", "json")
+            answer = node.ctl("put", f"large-{number}", "x" * 1200, "-w", "json")
         self.stored(json.loads(answer)["header"]["revision"], node)
+        node.send(signal.SIGSTOP)
+        node.ctl("put", "unsaved", "x")
+        node.ctl("defrag")  # which commits the database
         node.crash()
         return cluster, node
 
@@ -85,6 +124,8 @@ class DamageCase(LogCase):
         old = wal_of(node.data / "member").read_bytes()
         node.start()
         until("it serves", node.ready, FORMING, POLL)
+        is_intact = damage in (torn_wal, zeroed_block, record_head, wal_header)
+        self.assertEqual(len(node.all("unsaved")), int(is_intact))
         self.assert_restored(cluster, node)
         self.assertEqual(len(node.all("large-")), 10)
         (database,) = set_aside(node)
@@ -100,8 +141,7 @@ class OnceTests(DamageCase):
 
     def test_once_a_day(self, etcd: EtcdLine) -> None:
         """Damage after such a restore is left to an operator, also by a new e2d."""
-        node = self.restores(etcd, page)
-        self.assertIn("cannot read the leases", node.log())
+        node = self.restores(etcd, zeroed_block)
         node.crash()
         wal_header(node.data / "member")
         node.start()
@@ -124,6 +164,63 @@ class RefusalTests(DamageCase):
         await_code(node, "E2D-H01", "over a minute before the last write")
         self.assertEqual(set_aside(node), [])
 
+    def refusing_store(self, etcd: EtcdLine) -> Node:
+        """The node halts, since the store is read-only."""
+        _, node = self.crashed(etcd)
+        record_head(node.data / "member")
+        node.start(wrapper=with_mounts(f"mount --bind -o ro {self.store} {self.store}"))
+        plan = await_code(node, "E2D-H24", "lacks the last revisions")
+        self.assertIn("e2d snapshot restore", plan["remedy"])
+        self.assertNotIn("member.damaged", node.get("/status")[1])
+        self.assertEqual(set_aside(node), [])
+        return node
+
+    def test_store_refuses(self, etcd: EtcdLine) -> None:
+        """The restore waits until the store has taken the last write."""
+        node = self.refusing_store(etcd)
+        in_mounts(node, f"umount --lazy {self.store}")
+        until("it serves", node.ready, FORMING, POLL)
+        self.assertEqual(len(node.all("unsaved")), 1)
+
+    def test_without_the_last_write(self, etcd: EtcdLine) -> None:
+        """Without a change log it halts too, and its command restores the backup."""
+        _, node = self.crashed(etcd)
+        wal_header(node.data / "member")
+        off = {"continuous": {"enabled": False}}
+        node.configure(snapshot={**node.keys["snapshot"], **off})
+        node.start()
+        await_code(node, "E2D-H24", "intact in etcd's database")
+        command(node, "snapshot", "restore", "--yes")
+        self.assertEqual((len(node.all("large-")), len(node.all("unsaved"))), (10, 0))
+
+
+@long
+@on_each_line
+class DatabaseAheadTests(DamageCase):
+    """The WAL has a zeroed block, and ``recovery.onDamage`` is ``halt``."""
+
+    def halted(self, etcd: EtcdLine) -> Node:
+        """Etcd is not started, so the WAL stays as it is."""
+        _, node = self.crashed(etcd, "halt")
+        zeroed_block(node.data / "member")
+        old = wal_of(node.data / "member").read_bytes()
+        node.start()
+        await_code(node, "E2D-H02", "its database has applied")
+        self.assertTrue(wal_of(node.data / "member").read_bytes() == old)
+        return node
+
+    def test_database(self, etcd: EtcdLine) -> None:
+        """``e2d recover`` goes on with all keys."""
+        node = self.halted(etcd)
+        command(node, "recover", "--yes")
+        self.assertEqual((len(node.all("large-")), len(node.all("unsaved"))), (10, 1))
+
+    def test_backup(self, etcd: EtcdLine) -> None:
+        """``e2d snapshot restore`` takes the backup."""
+        node = self.halted(etcd)
+        command(node, "snapshot", "restore", "--yes")
+        self.assertEqual((len(node.all("large-")), len(node.all("unsaved"))), (10, 0))
+
 
 @long
 @on_each_line
@@ -140,7 +237,24 @@ class KindTests(DamageCase):
 
     def test_page(self, etcd: EtcdLine) -> None:
         """Etcd panics."""
-        self.restores(etcd, page)
+        node = self.restores(etcd, page)
+        self.assertIn("cannot read the leases", node.log())
+
+    def test_zeroed_block(self, etcd: EtcdLine) -> None:
+        """E2d finds the database ahead of the WAL, and never starts etcd on it."""
+        self.restores(etcd, zeroed_block)
+
+    def test_record_head(self, etcd: EtcdLine) -> None:
+        """Etcd cannot decode a record."""
+        self.restores(etcd, record_head)
+
+    def test_row(self, etcd: EtcdLine) -> None:
+        """Etcd cannot decode a row."""
+        self.restores(etcd, row)
+
+    def test_element(self, etcd: EtcdLine) -> None:
+        """Etcd's error proves nothing, but e2d's check of the database does."""
+        self.restores(etcd, element)
 
     def test_truncated(self, etcd: EtcdLine) -> None:
         """Etcd reads beyond the end of the file."""

@@ -11,6 +11,8 @@ That needs no quorum and no agreement on a writer: segments may overlap. A node 
 after its etcd has exited, and when the others have left it without quorum.
 After a crash, etcd may have further writes in its WAL alone, so the node says that.
 
+The same is done before ``recovery.onDamage`` restores: see `LastWrites.salvage`.
+
 An agent's etcd goes on, so an agent asks it for the changes up to its own stop.
 
 If the store failed before the stop, the wait for it counts from that failure. A writer
@@ -43,12 +45,14 @@ from e2d.archive.segments import Mark, Position
 from e2d.cluster.backups.change_log import NEWS_SECONDS
 from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.etcd_keys import PREFIX
-from e2d.interfaces import IChangeSource, ISnapshotStore, StoreError
+from e2d.cluster.recovery.steps import Salvage, Salvaged
+from e2d.interfaces import IChangeSource, ISnapshotStore, JobFailed, StoreError
 from e2d.model.changes import MAX_BACKLOG, Changes
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.contents import answer, contents_of
 from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.writing.changes.database import DatabaseChanges
+from e2d.snapshots.writing.changes.database_check import database_damage
 from e2d.snapshots.writing.changes.progress import Progress
 from e2d.snapshots.writing.changes.recording import FAILURES, Diverged, Gap, Recorder
 from e2d.snapshots.writing.changes.spool import Spool, Spooled, Uploader
@@ -132,6 +136,9 @@ If e2d itself wrote all of them, there is no need to warn that they are not back
 
 _PROBLEMS = (*FAILURES, BboltError, Gap, Diverged)
 
+_OTHER_HISTORY = "it has another history of the cluster"
+_UNCHECKED = "e2d could not check that it has this cluster's history"
+
 
 @define(eq=False, repr=False, kw_only=True)
 class LastWrites(InterruptibleService):
@@ -214,6 +221,38 @@ class LastWrites(InterruptibleService):
         await self._try_in_time(self._folder, progress)
         # A stop that has interrupted this will call it again.
         return self.running == was_running and self._report(progress)
+
+    async def salvage(self, request: Salvage) -> Salvaged:
+        """
+        Store what the intact database of damaged data has beyond the change log.
+
+        :raises JobFailed: a restore may still lack something that the database has.
+        """
+        assert self._database is not None
+        path = self._database.path
+        progress = Progress(
+            0, lacks_users=False, knows_users=True, has_crashed=False, is_damaged=True
+        )
+        try:
+            if damage := await database_damage(path, self._run_in_pool):
+                self._log.warn(
+                    "No write can be saved from {path}: {why}", path=path, why=damage
+                )
+                return Salvaged(is_intact=False)
+            if not request.is_certain:
+                return Salvaged(is_intact=True)
+            at = request.written_at  # the machine may have been off for days since
+            mark = await self._recorder.mark()
+            progress.reached = evolve(mark, began_at=at, ended_at=at)
+            await self._complete(request.folder, progress)
+        except _PROBLEMS as error:
+            progress.problem = str(error) or _OTHER_HISTORY
+        if missing := progress.missing():
+            raise JobFailed(f"the snapshot store {missing}")
+        self._report(progress)
+        # Without a change log, e2d's own last writes count as stored, but are not.
+        stored = progress.stored if self._changes else 0
+        return Salvaged(is_intact=True, revision=stored)
 
     async def _try_in_time(self, folder: ClusterFolder, progress: Progress) -> None:
         work = Deferred.fromCoroutine(self._keep_trying(folder, progress))
@@ -386,7 +425,7 @@ class LastWrites(InterruptibleService):
                 await self._complete(folder, progress)
                 break
             except _PROBLEMS as error:
-                progress.problem = str(error) or "it has another history of the cluster"
+                progress.problem = str(error) or _OTHER_HISTORY
                 is_transient = isinstance(error, StoreError | BboltError)
                 if isinstance(error, StoreError):
                     self._note_failure()
@@ -409,7 +448,7 @@ class LastWrites(InterruptibleService):
 
     async def _complete(self, folder: ClusterFolder, progress: Progress) -> None:
         mark = progress.reached = progress.reached or await self._recorder.mark()
-        snapshot = await self._last_snapshot(folder)
+        snapshot = await self._last_snapshot(folder, progress)
         if self._database is not None:
             auth = await self._database.auth()  # it may be older than the snapshot's
             if snapshot.auth is None:
@@ -437,6 +476,8 @@ class LastWrites(InterruptibleService):
         if keys.keys_differ:  # see Note [Other keys]
             raise Gap("the keys for backups have changed since the last snapshot")
         start = await self._end(snapshot, last)
+        if progress.is_damaged and start.hash is None:
+            raise Gap(_UNCHECKED)
         if last in self._upkeep.damaged:
             progress.stored, _ = await self._stored(folder, snapshot.revision)
         await self._append(folder, start, mark, progress)
@@ -484,7 +525,9 @@ class LastWrites(InterruptibleService):
         mark = Mark(snapshot.taken_at, ended_at, snapshot.revision)
         return Position(revision=snapshot.revision, hash=None, mark=mark)
 
-    async def _last_snapshot(self, folder: ClusterFolder) -> Manifest:
+    async def _last_snapshot(
+        self, folder: ClusterFolder, progress: Progress
+    ) -> Manifest:
         catalogue = await catalogue_in(self._store)
         histories = Histories(contents_of(self._store, catalogue))
         # A clone does not replace a live cluster: see Note [Successors and forks].
@@ -494,8 +537,8 @@ class LastWrites(InterruptibleService):
             raise Gap("a later generation has replaced this cluster")
         if (name := catalogue.newest_in(folder)) is None:
             raise Gap("it has no snapshot of this cluster")
-        if not self._is_checked():
-            raise Gap("e2d could not check that it has this cluster's history")
+        if not (self._is_checked() or progress.is_damaged):
+            raise Gap(_UNCHECKED)
         if self._is_corrupt or self._duties.is_corrupt():
             raise Gap("etcd has raised the alarm CORRUPT")
         return await answer(partial(histories.of(folder).manifest, name))

@@ -21,6 +21,8 @@ class Progress:
         ``stored``.
     :ivar knows_users: whether etcd's users and roles could be compared with those in
         the last snapshot.
+    :ivar is_damaged: whether etcd cannot run. Only the hash at the end of the change
+        log can then show that the database continues it.
     """
 
     stored: int
@@ -29,6 +31,7 @@ class Progress:
     has_crashed: bool
     reached: Mark | None = None
     is_listed: bool = False
+    is_damaged: bool = False
     problem: str = "no answer in time"
 
     def missing(self) -> str:
