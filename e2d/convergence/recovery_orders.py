@@ -21,7 +21,6 @@ from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.interfaces import (
     ClusterChangeRefused,
     IRecoveryControl,
-    JobFailed,
 )
 from e2d.model import OrderKind
 
@@ -61,17 +60,7 @@ class RecoveryOrders:
     async def preview(self, command: RecoveryCommand) -> RecoveryPreview:
         """Work out what a recovery command would do; see `IRecoveryControl.preview`."""
         situation = await (self._recent or self._situation)()
-        previewed = await self._preview(situation, command)
-        if (
-            previewed.action == OrderKind.SURVIVORS.value
-            and situation.observation.quorum
-        ):
-            # This order stops a cluster that serves before it needs the tool.
-            try:
-                await self._runner.check_tools()
-            except JobFailed as error:
-                raise ClusterChangeRefused(str(error)) from None
-        return previewed
+        return await self._preview(situation, command)
 
     async def _preview(
         self, situation: Situation, command: RecoveryCommand
@@ -99,8 +88,12 @@ class RecoveryOrders:
             raise ClusterChangeRefused(
                 "the cluster has changed since the preview: run the command again"
             )
+        keys = situation.observation.keys
         try:
-            await self._runner.record(situation.recovery.record, previewed.record)
+            if keys and previewed.generation:
+                await self._runner.keep(keys, previewed.generation)
+            else:
+                await self._runner.record(situation.recovery.record, previewed.record)
         except StepRefused as error:
             raise ClusterChangeRefused(f"{error}: run the command again") from None
         self._log.warn(

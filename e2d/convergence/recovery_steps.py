@@ -15,7 +15,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 
 from e2d.advice import Command
-from e2d.cluster.etcd_keys import RESTORED
+from e2d.cluster.etcd_keys import RESTORED, ClusterKeys
 from e2d.cluster.jobs import kind_of
 from e2d.cluster.recovery.steps import (
     ClearVolatile,
@@ -56,6 +56,7 @@ from e2d.model import (
     RestoreRequest,
 )
 from e2d.operations.first_write import mark_restored
+from e2d.operations.keeping import begin_kept_generation
 from e2d.support.jobs import JobRunner
 from e2d.support.services import for_each
 
@@ -110,13 +111,17 @@ class RecoveryRunner:
             case _:
                 assert_never(step)
 
-    async def check_tools(self) -> None:
+    async def keep(self, keys: ClusterKeys, generation: int) -> None:
         """
-        Check that the programs needed for a restore are installed.
+        Record an operator's choice of this serving cluster over its rivals.
 
-        :raises JobFailed: this node lacks etcd or its restore tool.
+        :raises StepRefused: etcd failed, or its keys are no longer ``keys``.
         """
-        await self._restorer.check()
+        try:
+            if not await begin_kept_generation(self._client, keys, generation):
+                raise StepRefused("the cluster has just begun another generation")
+        except EtcdError as error:
+            raise StepRefused(f"etcd did not record the choice ({error})") from None
 
     async def record(self, before: RecoveryRecord, after: RecoveryRecord) -> None:
         """

@@ -58,13 +58,6 @@ class IRestorer(Interface):
             of the attempt is left on disk. Data that is only too large is no failure.
         """
 
-    async def check() -> None:
-        """
-        Make sure that the programs for restoring etcd's data are installed.
-
-        :raises JobFailed: etcd or its restore tool is missing.
-        """
-
     async def discard() -> None:
         """
         Delete a restore's working files, if they exist: ``<dataDir>/e2d/restoring``,

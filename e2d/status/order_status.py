@@ -13,7 +13,7 @@ from e2d.cluster.guards import paused_anywhere, two_clusters
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.recovery.generations import generation_of
 from e2d.cluster.recovery.rules import what_recovery_awaits
-from e2d.cluster.recovery.two_clusters import other_generation
+from e2d.cluster.recovery.two_clusters import choice_advice, other_generation
 from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.cluster.restarts.rules import (
     next_to_restart,
@@ -129,10 +129,7 @@ def recovery_warnings(
             Code.TWO_IN_STORE,
             f"{other} uses the same snapshot store as this node's {own}, so old"
             " snapshots are not pruned",
-            remedy=Advice(
-                "decide which cluster to keep, with ",
-                Command("e2d recover --keep CLUSTER"),
-            ),
+            remedy=choice_advice(situation, other),
         )
     compared = situation.observation.jobs.get(JobKind.COMPARE)
     if compared is not None and isinstance(compared.result, tuple) and compared.result:

@@ -179,9 +179,6 @@ class FakeRestorer:
             has_synchronous_patroni=Store.load(keys).get(PATRONI_SYNC) is not None,
         )
 
-    async def check(self) -> None:
-        """See `IRestorer.check`."""
-
     async def discard(self) -> None:
         """See `IRestorer.discard`."""
         self._machine.mount.disk.restoring = None

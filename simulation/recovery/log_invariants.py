@@ -71,7 +71,9 @@ class LogInvariants:
             self._lied_at = simulation.now
         if store.truth.content != self._content and not self.undamaged:
             self._content = dict(store.truth.content)
-            for newest in {each.folder: each for each in store.backups()}.values():
+            # A cluster that is kept goes on in another folder.
+            last = {each.folder.cluster_id: each for each in store.backups()}
+            for newest in last.values():
                 self._check_chain(newest)
             self._check_saved()
         for cluster_id, proposal in self._checks.committed.items():

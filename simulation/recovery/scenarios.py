@@ -22,6 +22,7 @@ from simulation.recovery import (
     image_stories,
     list_stories,
     log_stories,
+    rival_stories,
     stories,
     twin_stories,
 )
@@ -45,6 +46,7 @@ AFTER = evolve(STORED, recovery_after=60.0)
 SURVIVOR = evolve(STORED, restores_from_survivors=True)
 NO_STORE_SURVIVOR = evolve(SURVIVOR, store=None)
 HOURLY = evolve(STORED, snapshot_interval=60.0, rare_snapshots=True)
+RARE = evolve(HOURLY, snapshot_interval=3600.0)
 HOURLY_SURVIVOR = evolve(HOURLY, restores_from_survivors=True)
 
 WHILE_SERVING = 70.0
@@ -249,6 +251,12 @@ SCENARIOS = {
     "majority_back_order": _S(stories.majority_back),
     "majority_back_kills": _S(stories.majority_back, AFTER, faults=KILLS, helped=True),
     "not_stopped": _S(stories.not_stopped, overlap=inf),
+    "staging_lost": _S(rival_stories.all_lost, overlap=inf),
+    "staging_kept": _L(rival_stories.kept, overlap=inf),
+    "staging_kept_no_log": _S(rival_stories.kept, RARE, overlap=inf),
+    "staging_returns": _S(rival_stories.given_up_returns, overlap=inf),
+    "staging_survivor": _S(rival_stories.loses_quorum, SURVIVOR, overlap=inf),
+    "late_heartbeat": _L(rival_stories.late_heartbeat),
     "late_claim": _S(stories.store_down_at_the_restore),
     "cut_off": _S(stories.cut_off_from_all, AFTER, overlap=WHILE_SERVING),
     "survivors": _S(stories.majority_dead, PATIENCE, size=5),

@@ -326,15 +326,10 @@ def not_stopped(run: RecoveryRun) -> None:
         if host.daemon.view.report().plan.code != Code.TWO_IN_STORE.value:
             run.checks.violated("untold", f"{host.name} does not report two clusters")
     kept, lost = (second, old) if run.simulation.seed % 2 else (first, new)
-    if kept == first:
-        run.switch_off(lost)
-        run.simulation.run(LONG_ENOUGH / 2)
-    run.command(run.random.choice(old), evolve(RECOVER, keep=format_id(kept)))
-    if kept == first:
-        run.until(lambda: len(run.checks.committed) > 1)
-    else:
-        run.until(lambda: all(h.machine.mount.disk.recovery.committed for h in old))
-        run.switch_off(lost)
+    run.switch_off(lost)
+    run.simulation.run(LONG_ENOUGH / 2)
+    run.command(run.random.choice(run.hosts), evolve(RECOVER, keep=format_id(kept)))
+    run.checks.opened.sort(key=lambda cluster_id: cluster_id == kept)
 
 
 def store_down_at_the_restore(run: RecoveryRun) -> None:

@@ -44,7 +44,7 @@ FOLLOWED = {
     "E2D-H24": f"{BY_HAND}.test_newest_is_damaged",
     "E2D-H25": "system.restores.test_old_nodes.AfterwardsTests"
     ".test_majority_and_the_new_is_kept",
-    "E2D-H26": "system.restores.test_old_machines.NotStoppedTests.test_keep_the_new",
+    "E2D-H26": "system.restores.test_rivals.KeepTests.test_keep",
     "E2D-H27": "system.agent.test_one_member.OthersTests.test_other_cluster",
     "E2D-H30": "system.restores.test_twin.TakeoverTests.test_takes_over",
     "E2D-H31": "system.restores.test_moved_store.MoveTests.test_moved",

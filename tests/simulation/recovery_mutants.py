@@ -33,6 +33,7 @@ _WITHDRAWING = "cluster.recovery.withdrawing"
 _OBSERVE = "convergence.observe"
 _STEPS = "convergence.recovery_steps"
 _FIRST_WRITE = "operations.first_write"
+_HISTORIES = "archive.histories"
 _CHECK = "snapshots.reading.polling"
 _CLAIMS = "snapshots.writing.claiming"
 _HEARTBEATS = "snapshots.writing.heartbeats"
@@ -380,7 +381,39 @@ MUTANTS = (
     _mutant(
         "the newer cluster ignores the heartbeat of the older",
         ("not_stopped", 0, "untold"),
-        ("cluster.recovery.two_clusters", " or _goes_on(situation, other)", ""),
+        ("cluster.recovery.two_clusters", "return is_fork or 0 <", "return 0 <"),
+    ),
+    _mutant(
+        "the restored cluster is the newest although the old one went on",
+        ("staging_lost", 1, "untold"),
+        (
+            _HISTORIES,
+            "return heartbeat.written_at > since or not is_known",
+            "return False",
+        ),
+    ),
+    _mutant(
+        "a heartbeat that was under way makes a rival",
+        ("late_heartbeat", 0, "unsettled"),
+        (
+            _HISTORIES,
+            "return heartbeat.written_at > since or not is_known",
+            "return True",
+        ),
+    ),
+    _mutant(
+        "a recovery from survivors chooses between rivals",
+        ("staging_survivor", 1, "unwanted"),
+        (_ORDERS, "clusters[-1].generation and not rivals", "clusters[-1].generation"),
+    ),
+    _mutant(
+        "a choice does not reach the store",
+        ("staging_kept_no_log", 1, "unsettled"),
+        (
+            _STEPS,
+            "not await begin_kept_generation(self._client, keys, generation)",
+            "False",
+        ),
     ),
     _mutant(
         "a majority sets its data aside by itself",

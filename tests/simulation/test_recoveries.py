@@ -54,6 +54,7 @@ SHORT = (
     "back_during_order",
     "majority_back",
     "not_stopped",
+    "late_heartbeat",
     "late_claim",
     "survivors",
     "survivor_mode_no_store",

@@ -49,6 +49,9 @@ if TYPE_CHECKING:
 
 _POLL_SECONDS = 0.25
 
+_CHOICE_SECONDS = 600.0
+"""Seconds to wait for the first snapshot after ``--keep``, which may be a large one."""
+
 _WITHDRAWAL_POLLS = 60
 """
 The maximum number of times to ask, a second apart, whether a restore was cancelled. The
@@ -141,9 +144,9 @@ def recovery_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option(
     "--keep",
     metavar="CLUSTER|NODE",
-    help="If a restored cluster and the old one both exist, keep the one with this ID"
-    " or node, and stop the other. Use its data even if a backup is newer. No data is"
-    " deleted.",
+    help="If two generations of the cluster both have data, keep the one with this ID"
+    " or node, and give up the other. Use its data even if a backup is newer. A cluster"
+    " that serves is not interrupted. No data is deleted.",
 )
 @click.option("--stop", is_flag=True, help="Stop a restore that is not committed yet.")
 @click.option(
@@ -254,8 +257,9 @@ _ACCEPTED_MESSAGES = {
         " again, or until quorum has returned",
     ),
     "keep": "keeping the data of {keep}; the cluster that you gave up stops, and its"
-    " nodes join {keep} if they are in the same gossip ring. The status may report two"
-    " clusters for a few more minutes",
+    " nodes join {keep} if they are in the same gossip ring. If {keep} still reports"
+    " two clusters then, run this command there too",
+    "choose": "keeping the data of {keep}: the snapshot store has recorded the choice",
     "serve": "e2d restarts etcd and opens it to clients",
 }
 
@@ -293,6 +297,8 @@ async def order_recovery(
             daemon.recover("recover", request),
             advice=Advice("see ", Command("e2d status")),
         )
+        if preview.action == "choose":
+            await _await_choice(daemon)
         return {
             **taken.sent,
             "message": filled(_ACCEPTED_MESSAGES[preview.action], body),
@@ -312,6 +318,20 @@ async def order_recovery(
         partial(_follow, daemon),
         withdraw=partial(_withdraw, daemon, earlier, discard),
         advice=_ADVICE,
+    )
+
+
+async def _await_choice(daemon: DaemonClient) -> None:
+    """Wait until the store has the first snapshot of a kept cluster."""
+    echo("waiting for a snapshot, with which the choice takes effect", err=True)
+    await poll_status(
+        daemon,
+        lambda status: Pending() if status.recovery.two_clusters else None,
+        every=_POLL_SECONDS,
+        limit=_CHOICE_SECONDS,
+        too_long=Advice(
+            "the snapshot store still shows two clusters: see ", Command("e2d status")
+        ),
     )
 
 

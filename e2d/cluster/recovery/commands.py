@@ -26,7 +26,7 @@ from e2d.cluster.recovery.fencing import (
     unproved,
 )
 from e2d.cluster.recovery.generations import generation_of, may_be_alive
-from e2d.cluster.recovery.keeping import keep_beside, keep_unreachable, why_not_stop
+from e2d.cluster.recovery.keeping import keep_beside, keep_unreachable, why_not_kept
 from e2d.cluster.recovery.orders import new_order, other_history, unusable_backup
 from e2d.cluster.recovery.passwords import unchecked_passwords
 from e2d.cluster.recovery.promises import CAN_PROMISE
@@ -102,11 +102,13 @@ class RecoveryPreview:
     The effects that a recovery command would have, for an operator to confirm.
 
     :param record: the recovery record that this node saves if the command is accepted.
-    :param action: the kind of order, or ``serve`` to end a quarantine.
+    :param action: the kind of order, ``serve`` to end a quarantine, or ``choose`` to
+        keep a serving cluster.
     :param lines: the text that is shown to the operator.
     :param unnamed: unreachable voters that the command does not name with ``--gone``.
         It is refused if there are any.
     :param replaces: the clusters that a restore would replace.
+    :param generation: the generation as which a kept cluster goes on, for ``choose``.
     """
 
     record: RecoveryRecord
@@ -114,6 +116,7 @@ class RecoveryPreview:
     lines: tuple[str, ...]
     unnamed: tuple[str, ...] = ()
     replaces: tuple[ClusterID, ...] = ()
+    generation: int | None = None
 
     @property
     def premise(self) -> str:
@@ -156,6 +159,39 @@ def preview(
     names_nothing = command.snapshot is None and command.keep is None
     if names_nothing and record.phase is RestorePhase.QUARANTINE:
         return _preview_serve(situation, command)
+    return _preview_choice(situation, command) or _preview_restore(situation, command)
+
+
+def _preview_choice(
+    situation: Situation, command: RecoveryCommand
+) -> RecoveryPreview | Refusal | None:
+    """Preview ``--keep`` for a serving cluster with a rival; None in any other case."""
+    view = situation.recovery
+    keys = situation.observation.keys
+    own = view.local.holds
+    rival = other_generation(situation)
+    if not (own and rival and keys and keys.lineage) or view.held != (own,):
+        return None
+    if command.keep not in {format_id(own), *(node.name for node in view.holders(own))}:
+        return None
+    generation = max(view.next_generation, keys.generation + 1)
+    return why_not_kept(situation, rival.cluster_id) or RecoveryPreview(
+        record=view.record,
+        action="choose",
+        generation=generation,
+        lines=(
+            f"Will be kept: {generation_of(situation, own)}.",
+            f"Will be given up, with the writes that only it has: {rival}.",
+            f"Clients are not interrupted. Backups continue as generation {generation},"
+            " and those of earlier generations stay in the store.",
+            "If the other cluster writes to the store again, you have to choose again.",
+        ),
+    )
+
+
+def _preview_restore(
+    situation: Situation, command: RecoveryCommand
+) -> RecoveryPreview | Refusal:
     order = _order(situation, command)
     restores = isinstance(order, Refusal) or order.kind is not OrderKind.KEEP
     refusal = None
@@ -513,10 +549,6 @@ def _preview_order(
         )
     gone = unreachable if command.now else unreachable & {*order.gone, *command.gone}
     order = evolve(order, gone=tuple(sorted(gone))[:MAX_ITEMS])
-    if ordered.recovery.far_rivals and situation.observation.quorum:
-        if refusal := why_not_stop(_with_order(situation, order), order):
-            return refusal
-        order = evolve(order, now=True)  # all was checked: no store holds it up now
     ordered = _with_order(situation, order)
     unnamed = unaccounted(fences(ordered))
     if not unnamed and (reason := other_history(ordered)):

@@ -1,6 +1,10 @@
 """
 Handles ``e2d recover --keep`` for two clusters that share a snapshot store but cannot
 reach each other by gossip.
+
+A cluster that serves is kept without an interruption: it only begins a generation of
+backups, which notes how far the others have come. The choice holds while they stay
+silent. A cluster without quorum is restored from its own data instead.
 """
 
 from __future__ import annotations
@@ -11,13 +15,10 @@ from attrs import evolve
 
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.membership.requests import Refusal
-from e2d.cluster.quota import why_too_large
-from e2d.cluster.recovery.fencing import fences
-from e2d.cluster.recovery.generations import generation_of
-from e2d.cluster.recovery.two_clusters import other_generation
-from e2d.cluster.recovery.watching import seconds_to_watch
+from e2d.cluster.recovery.generations import generation_of, stored_generation
+from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS, WATCHED_INTERVALS
 from e2d.cluster.situation import Situation
-from e2d.cluster.wording import duration_text, list_names
+from e2d.cluster.wording import duration_text
 from e2d.model import ClusterID, OrderKind, RecoveryOrder, StoreState, format_id
 
 
@@ -77,60 +78,47 @@ def keep_beside(
     situation: Situation, order: RecoveryOrder, rival: ClusterID
 ) -> RecoveryOrder | Refusal:
     """
-    Extend an order to keep this node's cluster, so that it gives up ``rival``, which is
-    known only from the snapshot store.
+    Extend an order to keep this node's cluster, which has no quorum, so that it
+    gives up ``rival``. That one is known only from the snapshot store.
     """
-    assert order.cluster_id is not None
-    own = generation_of(situation, order.cluster_id)
-    other = generation_of(situation, rival)
-    view = situation.recovery
-    is_related = rival in view.to_replace
-    is_earlier = (other.number or 0) < (own.number or 0)
-    is_restored = any(proposal.generation == own.number for proposal in view.claimed)
-    may_be_clone = bool(view.store.rivals) and not is_restored
-    if not is_related or (is_earlier and not may_be_clone):
+    if any(node.has_quorum for node in situation.recovery.nodes):
         return Refusal(
-            f"{other} is not in this gossip ring, so it cannot be stopped from here. To"
-            f" keep {own.title}, stop e2d permanently on all nodes of {other.title}, or"
-            " run this command on one of those nodes"
+            "the cluster has quorum, or had it seconds ago, but e2d on this node cannot"
+            " read its keys: run the command on a node whose etcd serves"
         )
-    alive = (peer for peer in situation.peers if peer.alive)
-    older = sorted(
-        peer.name for peer in alive if not (peer.state and peer.state.knows_clones)
+    return _unrelated(situation, rival) or evolve(
+        order, replaces=(*order.replaces, rival)
     )
-    if older and rival == order.cluster_id:
-        return Refusal(
-            f"an older e2d cannot tell {own.title} from its clone, and would cancel the"
-            f" command: update e2d on {list_names(older)} first"
-        )
-    return evolve(order, replaces=(*order.replaces, rival))
 
 
-def why_not_stop(situation: Situation, order: RecoveryOrder) -> Refusal | None:
-    """
-    The reason not to stop a serving cluster for ``e2d recover --keep``, if any.
-
-    Whatever would delay that command has to be known before any member stops.
-    """
-    observation = situation.observation
+def why_not_kept(situation: Situation, rival: ClusterID) -> Refusal | None:
+    """The reason why this node's serving cluster cannot be kept now, if any."""
     view = situation.recovery
-    other = other_generation(situation) or "the cluster that you give up"
-    if view.store.state is StoreState.UNCLEAR and not order.now:
+    keys = situation.observation.keys
+    assert keys is not None
+    if view.store.state is not StoreState.HOLDS:
         return Refusal(
-            f"cannot check in the snapshot store that {other} has stopped:"
-            f" {view.store.words}; add --now to continue without the store"
+            f"the choice cannot be recorded in the snapshot store: {view.store.words}"
         )
-    size_bytes = 0 if observation.status is None else observation.status.db_size_bytes
-    if why_too_large(size_bytes, observation.quota_bytes):
-        return Refusal(
-            "the database fills etcd's quota, so the restored cluster would accept no"
-            " writes: free some space first (see `e2d explain E2D-W12`)"
-        )
-    seconds = seconds_to_watch(situation, fences(situation))
-    if not seconds:
+    for other in view.stored:
+        is_own = other.cluster_id in view.held and other.generation == keys.generation
+        wanted = WATCHED_INTERVALS * (other.interval or HEARTBEAT_SECONDS)
+        seconds = wanted - other.still_for - other.age_when_seen
+        if seconds > 0 and not is_own:
+            return Refusal(
+                f"{stored_generation(situation, other)} may still be running. Stop e2d"
+                " on all nodes of that cluster, and run this command again once they"
+                " have written nothing to the store for another"
+                f" {duration_text(ceil(seconds))}"
+            )
+    return _unrelated(situation, rival)
+
+
+def _unrelated(situation: Situation, rival: ClusterID) -> Refusal | None:
+    if rival in situation.recovery.to_replace:
         return None
+    other = generation_of(situation, rival)
     return Refusal(
-        f"{other} may still be running. Stop e2d on all nodes of that cluster, and run"
-        " this command again once they have written nothing to the store for another"
-        f" {duration_text(ceil(seconds))}"
+        f"{other} is not a generation of this cluster, so there is no choice to record:"
+        " stop e2d permanently on all of its nodes"
     )

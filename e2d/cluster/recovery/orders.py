@@ -321,24 +321,22 @@ def other_history(situation: Situation) -> str | None:
     to do. This happens if they may be of different generations.
 
     :return: None if no backup is an alternative to this node's data; or if the data is
-        of the newest stored generation, and no earlier generation has a rival cluster
-        in the store.
+        of the newest stored generation, and the store shows no rivals.
     """
     view = situation.recovery
     clusters = situation.recovery.competing
     if not clusters or view.local.holds != clusters[0].cluster_id:
         return None
     own = situation.observation.generation or clusters[0].generation
-    *earlier, newest = clusters
-    has_rival = any(cluster.generation in view.store.rivals for cluster in earlier)
-    if own == newest.generation and not has_rival:
+    rivals = [other for other in view.stored if other.generation in view.store.rivals]
+    if own == clusters[-1].generation and not rivals:
         return None
     offers = (
         RestoreOffer(
             f"for generation {cluster.generation} (revision {cluster.backup_revision})",
             ("--generation", str(cluster.generation)),
         )
-        for cluster in clusters[-2:]  # the two newest generations
+        for cluster in (rivals or clusters)[-2:]  # the two newest generations
     )
     reason = (
         "a backup and the survivors have different generations: either may be newer"

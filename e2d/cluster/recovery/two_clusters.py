@@ -11,16 +11,18 @@ newer one sees a heartbeat that goes on. A clone has the same cluster ID, and an
 generation: see `e2d.archive.histories`.
 
 Whoever can write to the store can make that up. So both sides only say it and stop
-pruning. They go on serving, replacing members and taking snapshots.
+pruning. They go on serving, replacing members and taking snapshots, until an operator
+chooses one: see `e2d.cluster.recovery.keeping`.
 """
 
 from __future__ import annotations
 
 from attrs import evolve
 
-from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.advice import ELSEWHERE, Advice, Command, joined
 from e2d.cluster.describing import plan_of
 from e2d.cluster.guards import must_not_run, two_clusters
+from e2d.cluster.recovery.choosing import offers_advice
 from e2d.cluster.recovery.generations import (
     Generation,
     generation_of,
@@ -30,8 +32,9 @@ from e2d.cluster.recovery.quarantine import needs_quarantine
 from e2d.cluster.recovery.watching import WATCHED_INTERVALS, long_interval
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Plan, Wait
-from e2d.model import Serving, StoredCluster, format_id
+from e2d.model import Serving, StoredCluster
 from e2d.model.codes import Code
+from e2d.model.recovery import RestoreOffer
 
 LATE_SECONDS = 10.0
 """Seconds after a cluster has stopped in which its last heartbeat may still arrive."""
@@ -83,18 +86,19 @@ def _is_rival(situation: Situation, other: StoredCluster, number: int) -> bool:
     view = situation.recovery
     keys = situation.observation.keys
     claimed = [claim.generation for claim in view.store.claims]
-    is_unfenced = number in view.store.rivals and number not in claimed
-    is_fork = is_unfenced and other.generation in view.store.rivals
+    # A restore has settled it, although the store shows that only with its snapshot.
+    is_settled = number in claimed and number not in view.store.rivals
+    is_fork = other.generation in view.store.rivals and not is_settled
     if other.cluster_id == view.local.holds:
         # Only etcd tells which of them this is. The earlier ones may be its own past.
         if keys is None or other.lineage != keys.lineage:
             return False
-        is_earlier = other.generation < keys.generation == number
+        is_earlier = other.generation < keys.generation
         return other.generation > keys.generation or (is_earlier and is_fork)
-    if is_fork:
-        return True
     if other.lineage == situation.recovery.lineage:
-        return 0 < number < other.generation or _goes_on(situation, other)
+        # The store tells the rivals among those that have snapshots.
+        is_untold = not other.has_snapshot and _goes_on(situation, other)
+        return is_fork or 0 < number < other.generation or is_untold
     # A plain file that is restored while the store is down begins a new lineage.
     was_restored = max(number, other.generation) > 1
     has_name = other.cluster_name == situation.policy.cluster_name
@@ -140,40 +144,31 @@ def report_other_cluster(decided: Plan, situation: Situation) -> Plan:
             f" node belongs to {own}, and the other is {other}",
             also,
         ),
-        remedy=_remedy(situation, own, other),
+        remedy=choice_advice(situation, other),
     )
     return evolve(plan_of(halt, decided.look_again), due=decided.due)
 
 
-def _remedy(situation: Situation, *both: Generation) -> str:
-    old, new = sorted(
-        both, key=lambda cluster: (cluster.number or 0, cluster.cluster_id)
+def choice_advice(situation: Situation, other: Generation) -> str:
+    """The commands that keep this node's cluster, and those that keep the other."""
+    view = situation.recovery
+    choose = "choose one cluster; the writes that only the other has are lost."
+    if other.cluster_id not in view.to_replace:  # it has a lineage of its own
+        return f"{choose} Stop e2d permanently on all nodes of the one that you give up"
+    own = Advice(
+        f"{choose} To keep this one, stop e2d on all nodes of {other.title} if it still"
+        " runs, wait a minute, and run ",
+        Command("e2d recover --keep", view.local.name),
     )
-    old_id = format_id(old.cluster_id)
-    new_id = format_id(new.cluster_id)
-    claims = (
-        proposal
-        for proposal in situation.recovery.claimed
-        if proposal.cluster_id == new.cluster_id
+    name = next(iter(other.names), "NODE")
+    theirs = Advice(
+        "To keep the other, stop e2d on all nodes of this one, wait a minute, and run ",
+        Command("e2d recover --keep", name, where=ELSEWHERE),
+        " on a node of the other",
     )
-    if not any(old.cluster_id in proposal.replaces for proposal in claims):
-        stop = (
-            f"choose the cluster to give up, {old.title} or {new.title}, with the"
-            " writes that only it has, and stop e2d permanently on all of its nodes"
-        )
-        if not situation.recovery.store.rivals and old_id != new_id:
-            return stop
-        return Advice(
-            f"{stop}. Then run ",
-            Command("e2d recover --keep", "NODE", where=ELSEWHERE),
-            " on a node of the cluster that you keep, with that node's name",
-        )
-    return Advice(
-        "choose one cluster; the writes that only the other has are lost. To keep"
-        f" {new_id}, run ",
-        Command("e2d recover --keep", new_id, where=ELSEWHERE),
-        f" on a node of {old.title}. To keep {old_id}, first stop e2d on all nodes of"
-        f" {new.title}, then run ",
-        Command("e2d recover --keep", old_id, where=ELSEWHERE),
-        f" on a node of {old.title}, and name the stopped nodes with --gone",
-    )
+    ways = [own, theirs]
+    if other.backup_revision:
+        offer = RestoreOffer("for its backup", ("--generation", str(other.number)))
+        restore = offers_advice(situation, [offer]) or ""
+        ways.append(Advice("If the other no longer exists: ", restore))
+    return joined(". ", ways)

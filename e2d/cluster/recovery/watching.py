@@ -211,18 +211,10 @@ def _watches(
         fence.cluster_id for fence in all_fences if _is_in_doubt(situation, fence)
     }
     doubted |= {old.cluster_id for old in view.stored if view.sighting(old.cluster_id)}
-    keys = observation.keys
-    # Only a cluster that still serves can tell its own heartbeat from a clone's.
-    own = (view.local.holds, keys.generation) if keys and view.far_rivals else None
-    doubted |= view.far_rivals if own else set()
     lost_for = _lost_for(situation)
     last = view.committed
     ended = last.replaces if last is not None and not last.assumed else ()
-    for cluster in (
-        stored
-        for stored in view.stored
-        if (stored.cluster_id, stored.generation) != own
-    ):
+    for cluster in view.stored:
         outlives = _outlives_quorum(situation, cluster)
         may_outlive = may_outlive_quorum(situation, cluster)
         interval_of = long_interval if may_outlive else watched_interval

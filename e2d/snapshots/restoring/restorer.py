@@ -143,7 +143,7 @@ class Restorer:
         """
         Check that the etcd programs that a restore needs are installed.
 
-        See `IRestorer.check`.
+        :raises JobFailed: etcd or its restore tool is missing.
         """
         await self._tools.check()
 

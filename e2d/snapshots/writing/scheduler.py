@@ -24,6 +24,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from e2d.advice.problem import Problem, printed
+from e2d.archive.names import ClusterFolder
 from e2d.cluster.backups.scheduling import (
     RETRY_SECONDS,
     Facts,
@@ -122,6 +123,7 @@ class SnapshotService(Service):
     _is_idle: bool = field(default=False, init=False)
     _idle_seconds: float = field(default=POLL_SECONDS, init=False)
     _watcher: Repeater = field(init=False)
+    _folder: ClusterFolder | None = field(default=None, init=False)
     _reviewed_at: float = field(default=-inf, init=False)
     _store_differs: bool = field(default=False, init=False)
     _reviewed_setbacks: int = field(default=0, init=False)
@@ -362,7 +364,10 @@ class SnapshotService(Service):
             return self._watcher.rest(WATCH_SECONDS)
         await unlogged.look()
         is_urgent = unlogged.reason and self._pace.allows_early(self._clock.seconds())
-        if (is_urgent or self._is_review_due()) and not self._taking:
+        before = self._folder
+        self._folder = self._taker.generations.checked or before
+        is_new = before not in (None, self._folder)  # it needs its first snapshot
+        if is_new or ((is_urgent or self._is_review_due()) and not self._taking):
             self._wake()
         return WATCH_SECONDS
 

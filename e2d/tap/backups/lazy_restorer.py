@@ -62,11 +62,6 @@ class LazyRestorer:
             await restorer.check()
             return await restorer.prepare(request, progress)
 
-    async def check(self) -> None:
-        """Check that etcd and its restore tool are installed; see `IRestorer.check`."""
-        with self._restorer() as restorer:
-            await restorer.check()
-
     async def discard(self) -> None:
         """Delete the working files of a restore; see `IRestorer.discard`."""
         with self._restorer() as restorer:

@@ -14,7 +14,6 @@ from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
 from e2d.model import (
     DataKind,
-    LogPosition,
     OrderKind,
     RecoveryRecord,
     RecoveryState,
@@ -52,13 +51,33 @@ from tests.cluster.restores import (
     store,
     survivor,
     typed,
-    with_holder,
 )
 
 FAILED = StoreAnswer(StoreState.UNCLEAR, "503")
 UNVERIFIED = RestoreClaim.of(PROPOSAL)
 
 OLDER = beside(OWN, OTHER, claims=(UNVERIFIED,))
+
+
+def rivals(own, other, claim):
+    """This node's cluster and a silent one have both written since a claim."""
+    clusters = sorted((own, other), key=lambda each: each.generation)
+    seen = beside(*clusters, claims=(claim,), seen=of_generation(own.generation))
+    return evolve(seen, store=evolve(seen.store, rivals=(1, 2), newest=None))
+
+
+def older(**silence):
+    """The other was restored from this cluster's backups."""
+    silence = {"age_when_seen": 0.0, **(silence or {"still_for": 180.0})}
+    other = evolve(OTHER, interval=10.0, **silence)
+    return rivals(OWN, other, UNVERIFIED)
+
+
+def restored():
+    """This cluster was restored from the other's backups."""
+    proposal = evolve(PROPOSAL, cluster_id=OWN.cluster_id, replaces=(NEW_CLUSTER,))
+    other = evolve(OTHER, generation=1, still_for=180.0)
+    return rivals(evolve(OWN, generation=2), other, RestoreClaim.of(proposal))
 
 
 class ReplacedTests(SynchronousTestCase):
@@ -196,25 +215,48 @@ class KeepTests(SynchronousTestCase):
         self.assertIsInstance(step(ordered(OLDER, keep="c2"), POLICY), StopEtcd)
 
     def test_wrong_side(self):
-        """On a new node, it says where to go."""
-        seen = newer(NOW - 70)
-        self.assertIn(
-            "To keep cluster c1 (n1, n2, n3), stop e2d permanently on all nodes of"
-            " cluster c2 (n4, n5, n6), or run this command on one of those nodes",
-            typed(seen, keep="n1").reason,
-        )
+        """On a node of the cluster to give up, it may say where to go."""
         self.assertIn(
             "To keep cluster c2, stop e2d on all nodes of cluster c1 (n1, n2, n3). Then"
             " run `e2d status` on a node of cluster c2 (n4, n5, n6)",
-            typed(seen, keep="n4").reason,
+            typed(newer(NOW - 70), keep="n4").reason,
         )
 
-    def test_keep_the_older(self):
-        """A cluster that serves is stopped only when the other's heartbeat is still."""
-        words = {"keep": "n1", "gone": ("n4", "n5", "n6")}
-        self.assertIn("may still be running", typed(OLDER, **words).reason)
-        still = beside(OWN, evolve(OTHER, still_for=180.0), claims=(UNVERIFIED,))
-        self.assertIsInstance(step(ordered(still, **words), POLICY), StopEtcd)
+    def test_keep_the_serving(self):
+        """Either side only begins a generation above all others, and gives no order."""
+        for seen in (older(), restored()):
+            for name in ("n1", "n2", "c1"):
+                preview = typed(seen, keep=name)
+                self.assertEqual((preview.action, preview.generation), ("choose", 3))
+                self.assertIsNone(preview.record.order)
+
+    def test_only_a_claim(self):
+        """The kept generation is also above one that has yet to start."""
+        seen = beside(OWN, claims=(UNVERIFIED,), seen=of_generation(1))
+        self.assertEqual(typed(seen, keep="n1").generation, 3)
+
+    def test_other_still_writes(self):
+        """The choice would not hold, so the other has to miss three heartbeats."""
+        reason = typed(older(still_for=20.0), keep="n1").reason
+        self.assertRegex(reason, "generation 2.* may still be .* 10 s$")
+        self.assertEqual(typed(older(age_when_seen=30.0), keep="n1").generation, 3)
+
+    def test_both_answers(self):
+        """The halt has a command for each, also if the other's machines are gone."""
+        self.assertRegex(
+            step(older(), POLICY).remedy,
+            "--keep n1`.*--keep n4`.*restore --generation 2 --gone n4,n5,n6",
+        )
+
+    def test_silent_rival(self):
+        """The restored side does not turn healthy when the other falls silent."""
+        self.assertEqual(code(restored(), POLICY), Code.TWO_IN_STORE)
+
+    def test_no_quorum(self):
+        """A plain recovery would choose, too, so it asks."""
+        seen = survivor(older().store)
+        self.assertRegex(typed(seen, now=True).reason, "--generation 2.*--keep n1")
+        self.assertTrue(typed(seen, keep="n1", now=True).record.order.chosen)
 
     def test_newer_is_not_called_old(self):
         """Going back to the old cluster, no message calls the restored one "old"."""
@@ -231,14 +273,15 @@ class KeepTests(SynchronousTestCase):
             self.assertNotRegex(text, "[Oo]ld (cluster|voters|members)")
             self.assertIn("the cluster to be replaced", text)
 
-    def test_known_not_to_work(self):
-        """It is not stopped beside a store that fails, nor with a full database."""
-        words = {"keep": "n1", "gone": ("n4", "n5", "n6")}
-        still = beside(OWN, evolve(OTHER, still_for=180.0), claims=(UNVERIFIED,))
-        failed = evolve(still, store=evolve(still.store, state=StoreState.UNCLEAR))
-        self.assertIn("--now", typed(failed, **words).reason)
-        self.assertIn("E2D-W12", typed(evolve(still, quota_bytes=4096), **words).reason)
-        self.assertTrue(typed(still, **words).record.order.now)
+    def test_store_fails(self):
+        """The choice could not be recorded."""
+        seen = older()
+        failed = evolve(seen, store=evolve(seen.store, state=StoreState.UNCLEAR))
+        self.assertIn("cannot be recorded", typed(failed, keep="n1").reason)
+
+    def test_keys_unread(self):
+        """A cluster that has quorum is never stopped for it."""
+        self.assertIn("has quorum", typed(evolve(older(), keys=None), keep="n1").reason)
 
 
 class SingleNodeTests(SynchronousTestCase):
@@ -253,17 +296,15 @@ class SingleNodeTests(SynchronousTestCase):
 def cloned(own, other, still_for=180.0):
     """This cluster is one generation, and a clone with its ID is another."""
     clusters = (
-        evolve(OWN, generation=own, moved=True),
-        evolve(OWN, generation=other, moved=True, still_for=still_for),
+        evolve(OWN, generation=own, moved=True, still_for=180.0),
+        evolve(
+            OWN, generation=other, moved=True, still_for=still_for, age_when_seen=0.0
+        ),
     )
     seen = beside(*sorted(clusters, key=lambda each: each.generation))
     return evolve(
         seen,
         store=evolve(seen.store, rivals=(1, 2), newest=None),
-        reports=tuple(
-            evolve(each, state=evolve(each.state, knows_clones=True))
-            for each in seen.reports
-        ),
         keys=evolve(seen.keys, generation=own, lineage=OWN.lineage),
     )
 
@@ -278,11 +319,6 @@ class CloneTests(SynchronousTestCase):
         for own, other in self.SIDES:
             lines = " ".join(typed(cloned(own, other), keep="n1").lines)
             self.assertRegex(lines, rf"given up.* at http\S+ \(generation {other}")
-
-    def test_older_peer(self):
-        """It would cancel the order, so nothing is stopped."""
-        seen = evolve(cloned(1, 2), reports=HEALTHY.reports)
-        self.assertRegex(typed(seen, keep="n1").reason, "update e2d on n2, n3 first")
 
     def test_no_snapshot_yet(self):
         """The messages say that the other generation cannot be fetched."""
@@ -308,19 +344,15 @@ class CloneTests(SynchronousTestCase):
         self.assertEqual(store_check_seconds(Situation(cloned(1, 2), POLICY)), 5)
 
     def test_other_still_writes(self):
-        """Nothing stops until the other side has been silent for three heartbeats."""
+        """Nothing is recorded until the other side has been silent."""
         for own, other in self.SIDES:
             reason = typed(cloned(own, other, 170.0), keep="n1").reason
             self.assertRegex(reason, f"generation {other}.* may still be .* 10 s$")
 
     def test_next_generation(self):
-        """The survivors make it, with a claim that stops the other side."""
-        for sides in self.SIDES:
-            seen = ordered(cloned(*sides), keep="n1")
-            self.assertIsInstance(step(seen, POLICY), StopEtcd)
-            seen = evolve(stopped(seen), keys=None, lineage=OWN.lineage)
-            for number in (2, 3):
-                last = LogPosition(term=2, index=19)
-                seen = with_holder(seen, number, willing=True, last_entry=last)
-            (proposal,) = step(built(seen), POLICY).record.promises
-            self.assertEqual((proposal.generation, proposal.assumed), (3, True))
+        """Without quorum the survivors make it, with a claim that stops the other."""
+        seen = ordered(survivor(cloned(1, 2).store), keep="n1", now=True)
+        self.assertIsInstance(step(seen, POLICY), StopEtcd)
+        seen = stopped(seen)
+        (proposal,) = step(built(seen), POLICY).record.promises
+        self.assertEqual((proposal.generation, proposal.assumed), (3, True))

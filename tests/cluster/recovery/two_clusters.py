@@ -29,7 +29,8 @@ def beside(*clusters, claims=(), seen=HEALTHY):
 
 def of_generation(number):
     """A healthy node, whose etcd has recorded this."""
-    return evolve(HEALTHY, keys=evolve(HEALTHY.keys, generation=number))
+    keys = evolve(HEALTHY.keys, generation=number, lineage=OWN.lineage)
+    return evolve(HEALTHY, keys=keys)
 
 
 def newer(alive_after):

@@ -120,8 +120,8 @@ class ThreeNodesTests(RestoreTestCase):
         meet(new[0], *self.nodes)
         reader.type_only([1], *map(shell_of, self.nodes))
         await_code(new[0], "E2D-H25")
-        reader.type_only([3], shell_of(self.n1))
-        reader.type_only([4], *map(shell_of, self.nodes))
+        reader.type_only([4], shell_of(self.n1))
+        reader.type_only([5], *map(shell_of, self.nodes))
         self.assert_restored(self.all, *new)
 
     def test_data_deleted(self) -> None:

@@ -127,6 +127,17 @@ class StoppedTests(OldMachinesTestCase):
         self.assert_serve_nobody()
 
     @long
+    def test_keep_the_old(self) -> None:
+        """The manual's command brings the stopped cluster back."""
+        self.lose_all(self.directory(), new_ca=True)
+        self.restore("--key", self.escrow, "--unsigned")
+        self.assert_serve_nobody()
+        for each in self.new:
+            each.crash()
+        Reader(self, "disasters/two-clusters").type_only((1, 6), shell_of(self.old[0]))
+        self.assert_restored(self.before, *self.old)
+
+    @long
     def test_rounds(self) -> None:
         """Half of them under a new CA, and half of each kind with S3."""
         for number in range(ROUNDS):
@@ -178,12 +189,17 @@ class NotStoppedTests(OldMachinesTestCase):
             save(self.before, self.old[0])
         self.assertLess(saved, set(self.store.glob("*/000001-*/*.snap")))
 
+    def await_silence(self, node: Node) -> None:
+        """Wait until the other cluster has missed enough heartbeats."""
+        words = ("recover", "--keep", node.name, "--dry-run")
+        until("it is silent", lambda: node.e2d(*words).code == 0, FORMING, 10 * POLL)
+
     def test_keep_the_new(self) -> None:
-        """One command stops all old nodes for good, and the new ones calm down."""
+        """One command stops all old nodes for good, and another keeps the new."""
         kept = self.new[0].identity()[0]
         refused = command(self.new[0], "recover", "--keep", kept, "--yes", code=1)
-        self.assertIn("run this command on one of those nodes", refused.err)
-        follow(self.old[1], "E2D-H26", "e2d recover --keep CLUSTER", CLUSTER=kept)
+        self.assertIn("may still be running", refused.err)
+        command(self.old[1], "recover", "--keep", kept, "--yes")
         for each in self.old:
             await_code(each, "E2D-H25")
         for each in self.old:
@@ -194,24 +210,21 @@ class NotStoppedTests(OldMachinesTestCase):
             await_code(each, "E2D-H25")
             self.assertEqual(each.etcds(), [])
         away.rename(self.store)
+        self.await_silence(self.new[0])
+        follow(self.new[0], "E2D-H26", "e2d recover --keep NODE", NODE="n4")
         for each in self.new:
             await_code(each, None)
 
     def test_keep_the_old(self) -> None:
-        """The old cluster is not stopped while the new one runs; then it goes on."""
-        words = ("recover", "--keep", "n1", "--gone", "n4,n5,n6")
+        """The choice waits until the new cluster is silent, and restarts no member."""
+        words = ("recover", "--keep", "n1")
         refused = command(self.old[0], *words, "--yes", code=1)
         self.assertIn("may still be running", refused.err)
+        pids = [each.etcd_pid() for each in self.old]
         for each in self.new:
             each.crash()
-        until(
-            "the heartbeat stands still",
-            lambda: self.old[0].e2d(*words, "--dry-run").code == 0,
-            FORMING,
-            10 * POLL,
-        )
-        reader, shell = Reader(self, "disasters/two-clusters"), shell_of(self.old[0])
-        reader.type_only((2, 5), shell)
-        self.assert_restored(self.before, *self.old)
+        self.await_silence(self.old[0])
+        Reader(self, "disasters/two-clusters").type_only((2, 3), shell_of(self.old[0]))
         for each in self.old:
             await_code(each, None)
+        self.assertEqual([each.etcd_pid() for each in self.old], pids)

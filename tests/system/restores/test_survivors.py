@@ -134,7 +134,7 @@ class CloneTests(LogCase):
     """A copy of a node's data directory has run beside it, with the same store."""
 
     def settle(self, etcd: EtcdLine, kept: int) -> None:
-        """``--keep`` makes one side the newest backup, and the other stays stopped."""
+        """``--keep`` makes one side the newest backup, without a restore."""
         cluster, origin = self.one(etcd, snapshot={"interval": "2s"})
         clone = cluster.add("clone")
         origin.stop()
@@ -151,10 +151,8 @@ class CloneTests(LogCase):
         self.assertIn("may still be running", command(node, *keep, code=1).err)
         other.stop()
         until("it is silent", lambda: not node.e2d(*keep, "--dry-run").code, FORMING, 2)
-        self.assertIn("generation 3", command(node, *keep).out)
+        self.assertIn("recorded the choice", command(node, *keep).out)
         self.stored(self.put(cluster, node), node)
-        other.start()
-        until("it stays stopped", lambda: "to replace this" in other.log(), FORMING)
         self.recover(node)
         self.assertEqual(node.all("side"), {"side": str(kept)})
 
