@@ -453,6 +453,30 @@ def _set_back(world: World, random: Random) -> str:
     return f"the disk is set back to {_boot_image(world, random)}"
 
 
+def _late_store(world: World, random: Random) -> str:
+    """A disk that is certainly behind the store serves, and may then move."""
+    if len(world.clusters) > 1 or not _keeps_up(world):
+        return "no disk is set back"
+    world.take_image()
+    image = world.images[-1]
+    _put(world, image.life, random, 20)
+    if not _keeps_up(world):
+        return "no disk is set back, after 20 writes"
+    for address in [image.life.address, f"moved{len(world.lives)}:2380"]:
+        _lose_all(world)
+        past = image.life.past[: image.moments]
+        life = world.new_life(past, past[-1].state, image.life.cluster_id)
+        life.address, life.lacks_writes = address, True
+        world.serve(life, image.disk.copy())
+        world.wait(15 + 2 * world.snapshot_seconds)
+        answer = world.ask().restore(None)
+        if isinstance(answer, Answer) and life in world.writers[answer.folder]:
+            world.taken_unasked.append(answer.source)
+        world.take_image()
+        image = world.images[-1]
+    return "the disk is set back by 20 writes, and then moves"
+
+
 def _clone(world: World, random: Random) -> str:
     if len(world.clusters) > 1:
         cluster = random.choice([*world.clusters, world.clusters[1]])
@@ -489,5 +513,6 @@ MOVES: Mapping[str, tuple[int, Callable[[World, Random], str]]] = {
     "leap": (2, _leap),
     "silent": (3, _silent),
     "stop": (3, _stop),
+    "late store": (1, _late_store),
 }
 """Each with its weight. New ones go last, so that old seeds can be repeated."""

@@ -91,6 +91,8 @@ class Oracle:
             self._check_listing(random)
         self._check_size()
         self._check_no_loss()
+        if world.taken_unasked:
+            self.fail("old disk takes over", f"newest: {world.taken_unasked[0]}")
         while world.stops:
             self._check_stop(world.stops.pop())
         while world.clear_times:

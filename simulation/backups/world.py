@@ -127,6 +127,7 @@ class World:
     :ivar snapshot_seconds: how long etcd takes to send one.
     :ivar clock_error: of the clock of the first cluster's writer.
     :ivar stops: the orderly stops that have not been judged yet.
+    :ivar taken_unasked: backups of a rolled-back disk that counted as the newest.
     :ivar clear_times: times that have to be found although a clock was wrong nearby.
     """
 
@@ -147,6 +148,7 @@ class World:
     clock_error: float = field(default=0.0, init=False)
     clear_times: list[tuple[Leap, float]] = field(factory=list, init=False)
     stops: list[Stop] = field(factory=list, init=False)
+    taken_unasked: list[str] = field(factory=list, init=False)
     snapshot_seconds: float = field(default=0.0, init=False)
     key_changed_at: float = field(default=-1e9, init=False)
     keys: SnapshotKeys = field(init=False)

@@ -170,6 +170,16 @@ MUTANTS = (
         (_HISTORIES, "elif rivals := self.rivals():", "elif rivals := []:"),
     ),
     _mutant(
+        "a rolled-back disk succeeds the generation whose writes it lacks",
+        ("old disk takes over", "late store", 0),
+        ("snapshots.writing.generations", "[folder] if lacks_writes else []", "[]"),
+    ),
+    _mutant(
+        "a new address settles a rivalry",
+        ("old disk takes over", "late store", 0),
+        ("snapshots.writing.generations", "note, *rivals)", "note)"),
+    ),
+    _mutant(
         "a revision is that of the latest generation",
         ("ambiguous revision", "set back", 4),
         (_HISTORIES, "if len(having) > 1:", "if False:"),
