@@ -79,6 +79,7 @@ class HoldsMember:
     :param removed: whether a committed entry of the log removes this member.
     :param last_entry: the position of the log's last entry; None: not known, or etcd is
         running.
+    :param beyond_log: the database's last entry, if the log ends before it.
     :param revision: the database's revision; the log may have later ones. None in the
         same cases as ``last_entry``.
     :param written_at: when the log was last modified; None: not known.
@@ -92,10 +93,16 @@ class HoldsMember:
     members: tuple[EtcdMember, ...] = field(default=())
     removed: bool = False
     last_entry: LogPosition | None = None
+    beyond_log: LogPosition | None = field(default=None, eq=False)
     revision: int | None = field(default=None, eq=False)
     written_at: datetime | None = field(default=None, eq=False)
     is_truncated: bool = field(default=False, eq=False)
     damage: str | None = field(default=None, eq=False)
+
+    @property
+    def newest_entry(self) -> LogPosition | None:
+        """The last entry that a recovery from this data keeps; None: not known."""
+        return self.last_entry and (self.beyond_log or self.last_entry)
 
 
 @frozen(kw_only=True)

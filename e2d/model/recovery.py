@@ -98,7 +98,7 @@ class SurvivorSource:
     """
     The data of a stopped member on the restorer, as the source of a restore.
 
-    :param last_entry: the position of the last entry in that member's Raft log.
+    :param last_entry: that member's `HoldsMember.newest_entry`.
     """
 
     cluster_id: ClusterID

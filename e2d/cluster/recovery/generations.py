@@ -153,7 +153,7 @@ def was_overlooked(situation: Situation, restore: RestoreProposal) -> bool:
         restored = _restored_revision(situation, restore)
         return restored is not None and (own is None or own > restored)
     data = situation.observation.data
-    last = data.last_entry if isinstance(data, HoldsMember) else None
+    last = data.newest_entry if isinstance(data, HoldsMember) else None
     is_source = source.cluster_id == local.holds
     return is_source and (last is None or last > source.last_entry)
 

@@ -199,7 +199,7 @@ class RecoveryView:
         newest = self.store.newest if has_backups else None
         # etcd cannot make a new cluster from a log that removes its own member.
         source = data if isinstance(data, HoldsMember) and not data.removed else None
-        last_entry = None if source is None else source.last_entry
+        last_entry = None if source is None else source.newest_entry
         problem = self._observation.recovery_problem or self._observation.aside_problem
         return RecoveryState(
             record=self.record,

@@ -36,7 +36,7 @@ from e2d.etcd.data.membership import (
     read_v2_content,
 )
 from e2d.etcd.data.wal import WalError, opened
-from e2d.model import EtcdMember, EtcdRole, MemberID
+from e2d.model import EtcdMember, EtcdRole, LogPosition, MemberID
 from e2d.model.etcd import MinorVersion
 from e2d.support.files import database_in, reader_of
 
@@ -283,6 +283,21 @@ def read_applied_index(path: str) -> int:
         return 0
 
 
+def read_entry_beyond(path: str, logged: LogPosition) -> LogPosition | None:
+    """
+    The last entry that a database has applied, if its log ends before that, at
+    ``logged``. Blocks.
+    """
+    try:
+        stored = _read_unlocked(path)
+    except (OSError, BboltError):
+        return None
+    if stored.applied_index <= logged.index:
+        return None
+    term = max(stored.applied_term, logged.term)  # 3.4 stores no term
+    return LogPosition(term=term, index=stored.applied_index)
+
+
 @frozen
 class _StoredCluster:
     """The facts about its cluster that etcd has stored in its database."""
@@ -291,6 +306,7 @@ class _StoredCluster:
     cluster_version: MinorVersion | None
     storage_version: MinorVersion | None
     applied_index: int
+    applied_term: int
     has_auth: bool
 
 
@@ -303,6 +319,7 @@ def _read_unlocked(path: str) -> _StoredCluster:
             _stored_version(database, b"cluster", b"clusterVersion"),
             _stored_version(database, b"meta", b"storageVersion"),
             int.from_bytes(_stored_value(database, b"meta", APPLIED_INDEX)[:8], "big"),
+            int.from_bytes(_stored_value(database, b"meta", b"term")[:8], "big"),
             _stored_value(database, b"auth", b"authEnabled") == b"\x01",
         )
 

@@ -58,7 +58,12 @@ from attrs import evolve, field, frozen
 
 from e2d.archive.bbolt.reader import BboltError
 from e2d.etcd.data.breadcrumb import find_breadcrumb
-from e2d.etcd.data.database import is_truncated, read_applied_index, summarize_database
+from e2d.etcd.data.database import (
+    is_truncated,
+    read_applied_index,
+    read_entry_beyond,
+    summarize_database,
+)
 from e2d.etcd.data.layout import (
     require_link_targets,
     require_listed_mounts,
@@ -276,13 +281,15 @@ class DirectoryExaminer:
         in_database = files.members or ()
         logged = None if files.database_in_use else self._read_membership(wal)
         in_log = logged or LoggedMembers()
+        last = None if files.database_in_use else self._read_last_entry(wal)
         data = HoldsMember(
             member_id=log.member_id,
             cluster_id=log.cluster_id,
             name=_node_name(log, (*in_log.members, *in_database)),
             members=in_log.members or _list_without_learners(in_database),
             removed=log.member_id in in_log.removed,
-            last_entry=None if files.database_in_use else self._read_last_entry(wal),
+            last_entry=last,
+            beyond_log=last and read_entry_beyond(database_in(self.path), last),
             revision=None if files.database_in_use else self._revision(),
             written_at=last_modified(wal),
             is_truncated=is_truncated(database_in(self.path)),

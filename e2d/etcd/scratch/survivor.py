@@ -16,12 +16,12 @@ import os
 from collections.abc import Iterator
 
 from e2d.advice import Advice, Command
-from e2d.etcd.data.database import read_applied_index
+from e2d.etcd.data.database import read_entry_beyond
 from e2d.etcd.data.wal import WalError, log_files, read_newest_head
 from e2d.etcd.data.wal_commit import commit_whole_log
 from e2d.etcd.data.wal_tail import read_tail, read_torn_tail
 from e2d.interfaces import JobFailed, ReportProgress
-from e2d.model import JobProgress, SurvivorSource, format_id
+from e2d.model import JobProgress, LogPosition, SurvivorSource, format_id
 from e2d.support.files import database_in
 
 _PIECE_BYTES = 16 * 1024 * 1024
@@ -52,9 +52,9 @@ def copy_survivor(
                 f"cannot copy {member} while etcd is still running on it: stop that"
                 " etcd first"
             ) from None
-        _check(member, source)
-        end = read_torn_tail(os.path.join(member, "wal")) or source.last_entry
-        is_ahead = read_applied_index(database.name) > end.index
+        last = _check(member, source)
+        end = read_torn_tail(os.path.join(member, "wal")) or last
+        is_ahead = read_entry_beyond(database.name, end) is not None
         for path in (directory, copy, f"{copy}/snap", f"{copy}/wal"):
             os.mkdir(path, 0o700)
         files = [database.name] if is_ahead else _files_of(member)
@@ -70,7 +70,8 @@ def copy_survivor(
     return None
 
 
-def _check(member: str, source: SurvivorSource) -> None:
+def _check(member: str, source: SurvivorSource) -> LogPosition:
+    """Check that a member's data is the reported one, and return its log's end."""
     wal = os.path.join(member, "wal")
     cluster_id = read_newest_head(wal).cluster_id
     if cluster_id != source.cluster_id:
@@ -84,14 +85,15 @@ def _check(member: str, source: SurvivorSource) -> None:
                 " again",
             )
         )
-    last = read_tail(wal)
+    logged = read_tail(wal)
     expected = source.last_entry
-    if last is None:
+    if logged is None:
         raise WalError("the end of the write-ahead log can't be read")
+    last = read_entry_beyond(os.path.join(member, "snap", "db"), logged) or logged
     if last != expected:
         raise JobFailed(
             Advice(
-                f"{member}: the write-ahead log ends at entry {last.index} of term"
+                f"{member}: the data ends at entry {last.index} of term"
                 f" {last.term}, but the recovery expected entry {expected.index} of"
                 f" term {expected.term}: check ",
                 Command("e2d status"),
@@ -100,6 +102,7 @@ def _check(member: str, source: SurvivorSource) -> None:
                 " again",
             )
         )
+    return logged
 
 
 def _files_of(member: str) -> list[str]:

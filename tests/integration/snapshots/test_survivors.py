@@ -14,8 +14,8 @@ from attrs import evolve
 
 from twisted.trial.unittest import SkipTest
 
-from e2d.etcd.data.database import read_applied_index
-from e2d.etcd.data.wal import ENTRY_RECORD, log_files, protobuf_fields, read_newest_head
+from e2d.etcd.data.database import read_entry_beyond
+from e2d.etcd.data.wal import ENTRY_RECORD, log_files, read_newest_head
 from e2d.etcd.data.wal_commit import _message, append_records
 from e2d.etcd.data.wal_tail import read_tail, records_backwards
 from e2d.interfaces import JobFailed
@@ -23,6 +23,7 @@ from e2d.model import ClusterID, LogPosition, SurvivorSource
 from e2d.rpc import methods
 from tests.harness.etcd.etcds import EtcdLine, Node
 from tests.harness.etcd.lines import on_each_line, on_newest_line
+from tests.harness.etcd.logs import cut_log_after
 from tests.harness.etcd.scratch import ScratchTestCase, eventually, processes_in
 from tests.harness.machines.other_user import listeners_of, open_to_nobody
 from tests.harness.watching import until
@@ -49,6 +50,7 @@ class SurvivorCase(ScratchTestCase):
         """What the survivor reports."""
         last = read_tail(self.wal)
         assert last is not None
+        last = read_entry_beyond(f"{self.member}/snap/db", last) or last
         return SurvivorSource(read_newest_head(self.wal).cluster_id, last)
 
     def lose_commit_index(self) -> None:
@@ -86,13 +88,9 @@ class AheadOfLogTests(SurvivorCase):
 
     def cut_log(self, last: LogPosition) -> None:
         """Cut the log after an entry, and check that the database has more."""
-        for record, offset in records_backwards(self.wal):
-            index = dict(protobuf_fields(record.data)).get(3)
-            if (record.kind, index) == (ENTRY_RECORD, last.index + 1):
-                os.truncate(log_files(self.wal)[-1], offset)
-                break
-        self.assertEqual(self.source().last_entry, last)
-        self.assertGreater(read_applied_index(f"{self.member}/snap/db"), last.index)
+        cut_log_after(self.wal, last.index)
+        self.assertEqual(read_tail(self.wal), last)
+        self.assertGreaterEqual(self.source().last_entry.index, last.index + 8)
 
     async def loses_entries(self, client, change) -> None:
         """The first member's log lacks a change and eight writes."""

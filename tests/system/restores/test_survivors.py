@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -12,6 +13,7 @@ from attrs import frozen
 
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each, on_each_line, on_newest_line
+from tests.harness.etcd.logs import cut_log_after
 from tests.harness.nodes.clusters import FORMING, POLL
 from tests.harness.nodes.copies import serve_unanswered
 from tests.harness.nodes.releases import install
@@ -65,6 +67,30 @@ class ByItselfTests(RestoreTestCase):
         start(*dead)
         until("they serve", dead[0].ready, 2 * FORMING, POLL)
         self.assert_restored(cluster, *nodes)
+
+
+@long
+@on_newest_line
+class AheadOfLogTests(RestoreTestCase):
+    """Of two survivors, the one with the shorter log has more in its database."""
+
+    def test_database_counts(self, etcd: EtcdLine) -> None:
+        """The recovery takes that one, and keeps every acknowledged write."""
+        cluster = self.cluster(etcd, evictAfter="1h", requiredClusterSize=5)
+        cluster.found(5)
+        *dead, longer, ahead = cluster.leader_first()
+        status = json.loads(ahead.ctl("endpoint", "status", "-w", "json"))
+        cluster.write(longer)
+        longer.crash()
+        cluster.write(ahead)
+        ahead.stop()
+        lose(*dead)
+        cut_log_after(f"{ahead.data}/member/wal", status[0]["Status"]["raftIndex"])
+        start(longer, ahead)
+        await_no_quorum(ahead, *dead)
+        command(ahead, "recover", "--now", "--yes")
+        longer.wait_ready(FORMING)
+        cluster.check(longer, ahead)
 
 
 @long
