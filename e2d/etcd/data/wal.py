@@ -29,7 +29,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from functools import lru_cache
+from functools import cache, lru_cache
 from itertools import islice
 from typing import Generic, TypeVar
 
@@ -480,10 +480,25 @@ _CRC32C_TABLE = _crc32c_table()
 
 def crc32c(checksum: int, data: bytes) -> int:
     """Continue a CRC-32C over more data."""
-    remainder = checksum ^ 0xFFFFFFFF
+    first, *others = data.split(_ZERO_SECTOR)
+    remainder = _divide(checksum ^ 0xFFFFFFFF, first)
+    for part in others:
+        # A CRC is linear, so each byte of the remainder can pass the zeros by itself.
+        a, b, c, d = (_after_zeros(remainder & 0xFF << bit) for bit in (0, 8, 16, 24))
+        remainder = _divide(a ^ b ^ c ^ d, part)
+    return remainder ^ 0xFFFFFFFF
+
+
+def _divide(remainder: int, data: bytes) -> int:
     for byte in data:
         remainder = _CRC32C_TABLE[(remainder ^ byte) & 0xFF] ^ remainder >> 8
-    return remainder ^ 0xFFFFFFFF
+    return remainder
+
+
+@cache
+def _after_zeros(remainder: int) -> int:
+    """Values of zeros would otherwise delay each start: see Note [Torn records]."""
+    return _divide(remainder, _ZERO_SECTOR)
 
 
 @define(eq=False, repr=False)

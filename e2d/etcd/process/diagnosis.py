@@ -79,7 +79,7 @@ _BAD_CONTENT = (
     # A WAL record, or a row of the database, cannot be decoded.
     r"discovery failed error=proto:|unexpected block type|conflicting metadata"
     r"|unmarshal should never fail|wal: (?:slice bounds out of range|snapshot mismatch)"
-    r"|failed to unmarshal (?:'?\w+pb\.|lease)|failed to parse member id"
+    r"|failed to [uU]nmarshal (?:'?\w+pb\.|lease)|failed to parse member id"
     r"|couldn't read (?:removed )?members from backend"
     # The revisions in the database contradict each other.
     r"|invalid separator in bucket key|negative revision|invalid revision length"
@@ -90,8 +90,15 @@ _BAD_CONTENT = (
 )
 """What etcd 3.4 to 3.7 say about a wrong byte that no checksum has caught."""
 
+_BAD_VERSION = (
+    r"^panic: (?:failed to validate (?:pre-release|metadata)|strconv\.ParseInt"
+    r"|.* is not in dotted-tri format)"
+)
+"""The errors of go-semver. They quote bytes of the database, which may be a value."""
+
 _PROOF_OF_DAMAGE = re.compile(
-    rf"{_BAD_CONTENT}|crc mismatch|invalid database|checksum error|file size too small"
+    rf"{_BAD_CONTENT}|{_BAD_VERSION}"
+    r"|crc mismatch|invalid database|checksum error|file size too small"
     r"|freepages: failed to get all reachable pages"
     r"|Page expected to be|page \d+ already|snapshot file doesn't exist"
     r"|max entry size limit|wal: (?:snapshot|file) not found|unexpected EOF"
@@ -246,6 +253,12 @@ _RULES = (
             "make e2d's user the owner of the data directory: ",
             Command("chown -R USER", _DATA_DIR),
         ),
+    ),
+    _Rule(
+        _BAD_VERSION,
+        ProblemKind.DATA_CORRUPT,
+        "the data is damaged: the database has an invalid version number",
+        _CORRUPT_REMEDY,
     ),
     _Rule(
         r"crc mismatch|invalid database|freepages|Page expected to be|page \d+ already"

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+from functools import reduce
 
 from hypothesis import given
 from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.etcd.data.wal import WalError, WalHead, newest_log_file, read_head
+from e2d.etcd.data.wal import WalError, WalHead, crc32c, newest_log_file, read_head
 from tests.etcd import original
 
 LOG = original.log_head(65536)
@@ -131,3 +132,13 @@ class NewestFileTests(SynchronousTestCase):
         """A log file with an unknown name is an error."""
         error = self.assertRaises(WalError, newest_log_file, ["a.wal"])
         self.assertIn("a.wal", str(error))
+
+
+class ChecksumTests(SynchronousTestCase):
+    """`crc32c` takes a shortcut over sectors of zeros."""
+
+    def test_zeros(self) -> None:
+        """The result is that of one byte at a time."""
+        data = bytes(512) + b"some" + bytes(1500) + b"more" + bytes(1024)
+        slowly = reduce(crc32c, (bytes([byte]) for byte in data), 7)
+        self.assertEqual(crc32c(7, data), slowly)

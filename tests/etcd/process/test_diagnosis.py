@@ -78,10 +78,24 @@ class RealWordsTests(SynchronousTestCase):
         proved = {name for name in _EXITS if _diagnosed(name).proves_damage}
         self.assertEqual(proved, {n for n in _EXITS if n.startswith(("db-", "wal-"))})
 
+    def test_wrong_bytes(self) -> None:
+        """Etcd said this about single wrong bytes. A value in its words is left out."""
+        for line in (
+            "panic: discovery failed error=proto: wrong wireType = 7 for field Type",
+            "panic: failed to unmarshal mvccpb.KeyValue error=proto: illegal tag 0",
+            "panic: failed to Unmarshal lease proto item; lease ID=0000000000000007",
+            "panic: runtime error: index out of range [9] with length 2147483647",
+            "panic: failed to validate pre-release: 1 hush",
+        ):
+            problem = diagnose(Exit(code=2), [parse_line(line.encode())], _DATA)
+            self.assertTrue(problem.proves_damage, line)
+            self.assertNotIn("hush", problem.message)
+
     def test_no_proof_of_damage(self) -> None:
         """A failing disk causes a fault address too, and an unknown error may."""
         for line in (
             b"unexpected fault address 0x7feed804a000",
+            b"panic: runtime error: index out of range [3] with length 3",
             b'{"level":"panic","msg":"failed to open database","error":"bad message"}',
         ):
             problem = diagnose(Exit(code=2), [parse_line(line)], _DATA)

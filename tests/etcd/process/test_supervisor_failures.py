@@ -58,6 +58,13 @@ class FailureTests(SupervisorTests):
             etcd.end(code=2)
         self.assertEqual((self._failed().times, self._failed().times_alike), (2, 1))
 
+    def test_long_trace(self) -> None:
+        """The traces of all goroutines do not displace the cause."""
+        etcd = self._started()
+        os.write(self._log(), b"unexpected fault address 0x7f\n" + b"main.f()\n" * 500)
+        etcd.end(code=2)
+        self.assertIn("fault address", self._failed().problem.message)
+
     def test_gives_up_visibly(self) -> None:
         """After some failures an operator should look; the starts go on."""
         for _ in range(3):

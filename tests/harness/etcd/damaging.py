@@ -39,7 +39,7 @@ class Outcome(Enum):
 
     RIGHT = "etcd serves the right data"
     DAMAGED = "e2d says that the data is damaged"
-    WRONG = "etcd runs, and serves other data or none"
+    WRONG = "the data is taken for other data, which may never be served"
     UNEXPLAINED = "etcd does not work, and e2d does not know why"
 
 
@@ -182,6 +182,8 @@ class DamagedMember:
             state = supervisor.state()
         assert isinstance(state, ChildFailed)
         problem = state.problem
+        if problem.kind in (ProblemKind.VERSION_UNFIT, ProblemKind.DATA_TOO_NEW):
+            return Outcome.WRONG, problem.message  # another valid version or member
         is_said = problem.kind is ProblemKind.DATA_CORRUPT and (
             (problem.proves_damage and state.times_alike == FAILED_STARTS)
             or await database_damage(
