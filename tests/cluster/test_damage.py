@@ -207,6 +207,14 @@ class RestoreTests(SynchronousTestCase):
         record = preview(Situation(damaged(), POLICY), command).record
         self.assertIn("stopped", step(damaged(recovery_record=record), POLICY).reason)
 
+    def test_stopped_with_damaged_wal(self):
+        """The advised commands are not refused because the WAL is unreadable."""
+        seen = damaged(data=BAD_WAL, child=PENDING.child)
+        command = RecoveryCommand(by="uid 0", stop=True)
+        record = preview(Situation(seen, POLICY), command).record
+        halt = step(evolve(seen, recovery_record=record), POLICY)
+        self.assertIn("stopped", halt.reason)
+
     def test_loss(self):
         """The status does not let equal times suggest that nothing was lost."""
         self.assertRegex(damage_loss(CRASH)[0], "Acknowledged writes.*same second")

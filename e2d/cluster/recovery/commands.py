@@ -293,10 +293,11 @@ def _unusable_disk(situation: Situation) -> Refusal | None:
                 " and stop e2d (see `e2d explain E2D-H10`)",
             )
         )
-    problem = (
-        data.reason if isinstance(data, Unreadable) else observation.recovery_problem
-    )
+    # With ``recovery.onDamage``, a damaged log counts as lost data, which is usable.
     usable = situation.recovery.local.data in CAN_PROMISE and observation.node_id
+    problem = observation.recovery_problem
+    if isinstance(data, Unreadable) and not usable:
+        problem = data.reason
     if problem is None and usable:
         return None
     return Refusal(
