@@ -22,7 +22,7 @@ from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, Manifest
 from e2d.archive.names import ClusterFolder, SnapshotName
-from e2d.archive.segments import Mark
+from e2d.archive.segments import Mark, SeenTerm
 from e2d.model import RestoreProposal
 
 _K = TypeVar("_K")
@@ -100,6 +100,7 @@ class Contents:
     :param manifests: each snapshot's checked manifest, or the error from reading it.
     :param auth: the state of etcd's authentication, read from the snapshot itself.
     :param ends: the last revision before any damage, for each object of the change log.
+    :param terms: the term of each such object's last segment; None if it is unreadable.
     """
 
     catalogue: Catalogue
@@ -112,3 +113,4 @@ class Contents:
     logs: Table[LogPart, Sequence[LogObject]]
     marks: Table[LogName, Marks]
     ends: Table[LogObject, int]
+    terms: Table[LogObject, SeenTerm | None]

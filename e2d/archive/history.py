@@ -34,7 +34,7 @@ from e2d.archive.errors import ArchiveError, bad_snapshot
 from e2d.archive.manifest import ClusterHeartbeat, Manifest
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.refusals import Alternative, LogBroken, NotListed, NotRestorable
-from e2d.archive.segments import TIME_TOLERANCE, Mark
+from e2d.archive.segments import TIME_TOLERANCE, Mark, SeenTerm
 
 _SECOND = timedelta(seconds=1)
 """The resolution of the times in the names of stored objects; they are rounded down."""
@@ -186,6 +186,25 @@ class History:
         names = (part.name for part in self._end_of_log())
         # Comparing the names themselves is many times slower.
         return max(names, key=lambda name: (name.last, name), default=None)
+
+    def term_after(self, revision: int) -> SeenTerm | None:
+        """
+        The newest Raft term of the backups beyond a revision; None if it is unreadable.
+
+        See Note [Terms] in `e2d.archive.segments`.
+        """
+        terms = [SeenTerm()]
+        if name := self.last_listed:
+            if manifest := self._manifest_if_valid(name):
+                terms.append(SeenTerm(manifest.raft_term))
+            elif name.revision > revision:
+                return None
+        last = max(self._end_of_log(), key=lambda part: part.name.last, default=None)
+        if last and last.name.last > revision:
+            if (term := self._contents.terms[last]) is None:
+                return None
+            terms.append(term)
+        return max(terms)
 
     def log_reaches(self, revision: int) -> bool:
         """Whether the change log has this revision, or a later one."""

@@ -175,6 +175,8 @@ class Manifest:
     :param auth: the state of users and roles in the snapshot; None if not known.
     :param auth_was_on: the last revision of users and roles at which authentication is
         known to have been on, in this snapshot or before it; 0 if there is none.
+    :param raft_term: the Raft term in which the snapshot began; 0 if it is not known.
+        See Note [Terms] in `e2d.archive.segments`.
     :param etcd_version: the version of the member that sent the snapshot.
     :param snapshot_bytes: the size that etcd sent: the database and its SHA-256.
     :param stored_bytes: the size of the stored snapshot, after compression and
@@ -210,6 +212,7 @@ class Manifest:
     ended_at: datetime | None = None
     auth: AuthState | None = None
     auth_was_on: int = 0
+    raft_term: int = 0
     replacement: Replacement | None = None
     document: Mapping[str, object] = field(factory=dict, eq=False, repr=False)
 
@@ -254,6 +257,8 @@ def encode_manifest(
         document["ended_at"] = manifest.ended_at.astimezone(UTC).isoformat()
         document["auth"] = manifest.auth and asdict(manifest.auth)
         document["auth_was_on"] = manifest.auth_was_on
+    if manifest.raft_term:
+        document["raft_term"] = manifest.raft_term
     if manifest.key_hash is not None:
         document["key_hash"] = asdict(manifest.key_hash)
     if manifest.verified_at is not None:
@@ -296,6 +301,7 @@ def decode_manifest(content: bytes, signing_keys: Sequence[bytes]) -> Manifest:
             ended_at=fields.optional("ended_at", check.utc_time),
             auth=fields.optional("auth", _auth),
             auth_was_on=fields.get("auth_was_on", _number, 0),
+            raft_term=fields.get("raft_term", _number, 0),
             replacement=fields.optional("replacement", _replacement),
             document=fields.document,
             verified_at=fields.required("verified_at", check.utc_time)

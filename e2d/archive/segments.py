@@ -31,6 +31,14 @@ The `fingerprint` covers the whole put, and is a record of the payload. A restor
 it. In the header it would let anybody try out guesses of an encrypted value. But a node
 that continues the log may have no key. So the header has `public_hash`, which covers
 only the revisions, the version and the size.
+
+Note [Terms]
+------------
+A leader that was cut off has entries that were never committed, so its data may have a
+higher revision than a backup with later writes. Only Raft's terms tell, and the next
+heartbeat may never come. So each segment and manifest names the term in which it was
+read. None of its writes is of a later term, and it has all writes of earlier ones. A
+log that is still catching up does not, so a segment also names the revision that does.
 """
 
 from __future__ import annotations
@@ -104,11 +112,29 @@ class Mark:
 
     All that was acknowledged before it began is in that revision, and nothing that was
     sent after it ended.
+
+    :param raft_term: the Raft term during the read; 0 if it is not known. It is stored
+        as `Header.term`, and not with the mark.
     """
 
     began_at: datetime
     ended_at: datetime
     revision: int
+    raft_term: int = field(default=0, eq=False)
+
+
+@frozen(order=True)
+class SeenTerm:
+    """
+    A Raft term in which a backup was read from etcd. See Note [Terms].
+
+    :param number: 0 if the backup does not say.
+    :param revision: a revision that has all that was committed before that term; 0 if
+        the backup itself has.
+    """
+
+    number: int = 0
+    revision: int = 0
 
 
 @frozen(kw_only=True)
@@ -143,6 +169,7 @@ class Header:
     end: Position
     records_bytes: int
     keys: tuple[WrappedKey, ...] = ()
+    term: SeenTerm = SeenTerm()
 
 
 @frozen
@@ -208,6 +235,9 @@ class Segment:
             "payload_sha256": self.payload.sha256,
             "keys": [dict(key) for key in header.keys],
         }
+        if header.term.number:
+            document["raft_term"] = header.term.number
+            document["term_revision"] = header.term.revision
         signed = with_passphrase_signature(document, header.keys, passphrase)
         written = encode_with_signer(signed, signing_key, indent=None)
         yield MAGIC + _LENGTH.pack(len(written)) + written
@@ -287,8 +317,18 @@ class SegmentWriter:
         self.records_bytes += len(records)
         self._seal(self._packer.compress(records))
 
-    def finish(self, folder: ClusterFolder, start: Position, end: Position) -> Segment:
-        """Finish compressing, and return the segment. It can be encoded only once."""
+    def finish(
+        self,
+        folder: ClusterFolder,
+        start: Position,
+        end: Position,
+        read: Mark | None = None,
+    ) -> Segment:
+        """
+        Finish compressing, and return the segment. It can be encoded only once.
+
+        :param read: the mark up to which the changes are being read, for its term.
+        """
         self._seal(self._packer.flush())
         if self._cipher is not None:
             self._write(self._cipher.finalize() + self._cipher.tag)
@@ -298,6 +338,7 @@ class SegmentWriter:
             end=end,
             records_bytes=self.records_bytes,
             keys=() if self._key is None else self._key.wrapped,
+            term=SeenTerm(read.raft_term, read.revision) if read else SeenTerm(),
         )
         size = self._file.tell()
         self._file.seek(0)
@@ -459,6 +500,10 @@ def _header(fields: Fields) -> Header:
         end=fields.required("end", _position),
         records_bytes=fields.required("records_bytes", _size),
         keys=fields.required("keys", check.list_of(_wrapped_key)),
+        term=SeenTerm(
+            fields.get("raft_term", _revision, 0),
+            fields.get("term_revision", _revision, 0),
+        ),
     )
 
 

@@ -395,6 +395,9 @@ class IChangeSource(Interface):
     async def revision() -> int:
         """The cluster's revision, read linearizably."""
 
+    async def term() -> int:
+        """The Raft term that the member has reached; 0 if it is not known."""
+
     async def changes(first: int, last: int, take: TakeChanges) -> int:
         """
         Pass etcd's key changes from revision ``first`` through ``last`` to ``take``, in

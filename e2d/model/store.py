@@ -74,6 +74,9 @@ class StoredCluster:
         have reached, even if that revision cannot be restored; 0 if the cluster has
         neither.
     :param backup_at: the time of its last snapshot or segment; None if it has neither.
+    :param backup_term: the newest Raft term of its backups, as far as the heartbeat may
+        not know it; else 0. None if that cannot be read. It is only read for the latest
+        cluster with a snapshot.
     :param raft_term: the Raft term at the cluster's last heartbeat; 0 if it is not
         known.
     :param raft_index: likewise, the Raft index.
@@ -111,6 +114,7 @@ class StoredCluster:
     size: int | None = None
     revision: int = field(default=0, eq=False)
     backup_revision: int = 0
+    backup_term: int | None = field(default=0, eq=False)
     backup_at: datetime | None = field(default=None, eq=False)
     raft_term: int = 0
     raft_index: int = field(default=0, eq=False)

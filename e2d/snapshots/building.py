@@ -111,6 +111,7 @@ class BackupBuilder:
 
     :param skipped_seconds: see `WriterLag`.
     :param has_crashed: see `LastWrites`.
+    :param term_of: see `DatabaseChanges`.
     """
 
     _clock: IDaemonReactor
@@ -126,6 +127,7 @@ class BackupBuilder:
     _make_drill: Callable[[], Drill]
     _skipped_seconds: Callable[[], float]
     _has_crashed: Callable[[], bool]
+    _term_of: Callable[[int], int]
 
     def build(self) -> Backups:
         """Create the services and connect them, without starting them."""
@@ -312,7 +314,8 @@ class BackupBuilder:
     ) -> LastWrites:
         configuration, duties, run = self._configuration, self._duties, self._pool.run
         path = os.path.abspath(database_in(configuration.data_dir))
-        database = None if configuration.is_agent else DatabaseChanges(path, run)
+        is_agent = configuration.is_agent
+        database = None if is_agent else DatabaseChanges(path, run, self._term_of)
         etcd = changes_of(self._client, self._pool)
         spool = Spool(_own_directory(configuration, "changes"), prefix="last-")
         return LastWrites(

@@ -129,6 +129,10 @@ class LifeClient:
         """See `IChangeSource.revision`."""
         return self._state().revision
 
+    async def term(self) -> int:
+        """See `IChangeSource.term`."""
+        return (await self.status()).raft_term
+
     async def changes(self, first: int, last: int, take: TakeChanges) -> int:
         """See `IChangeSource.changes`."""
         state = self._state()

@@ -37,6 +37,10 @@ class FakeChangeSource(FakeEtcdClient):
         await self._with_quorum()
         return self._node.replica.store.revision
 
+    async def term(self) -> int:
+        """See `IChangeSource.term`."""
+        return (await self.status()).raft_term
+
     async def changes(self, first: int, last: int, take: TakeChanges) -> int:
         """See `IChangeSource.changes`."""
         await self._as_voter()

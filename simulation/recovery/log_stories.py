@@ -9,6 +9,7 @@ from math import inf
 from attrs import evolve
 
 from e2d.archive.change_log import LogName
+from e2d.archive.manifest import heartbeat_path
 from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import MAGIC
 from e2d.interfaces import Put
@@ -308,21 +309,47 @@ def survivor_behind(run: RecoveryRun) -> None:
     expect_backup(run)
 
 
-def leader_cut_off(run: RecoveryRun) -> None:
-    """The survivor led, and has more uncommitted writes than the others made since."""
-    others, (_, log) = run.form(), _parts(run)
+def _cut_leader_off(run: RecoveryRun) -> tuple[list[Host], int]:
+    """Give it many uncommitted writes. Returns the others, and its last revision."""
+    others = run.form()
     data = {h: d for h in others if (d := h.machine.mount.disk.etcd)}
     late = next(each for each in others if data[each].node.leads)
     others.remove(late)
-    node, cluster_id = data[late].node, data[late].cluster_id
+    node = data[late].node
     run.split([late], others)
     committed = node.replica.store.revision
     for _ in range(500):
         node.extend(Logged(node.term, lambda r: r.store.put(Put(b"pending", b""))))
+    return others, committed
+
+
+def _await_later_writes(run: RecoveryRun, revision: int) -> None:
     run.simulation.run(2 * HEARD)
-    run.until(lambda: log.held[cluster_id] > committed and not log.behind(), None)
+    if (log := run.log) is not None:
+        cluster_id = run.checks.opened[0]
+        run.until(lambda: log.held[cluster_id] > revision and not log.behind(), None)
+
+
+def leader_cut_off(run: RecoveryRun) -> None:
+    """The survivor led, and has more uncommitted writes than the others made since."""
+    others, committed = _cut_leader_off(run)
+    _await_later_writes(run, committed)
     run.replace(others)
     run.simulation.heal()
+
+
+def lost_before_heartbeat(run: RecoveryRun) -> None:
+    """As before, but no heartbeat of the new leader has reached the store."""
+    others, committed = _cut_leader_off(run)
+    assert run.store is not None
+    content = run.store.truth.content
+    path = heartbeat_path(run.store.backups()[-1].folder)
+    before_election = content[path]
+    _await_later_writes(run, committed)
+    run.replace(others)
+    content[path] = before_election
+    run.simulation.heal()
+    expect_backup(run)
 
 
 def survivor_behind_damage(run: RecoveryRun) -> None:

@@ -323,6 +323,8 @@ SCENARIOS = {
     "log_survivor_mode": _L(log_stories.survivor_behind, policy=HOURLY_SURVIVOR),
     "log_survivor_faults": _L(stories.majority_dead, size=5, faults=_ALL, helped=True),
     "log_leader_cut_off": _L(log_stories.leader_cut_off, policy=HOURLY_SURVIVOR),
+    "log_new_term": _L(log_stories.lost_before_heartbeat, policy=HOURLY_SURVIVOR),
+    "snapshot_new_term": _S(log_stories.lost_before_heartbeat, SURVIVOR),
     "log_survivor_damage": _L(
         log_stories.survivor_behind_damage, policy=HOURLY_SURVIVOR
     ),

@@ -234,6 +234,13 @@ class LaterFieldsTests(SynchronousTestCase):
         stored = (self.released / "manifest-with-auth-1.json").read_bytes()
         self.assertEqual(decode_manifest(stored, [b"key"]), WITH_USERS)
 
+    def test_manifest_with_term(self) -> None:
+        """The Raft term, which the signature covers."""
+        stored = (self.released / "manifest-with-term-1.json").read_bytes()
+        manifest = evolve(WITH_USERS, raft_term=7)
+        self.assertEqual(decode_manifest(stored, [b"key"]), manifest)
+        self.assertEqual(encode_manifest(manifest, b"key"), stored)
+
     def test_heartbeat(self) -> None:
         """Raft's position, and the generations before."""
         stored = (self.released / "heartbeat-with-raft-1.json").read_bytes()

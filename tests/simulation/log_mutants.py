@@ -11,6 +11,7 @@ _CHAIN = "archive.change_log"
 _HISTORY = "archive.history"
 _ORDERS = "cluster.recovery.orders"
 _READING = "snapshots.reading.change_log"
+_RECORDING = "snapshots.writing.changes.recording"
 _SERVICE = "snapshots.writing.changes.service"
 _UPKEEP = "snapshots.writing.changes.upkeep"
 _SURVEY = "snapshots.reading.before_start"
@@ -91,6 +92,21 @@ LOG_MUTANTS = (
         "a survivor is preferred to a log whose end is gone",
         ("log_survivor_damage", 2, "short restore"),
         (_HISTORY, "max(in_heartbeat, ", "max("),
+    ),
+    _mutant(
+        "only the heartbeat's term is compared with a survivor's",
+        ("log_new_term", 0, "short restore"),
+        (_ORDERS, "max(term, stored.raft_term)", "stored.raft_term"),
+    ),
+    _mutant(
+        "a segment has no term",
+        ("log_new_term", 0, "short restore"),
+        (_RECORDING, "end, run.mark)", "end)"),
+    ),
+    _mutant(
+        "the term of a snapshot is ignored",
+        ("snapshot_new_term", 0, "unwanted"),
+        (_HISTORY, "SeenTerm(manifest.raft_term)", "SeenTerm()"),
     ),
     # -- writing
     _mutant(

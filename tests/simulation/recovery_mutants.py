@@ -53,6 +53,7 @@ _COPIED = (
     _CLAIMS,
     _HEARTBEATS,
     _SURVEY,
+    "archive.catalogue",
     "archive.change_log",
     "archive.contents",
     "archive.history",
@@ -62,6 +63,7 @@ _COPIED = (
     "snapshots.reading.backup_store",
     "snapshots.reading.contents",
     "snapshots.reading.choosing",
+    "snapshots.reading.outline",
     _READING,
     _RECORDING,
     _LOG,
@@ -178,7 +180,7 @@ MUTANTS = (
     _mutant(
         "uncommitted entries count against a backup",
         ("log_leader_cut_off", 0, "short restore"),
-        _always(_ORDERS, "last.term >= stored.raft_term"),
+        _always(_ORDERS, "last.term >= max(term, stored.raft_term)"),
     ),
     _mutant(
         "mode manual is ignored",

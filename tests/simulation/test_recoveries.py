@@ -75,6 +75,7 @@ SHORT = (
     "log_damaged",
     "log_survivor_mode",
     "log_leader_cut_off",
+    "log_new_term",
     "log_patroni",
 )
 """The scenarios of which one seed runs each time."""

@@ -13,6 +13,7 @@ All nodes copy an order to stop, so that it outlives the node that accepted it.
 from __future__ import annotations
 
 from datetime import timedelta
+from math import inf
 
 from attrs import evolve
 
@@ -300,15 +301,21 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
     if reason := other_history(situation):
         return give_up(situation, order, reason)
     saved = stored.backup_revision
-    if saved <= revision and (order.snapshot or last.term >= stored.raft_term):
+    term = inf if stored.backup_term is None else stored.backup_term
+    if saved <= revision and (
+        order.snapshot or last.term >= max(term, stored.raft_term)
+    ):
         return None
     if backup is None:
         return give_up(situation, order, unusable_backup(view, saved))
     lag = "are behind" if saved > revision else "missed an election, and may be behind"
     reason = f"the survivors (revision {revision}) {lag} the backup (revision {saved})"
+    if term == inf and saved <= revision:
+        reason = "the backup's Raft term cannot be read, so the survivors may be behind"
     # A current change log lacks seconds at most, but a snapshot may be hours old.
     may_choose = order.by is None and stored.is_logged
-    if saved <= revision and saved < stored.revision and not may_choose:
+    is_unclear = term == inf or (saved < stored.revision and not may_choose)
+    if saved <= revision and is_unclear:
         reason = with_keep_advice(view, reason, RestoreOffer("for the backup"))
         return give_up(situation, order, reason)
     newer = evolve(order, serial=order.serial + 1, snapshot=backup)

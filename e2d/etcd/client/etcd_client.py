@@ -440,6 +440,10 @@ class EtcdClient:
         reply = await self.call(methods.RANGE, {"key": PROBE_KEY})
         return int(reply.header.revision)
 
+    async def term(self) -> int:
+        """The Raft term in the member's status."""
+        return (await self.status()).raft_term
+
     async def changes(self, first: int, last: int, take: TakeChanges) -> int:
         """
         Read the changes of all keys from revision ``first`` up to at most ``last``,

@@ -17,6 +17,7 @@ before it. Note [Cost of reading a log] of `e2d.etcd.data.wal` explains why.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from math import inf
 
 from e2d.etcd.data.wal import (
@@ -62,6 +63,21 @@ def read_tail(path: str) -> LogPosition | None:
         return _read(path)
     except (OSError, WalError):
         return None
+
+
+def read_term(path: str, index: int) -> int:
+    """
+    Find the term of one of the last entries of a WAL; 0 if it is not found. Blocks.
+
+    :param path: the path of ``member/wal``.
+    """
+    with suppress(OSError, WalError):
+        for record, _ in records_backwards(path):
+            if record.kind == ENTRY_RECORD:
+                values = dict(protobuf_fields(record.data))
+                if integer_field(values, 3) == index:
+                    return integer_field(values, 2)
+    return 0
 
 
 def read_torn_tail(path: str) -> LogPosition | None:

@@ -146,6 +146,7 @@ class StoreSurvey:
         summary = await answer(
             partial(_with_clusters, summary, contents, heartbeats, self._keys)
         )
+        summary = await answer(partial(_with_term, summary, contents, heartbeats))
         if LEFT_MARK in sizes or not outline.is_whole:
             summary = await self._unless_left(summary, heartbeats)
         return summary, heartbeats
@@ -422,6 +423,25 @@ def _cluster(history: History, signed: ClusterHeartbeat | None) -> StoredCluster
         last_write_at=max(filter(None, times), default=None),
         heartbeat_at=None if heartbeat is None else heartbeat.written_at,
     )
+
+
+def _with_term(
+    summary: StoreAnswer, contents: Contents, folders: Iterable[ClusterFolder]
+) -> StoreAnswer:
+    """Add the latest backups' term: see Note [Terms] in `e2d.archive.segments`."""
+    clusters = dict(zip(folders, summary.clusters, strict=True))
+    saved = [folder for folder, cluster in clusters.items() if cluster.has_snapshot]
+    for folder in saved[-1:]:
+        history, cluster = History(folder, contents), clusters[folder]
+        heartbeat = history.heartbeat
+        known = heartbeat.revision if heartbeat and heartbeat.raft_term else 0
+        term = history.term_after(known)
+        clusters[folder] = evolve(
+            cluster,
+            backup_term=term.number if term else None,
+            revision=max(cluster.revision, term.revision if term else 0),
+        )
+    return evolve(summary, clusters=tuple(clusters.values()))
 
 
 def _is_logged(history: History, saved_at: datetime | None) -> bool:

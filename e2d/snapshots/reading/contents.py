@@ -19,7 +19,7 @@ from e2d.archive.errors import ArchiveError, LaterFormat
 from e2d.archive.history import first_base
 from e2d.archive.manifest import Manifest
 from e2d.archive.names import SnapshotName
-from e2d.archive.segments import Segment
+from e2d.archive.segments import SeenTerm, Segment
 from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
 from e2d.model import Revision
 from e2d.snapshots.reading.backup_store import BackupStore, reaching
@@ -116,6 +116,7 @@ def contents_of(
         logs=Table(partial(_log_part, backups, log)),
         marks=Table(partial(_marks, reader or LogReader(store, SnapshotKeys()))),
         ends=Table(partial(_last_readable_revision, LogReader(store, SnapshotKeys()))),
+        terms=Table(partial(_last_term, LogReader(store, SnapshotKeys()))),
     )
 
 
@@ -165,6 +166,20 @@ async def _last_readable_revision(reader: LogReader, part: LogObject) -> int:
             marks = await _marks(reader, part.name)
             return marks.last_revision or part.name.first - 1
     return part.name.last
+
+
+async def _last_term(reader: LogReader, part: LogObject) -> SeenTerm | None:
+    """
+    Return the term of the last segment in an object of the change log.
+
+    :return: None if the object is damaged, gone, or too large to read at each check.
+    """
+    terms: deque[SeenTerm] = deque(maxlen=1)
+    if part.stored_bytes <= MAX_PART_BYTES:
+        with suppress(ArchiveError, ObjectMissing):
+            await reader.read(part.name, lambda each: terms.append(each.header.term))
+            return terms.pop()
+    return None
 
 
 async def compared_catalogues(store: ISnapshotStore) -> AsyncIterator[Catalogue]:

@@ -113,6 +113,7 @@ class GenerationCheck:
     :ivar checked: the folder that is known to be this cluster's.
     :ivar heartbeat: that folder's heartbeat, as last read.
     :ivar setbacks: how often the heartbeat was gone, or older than before.
+    :ivar raft_term: etcd's term at the last comparison.
     """
 
     _client: IEtcdClient
@@ -125,6 +126,7 @@ class GenerationCheck:
     checked: ClusterFolder | None = field(default=None, init=False)
     heartbeat: ClusterHeartbeat | None = field(default=None, init=False)
     setbacks: int = field(default=0, init=False)
+    raft_term: int = field(default=0, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
     _compared: int = field(default=0, init=False)
     _quiet: int = field(default=0, init=False)
@@ -401,6 +403,7 @@ class GenerationCheck:
     async def _live_state(self) -> LiveState:
         page = await self._client.page(SNAPSHOT, b"", 1, None)
         status = await self._client.status()
+        self.raft_term = status.raft_term
         return LiveState(
             revision=page.revision,
             raft_term=status.raft_term,

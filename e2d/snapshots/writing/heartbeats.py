@@ -112,6 +112,8 @@ class HeartbeatWriter:
                 "waiting to read the cluster's last heartbeat from the snapshot store"
             )
         follows = await self._confirm(state.folder, stalls)
+        if self._taker.generations.raft_term != state.status.raft_term:
+            raise NotReady("the revision may be of a later Raft term than the status")
         size = self._size() or state.keys.size
         last = state.last_snapshot
         before = self._taker.generations.heartbeat

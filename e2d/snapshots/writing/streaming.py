@@ -20,12 +20,14 @@ class StreamCopy:
     One attempt to copy etcd's snapshot stream into an upload.
 
     :param progress: called with the number of bytes that etcd has sent so far.
+    :ivar raft_term: the member's term when the stream began.
     """
 
     _client: IEtcdClient
     _run_in_pool: RunInPool
     _packing: SnapshotPacker
     _progress: Callable[[int], None]
+    raft_term: int = field(default=0, init=False)
     _source: IByteSource | None = field(default=None, init=False)
     _closing: Deferred[None] | None = field(default=None, init=False)
 
@@ -54,6 +56,7 @@ class StreamCopy:
         return complete
 
     async def _copy_stream(self, upload: IUpload) -> bool:
+        self.raft_term = (await self._client.status()).raft_term
         source = self._source = await self._client.snapshot()
         reading = Deferred.fromCoroutine(source.read())
         try:

@@ -511,7 +511,9 @@ class SnapshotTaker:
         keys = await self._run_in_pool(self._keys)
         self.only_seals = keys.only_seals
         try:
-            packing, wrapped = await self._upload(name, state, keys, progress)
+            packing, wrapped, raft_term = await self._upload(
+                name, state, keys, progress
+            )
         finally:
             self.stalls.reset()
         auth = packing.auth
@@ -525,6 +527,7 @@ class SnapshotTaker:
             ended_at=self._wall_clock(),
             auth=auth,
             auth_was_on=max(was_on, self._auth_was_on(name.folder)),
+            raft_term=raft_term,
             etcd_version=status.version,
             e2d_version=self._settings.e2d_version,
             snapshot_bytes=packing.snapshot_bytes,
@@ -602,13 +605,14 @@ class SnapshotTaker:
         state: ClusterState,
         keys: SnapshotKeys,
         progress: Callable[[int], None],
-    ) -> tuple[SnapshotPacker, tuple[WrappedKey, ...]]:
+    ) -> tuple[SnapshotPacker, tuple[WrappedKey, ...], int]:
         """
         Stream a snapshot from etcd to the store, and start over if the store stalls.
 
         See Note [Streams and a store that hangs] in ``stores/stalls.py``.
 
-        :return: the packer, which knows the sizes and hashes, and the wrapped data key.
+        :return: the packer, which knows the sizes and hashes; the wrapped data key; and
+            the Raft term in which the stream began.
         """
         while True:
             data_key = self._nonce(KEY_BYTES)  # never the same for two streams
@@ -628,7 +632,7 @@ class SnapshotTaker:
             if (rate := self._settings.limit_rate) is not None:
                 upload = RateLimitedUpload(upload, self._clock, rate)
             if await copy.run(upload):
-                return packing, wrapped
+                return packing, wrapped, copy.raft_term
             if not self.stalls.extend():
                 raise StoreError(
                     f"{self._store.url} is too slow: one write took more than"

@@ -18,6 +18,7 @@ from e2d.config.sections.snapshot import store_id
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.line import cluster_line
 from e2d.etcd.data.records import is_own_folder, read_identity
+from e2d.etcd.data.wal_tail import read_term
 from e2d.interfaces import (
     IDaemonReactor,
     ILoop,
@@ -88,6 +89,7 @@ def make_snapshots(
         make_drill=lambda: make_drill(current(), stores.main, pool, keys, directory),
         skipped_seconds=skipped_seconds,
         has_crashed=has_crashed,
+        term_of=partial(read_term, f"{configuration.data_dir}/member/wal"),
     ).build()
 
 

@@ -59,6 +59,35 @@ class MissedElectionTests(SynchronousTestCase):
         self.assertEqual(self.decide(is_logged=True, by="uid 0").kind, OrderKind.STOP)
 
 
+class BackupTermTests(SynchronousTestCase):
+    """The survivor has the heartbeat's term, 2, and a higher revision than the log."""
+
+    def decide(self, by=None, **stored):
+        """The step, if any."""
+        answer = store(1, 2, 3, raft_term=2, **{"revision": 7, **stored})
+        seen = with_order(survivor(answer), by)
+        return prefer_backup(Situation(seen, AUTOMATIC), 50000)
+
+    def test_same_term(self):
+        """The survivor's data is used, as it is beside a backup without a term."""
+        self.assertIsNone(self.decide(backup_term=2))
+        self.assertIsNone(self.decide(backup_term=0))
+
+    def test_later_term(self):
+        """The backup is used."""
+        self.assertEqual(self.decide(backup_term=3).record.order.snapshot, SOURCE)
+
+    def test_catching_up(self):
+        """An operator chooses if the log lacks writes from before that term."""
+        order = self.decide("uid 0", backup_term=3, revision=8).record.order
+        self.assertRegex(order.problem, "snapshot restore.*recover --keep")
+
+    def test_unreadable(self):
+        """Not even survivor mode guesses."""
+        order = self.decide(backup_term=None, is_logged=True).record.order
+        self.assertRegex(order.problem, "cannot be read.*snapshot restore.*--keep")
+
+
 class NoDiscoveryTests(SynchronousTestCase):
     """The restorer cannot confirm that the voters of an automatic order are gone."""
 

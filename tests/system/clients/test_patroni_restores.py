@@ -164,7 +164,7 @@ class RestoreTests(SynchronousTestCase):
             node.start()
         for node in nodes:
             plan = await_code(node, "E2D-H23", "stop Patroni on the replicas")
-            self.assertIn("`e2d recover`", plan["remedy"])
+            self.assertIn("`e2d recover", plan["remedy"])
         self.old.stop()
         advice = e2d(nodes[0], "recover", "--yes")
         self.site.await_voters()

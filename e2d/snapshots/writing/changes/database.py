@@ -30,15 +30,31 @@ class DatabaseChanges:
     Reads the history of changes from etcd's database file.
 
     The methods may raise `BboltError` and ``OSError``.
+
+    :param term_of: finds the term of a Raft entry by its index, or else returns 0;
+        called in a thread.
     """
 
     path: str
     _run_in_pool: RunInPool
+    _term_of: Callable[[int], int] = lambda _index: 0
 
     async def revision(self) -> int:
         """The last revision that this member has applied."""
         key = await self._read(lambda database: database.last_key(b"key"))
         return max(_revision(key or b""), await self._read(compacted_revision))
+
+    async def term(self) -> int:
+        """
+        The term of the last Raft entry that this member has applied; 0 if not known.
+
+        etcd 3.4 stores only its index: see etcd's ``server/storage/schema/cindex.go``.
+        """
+        meta = await self._read(lambda database: dict(database.pairs(b"meta")))
+        term, index = (
+            int.from_bytes(meta.get(key, b"")) for key in (b"term", b"consistent_index")
+        )
+        return term or await self._run_in_pool(partial(self._term_of, index))
 
     async def changes(self, first: int, last: int, take: TakeChanges) -> int:
         """

@@ -159,6 +159,8 @@ class Recorder:
     _keys: Callable[[], SnapshotKeys]
     _run_in_pool: RunInPool
     _nonce: Callable[[int], bytes]
+    _revision: int = field(default=0, init=False)
+    _term: int = field(default=0, init=False)
     _key: DataKey | None = field(default=None, init=False)
     _recorded_with: object = field(default=None, init=False, repr=False)
     _made_for: object = field(default=None, init=False, repr=False)
@@ -166,13 +168,22 @@ class Recorder:
 
     async def mark(self) -> Mark:
         """
-        Read etcd's revision, paired with the time. Success also proves quorum.
+        Read etcd's revision, with its time and Raft term. Success also proves quorum.
+
+        The term is the same before and after the read, or else the read is repeated.
+        See Note [Terms] in `e2d.archive.segments`.
 
         :raises EtcdError: etcd did not answer.
         """
         began_at = self._wall_clock()
         revision = await self._source.revision()
-        return Mark(began_at, self._wall_clock(), revision)
+        while revision != self._revision:  # an idle etcd is not asked
+            if (term := await self._source.term()) == self._term:
+                break
+            self._term = term
+            revision = await self._source.revision()
+        self._revision = revision
+        return Mark(began_at, self._wall_clock(), revision, self._term)
 
     async def record(
         self,
@@ -270,7 +281,7 @@ class Recorder:
             raise Gap(_HOLE)
 
         def write() -> Spooled:
-            segment = writer.finish(run.folder, run.start, end)
+            segment = writer.finish(run.folder, run.start, end, run.mark)
             return self._spool.add(segment, run.keys.signing_key, run.keys.passphrase)
 
         with run.files:

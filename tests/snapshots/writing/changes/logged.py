@@ -54,6 +54,10 @@ class History:
         """See `IChangeSource`."""
         return self.store.revision
 
+    async def term(self):
+        """See `IChangeSource`."""
+        return self._node.term
+
     async def changes(self, first, last, take):
         """See `IChangeSource`; 50 revisions at most."""
         self.watches += 1
