@@ -85,6 +85,7 @@ class LiveState:
     :param raft_index: the Raft index, read after the revision.
     :param recorded_at: the revision at which the last snapshot was recorded in etcd; 0
         if none was.
+    :param recorded: that snapshot's name; None if there is no such record.
     :param member_id: the ID of the member that was asked.
     :param address: that member's configured peer address, if it is known.
     :param is_full: whether etcd refuses writes for lack of space.
@@ -97,6 +98,7 @@ class LiveState:
     member_id: MemberID
     address: str | None
     is_full: bool
+    recorded: str | None = None
 
     def may_follow(self, revision: int, raft_index: int = 0) -> bool:
         """
@@ -305,23 +307,25 @@ class Histories:
         Whether the newest snapshot in a folder may hold revisions that the running
         cluster never had.
 
-        That is so if the Raft term has changed since the last heartbeat, and the
-        snapshot's revision is higher than any that is recorded elsewhere. But a full
-        etcd can record neither a snapshot nor a new generation, and its backups must
-        go on. So there the revision in the snapshot's name counts as recorded.
+        That is so unless etcd has its record, the change log reaches its revision, or
+        the heartbeat is of etcd's present Raft term. A heartbeat of another term proves
+        nothing: a disk that was rolled back may have passed its revision since.
+
+        A full etcd can record neither a snapshot nor a new generation, and its backups
+        must go on. So there a revision in any name or heartbeat counts as recorded.
         """
         history = self.of(folder)
         name = history.last_listed
+        if name is None or str(name) == live.recorded:
+            return False
         heartbeat = history.heartbeat
-        if name is None or heartbeat is None or heartbeat.is_of_term(live.raft_term):
+        if heartbeat is not None and heartbeat.raft_term == live.raft_term:
             return False
         revision = history.manifest(name).revision
-        if revision <= max(live.recorded_at, heartbeat.revision):
+        named = max(history.last_revision, heartbeat.revision if heartbeat else 0)
+        if revision <= live.recorded_at or (live.is_full and revision <= named):
             return False
-        if revision > history.last_revision:
-            return True
-        # That revision may come from the snapshot's own name, which proves nothing.
-        return not (live.is_full or history.log_reaches(revision))
+        return not history.log_reaches(revision)
 
     def is_replaced(self, folder: ClusterFolder) -> bool:
         """

@@ -443,10 +443,6 @@ class ClusterHeartbeat:
     is_shared: bool = False
     has_remote_clients: bool = False
 
-    def is_of_term(self, raft_term: int) -> bool:
-        """Whether this heartbeat was written in that Raft term, or records no term."""
-        return self.raft_term in (0, raft_term)
-
 
 def heartbeat_path(folder: ClusterFolder) -> str:
     """The name of a cluster's heartbeat in the store."""

@@ -254,7 +254,7 @@ class Backups:
         if cluster is None or (folder := cluster.folder) is None:
             return False
         heartbeat = await self.ask(lambda histories: histories.of(folder).heartbeat)
-        return heartbeat is None or heartbeat.is_of_term(cluster.raft_term)
+        return heartbeat is None or heartbeat.raft_term == cluster.raft_term
 
     async def read(
         self,

@@ -39,12 +39,18 @@ class LifeClient:
 
     :param on_snapshot: takes the state that is sent, and returns how long that lasts.
     :ivar is_closed: whether the process has ended.
+    :ivar loses_writes: whether its transactions never reach etcd.
     """
 
     _clock: IReactorTime
     _life: Life
     _on_snapshot: Callable[[State], float] = lambda _state: 0.0
     is_closed: bool = field(default=False, init=False)
+    loses_writes: bool = field(default=False, init=False)
+
+    def reconnect(self, life: Life) -> None:
+        """Reach another etcd at the same address."""
+        self._life, self.loses_writes = life, False
 
     def _state(self) -> State:
         if self.is_closed or not self._life.is_live:
@@ -114,6 +120,8 @@ class LifeClient:
     ) -> TxnResult:
         """See `IEtcdClient.transact`."""
         state = self._state()
+        if self.loses_writes:
+            raise EtcdUnavailable("n1", "the request was lost")
         holds = all(_holds(each, state.keys.get(each.key)) for each in conditions)
         puts = [(each.key, each.value, 0) for each in (then if holds else other)]
         self._life.become(state.written(puts))

@@ -11,6 +11,8 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
+from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
+from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import LINEAGE, PREFIX, SNAPSHOT, encode_lineage
 from e2d.model import (
     ClusterID,
@@ -19,16 +21,18 @@ from e2d.model import (
     NodeName,
     RestoreClaim,
     RestoreProposal,
+    Revision,
     SnapshotSource,
 )
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.writing.claiming import StoreClaims
 from simulation.backups import product
-from simulation.backups.product import Disk
+from simulation.backups.etcd import LifeClient
+from simulation.backups.product import Disk, Surroundings
 from simulation.backups.questions import Answer
 from simulation.backups.states import Users
 from simulation.backups.truth import Life
-from simulation.backups.world import LINEAGE_ID, Leap, Stop, World, date_of
+from simulation.backups.world import LINEAGE_ID, Image, Leap, Stop, World, date_of
 from simulation.snapshot_store import MemorySnapshotStore
 
 __all__ = ["MOVES", "write"]
@@ -477,6 +481,54 @@ def _late_store(world: World, random: Random) -> str:
     return "the disk is set back by 20 writes, and then moves"
 
 
+def _unrecorded(world: World, random: Random) -> str:
+    """Only a snapshot has the last writes, and etcd is set back to before them."""
+    world.bucket.resume(world.now)
+    cluster, pause = world.clusters[0], Deferred[None]()
+    old, clients = cluster.life, list[LifeClient]()
+    image = Image(old, len(old.past), cluster.disk.copy())
+    cluster.process.kill()
+    cluster.daemon.stop()
+    _put(world, old, random, 3)
+
+    async def agent(given: Surroundings) -> None:
+        given.client.loses_writes = True
+        clients.append(given.client)
+        await product.save_and_retry(given, pause)
+
+    world.run_command(old, agent)
+    world.wait(world.snapshot_seconds + 1)
+    _lose_all(world)
+    past = old.past[: image.moments]
+    life = world.new_life(past, past[-1].state, old.cluster_id)
+    _put(world, life, random, 8)
+    how = random.choice(["the record is retried", "reads fail", "no term is known"])
+    if how == "the record is retried":
+        clients[0].reconnect(life)
+        pause.callback(None)
+    elif how == "reads fail":
+        world.bucket.refuse(["read"], world.now)
+        world.clock.callLater(1.5, lambda: world.bucket.resume(world.now))
+    elif folder := cluster.disk.folder(old):
+        _as_saved_by_command(world, folder, old.state.revision)
+    world.serve(life, image.disk)
+    return f"{old.name} is set back to before a snapshot as {life.name}; {how}"
+
+
+def _as_saved_by_command(world: World, folder: ClusterFolder, revision: int) -> None:
+    """Make a heartbeat like that of ``e2d snapshot save``, which has no Raft term."""
+    content, path = world.bucket.content, heartbeat_path(folder)
+    if path in content:
+        heartbeat = evolve(
+            decode_heartbeat(content[path], folder, ()),
+            revision=Revision(revision),
+            raft_term=0,
+            raft_index=0,
+            recorded_at=0,
+        )
+        content[path] = encode_heartbeat(heartbeat, world.keys.signing_key)
+
+
 def _clone(world: World, random: Random) -> str:
     if len(world.clusters) > 1:
         cluster = random.choice([*world.clusters, world.clusters[1]])
@@ -514,5 +566,6 @@ MOVES: Mapping[str, tuple[int, Callable[[World, Random], str]]] = {
     "silent": (3, _silent),
     "stop": (3, _stop),
     "late store": (1, _late_store),
+    "unrecorded": (2, _unrecorded),
 }
 """Each with its weight. New ones go last, so that old seeds can be repeated."""

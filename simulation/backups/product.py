@@ -194,6 +194,16 @@ async def save(given: Surroundings) -> None:
         await taker.take(await taker.read_state())
 
 
+async def save_and_retry(given: Surroundings, pause: Awaitable[None]) -> None:
+    """As an agent, which takes a snapshot, and later tries to record it again."""
+    taker = _taker(given)
+    with suppress(SnapshotFailed):
+        await taker.take(await taker.read_state())
+    await pause
+    with suppress(SnapshotFailed):
+        await taker.read_state()
+
+
 async def prune(given: Surroundings) -> None:
     """As ``e2d snapshot prune``."""
     taker = _taker(given)

@@ -211,6 +211,34 @@ MUTANTS = (
         ("no answer", "overwrite, save", 5),
         ("snapshots.writing.taking", "lambda: self._is_own(folder)", "lambda: True"),
     ),
+    _mutant(
+        "a snapshot is recorded in whatever etcd answers later",
+        ("listed but refused", "unrecorded", 0),
+        (
+            "snapshots.writing.taking",
+            "pending and pending.raft_term != raft_term",
+            "False",
+        ),
+    ),
+    _mutant(
+        "a snapshot whose manifest cannot be read counts as known",
+        ("listed but refused", "unrecorded", 0),
+        ("snapshots.writing.generations", "= not live.is_full", "= False"),
+    ),
+    _mutant(
+        "a heartbeat without a term is of any term",
+        ("listed but refused", "unrecorded", 0),
+        (_HISTORIES, "raft_term == live.raft_term", "raft_term in (0, live.raft_term)"),
+    ),
+    _mutant(
+        "a heartbeat of another term vouches for a snapshot by its revision",
+        ("listed but refused", "unrecorded", 0),
+        (
+            _HISTORIES,
+            "live.is_full and revision <= named",
+            "heartbeat and revision <= heartbeat.revision",
+        ),
+    ),
     # -- the wrong key
     _mutant(
         "the log keeps its data key",

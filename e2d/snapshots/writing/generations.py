@@ -48,6 +48,7 @@ from e2d.cluster.etcd_keys import (
     encode_lineage,
     encode_moved,
     encode_rivals,
+    read_keys,
     read_moved,
     read_rivals,
 )
@@ -92,6 +93,9 @@ The comparison detects a cloned cluster, and goes on for `_REVISIONS_AFTER_END`
 revisions, which an idle cluster never gets past. Comparing less often is safe, since a
 clone begins by writing a heartbeat.
 """
+
+_READ_ATTEMPTS = 3
+"""How often a manifest is asked for, so that a single error begins no generation."""
 
 _STOPPING_SECONDS = 60.0
 """Seconds after a restore's claim in which the old members may not have seen it yet."""
@@ -148,6 +152,8 @@ class GenerationCheck:
         history = histories.of(folder)
         live = await self._read_after(histories, folder)
         must_move = await _must_move(histories, folder, evolve(live, address=None))
+        if must_move is None:
+            must_move = not live.is_full  # which could not record a new generation
         end = history.last_revision
         self._compared = max(1, end - _REVISIONS_BEFORE_END)
         self._until = end + _REVISIONS_AFTER_END
@@ -404,11 +410,13 @@ class GenerationCheck:
         page = await self._client.page(SNAPSHOT, b"", 1, None)
         status = await self._client.status()
         self.raft_term = status.raft_term
+        last = read_keys((item.key, item.value) for item in page.items).snapshot
         return LiveState(
             revision=page.revision,
             raft_term=status.raft_term,
             raft_index=status.raft_index,
             recorded_at=page.items[0].mod_revision if page.items else 0,
+            recorded=last.name if last else None,
             member_id=status.member_id,
             address=self.address,
             is_full=has_space_alarm(status),
@@ -504,11 +512,14 @@ class GenerationCheck:
 
 async def _must_move(
     histories: Histories, folder: ClusterFolder, live: LiveState
-) -> bool:
-    with suppress(ArchiveError, StoreError):  # as in `_readable_heartbeat`
-        if await answer(partial(histories.has_unknown_snapshot, folder, live)):
-            return True
-    return histories.must_move(folder, live)
+) -> bool | None:
+    """Whether the folder may have another history; None if that cannot be checked."""
+    if histories.must_move(folder, live):
+        return True
+    for _ in range(_READ_ATTEMPTS):
+        with suppress(ArchiveError, StoreError):
+            return await answer(partial(histories.has_unknown_snapshot, folder, live))
+    return None
 
 
 async def _lacks_any(

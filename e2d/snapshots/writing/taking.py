@@ -14,6 +14,10 @@ All nodes report the time of the last snapshot from its record in etcd. So the r
 only written once the snapshot has been found in the store, by the search that a restore
 would use. Until then only this node knows of the snapshot. So that no restore takes an
 older one, the node names it in the heartbeat.
+
+The record also shows that the snapshot is of etcd's own past. But etcd may have been
+rolled back while the record waits. So in another Raft term the backups are compared
+with etcd again, before the record or a heartbeat is written.
 """
 
 from __future__ import annotations
@@ -176,12 +180,14 @@ class _Unrecorded:
 
     :param recorded_at: the etcd revision of the previous snapshot's record.
     :param inventory: the value of `INVENTORY` to write with the new record.
+    :ivar raft_term: the last term in which the snapshot was known to be of this etcd.
     :ivar unfound: why a restore would not find the snapshot; None if it would.
     """
 
     taken: TakenSnapshot
     recorded_at: int
     inventory: bytes | None
+    raft_term: int
     unfound: Problem | None = Problem(
         "still checking that the snapshot store lists the last snapshot"
     )
@@ -274,9 +280,11 @@ class SnapshotTaker:
         :raises NotReady: etcd does not answer, or the cluster has no lineage yet.
         :raises SnapshotFailed: etcd refuses, or the store fails.
         """
-        if self._unrecorded is not None:
-            with suppress(SnapshotFailed, EtcdError):
-                await self._record(self._unrecorded)
+        state = await self.observe()
+        if self._unrecorded is None:
+            return state
+        with suppress(SnapshotFailed, EtcdError):
+            await self._record(self._unrecorded)
         return await self.observe()
 
     async def observe(self) -> ClusterState:
@@ -286,13 +294,21 @@ class SnapshotTaker:
         Unlike `read_state`, this is safe to call while a snapshot is being taken.
         """
         with as_failure(EtcdError, StoreError, may_wait=True):
+            pending = self._unrecorded
             state = await self._read_state()
+            raft_term = state.status.raft_term
+            if pending and pending.raft_term != raft_term:
+                self.generations.doubt()  # see Note [Recorded when found]
             for _ in range(_MAX_CHECKS):
                 if state.folder != self.generations.checked:
                     await self._check(state.folder)
                     state = await self._read_state()
         if state.folder != self.generations.checked:
             raise NotReady("the cluster is beginning a new generation")
+        if pending and pending.taken.name.folder == state.folder:
+            pending.raft_term = raft_term
+        elif pending and pending is self._unrecorded:
+            self._unrecorded = None
         return state
 
     async def _check(self, folder: ClusterFolder) -> None:
@@ -447,7 +463,9 @@ class SnapshotTaker:
         inventory = None
         if self.inventory is not None:
             inventory = self.inventory.value_with(state, taken.name)
-        pending = self._unrecorded = _Unrecorded(taken, state.recorded_at, inventory)
+        pending = self._unrecorded = _Unrecorded(
+            taken, state.recorded_at, inventory, taken.manifest.raft_term
+        )
         try:
             await self._record(pending)
         except EtcdError as error:
@@ -583,6 +601,7 @@ class SnapshotTaker:
 
         :raises NotFound: searching the store as a restore would did not find the
             snapshot; see Note [Recorded when found].
+        :raises NotReady: the cluster has begun a new generation.
         """
         if pending.unfound is not None:
             try:
@@ -592,6 +611,10 @@ class SnapshotTaker:
                 raise NotFound(pending.unfound) from None
             pending.taken = evolve(pending.taken, is_newest=is_newest)
             pending.unfound = None
+        if (await self._client.status()).raft_term != pending.raft_term:
+            state = await self.observe()
+            if state.folder != pending.taken.name.folder:
+                raise NotReady("the cluster has begun a new generation")
         unchanged = Compare.written_at(SNAPSHOT, pending.recorded_at)
         puts = [Put(SNAPSHOT, encode_snapshot(pending.taken.record))]
         if pending.inventory is not None:

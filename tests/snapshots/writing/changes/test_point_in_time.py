@@ -294,8 +294,8 @@ class GenerationTests(PointCase):
 class UnrecordedTests(PointCase):
     """After an election, neither etcd nor the heartbeat knows the newest snapshot."""
 
-    def generation(self, *, is_logged: bool, is_full: bool) -> int:
-        """The one in which the backups go on."""
+    def generation(self, *, is_logged: bool, is_full: bool, errors: int = 0) -> int:
+        """The one in which the backups go on, if so many reads of a manifest fail."""
         saving = self.saving
         saving.heartbeats.startService()
         saving.pass_seconds(2)
@@ -319,7 +319,45 @@ class UnrecordedTests(PointCase):
             return evolve(before, raft_term=before.raft_term + 1)
 
         self.patch(type(saving.etcd), "status", after_election)
+        self.fail_reads(errors, "Z-")
         return result(evolve(saving.taker).read_state()).folder.generation
+
+    def fail_reads(self, count: int, part: str) -> None:
+        """Let the next reads of objects fail whose names have this part."""
+        read, failures = type(self.store).read, [AWAY] * count
+
+        async def failing(store, name, consume):
+            if failures and part in name:
+                raise failures.pop()
+            return await read(store, name, consume)
+
+        self.patch(type(self.store), "read", failing)
+
+    def test_passing_error(self) -> None:
+        """The manifest is read again."""
+        self.assertEqual(self.generation(is_logged=True, is_full=False, errors=1), 1)
+
+    def test_unreadable(self) -> None:
+        """The new generation is a successor, so nobody has to choose."""
+        self.assertEqual(self.generation(is_logged=True, is_full=False, errors=3), 2)
+        self.saving.heartbeats.startService()
+        result(self.saving.taker.take(result(self.saving.taker.read_state())))
+        result(self.saving.heartbeats.beat())
+        answer = self.log.survey()
+        self.assertEqual((len(answer.clusters), answer.rivals), (2, ()))
+        self.assertIsNone(answer.doubt)
+        self.assertIn("/000002-", answer.newest.source.name)
+
+    def test_unreadable_and_full(self) -> None:
+        """The backups go on."""
+        self.assertEqual(self.generation(is_logged=True, is_full=True, errors=3), 1)
+
+    def test_recorded(self) -> None:
+        """A snapshot that etcd has recorded is not read, so no read has to succeed."""
+        self.log.write(3)
+        self.fail_reads(100, "/")
+        state = result(evolve(self.saving.taker).read_state())
+        self.assertEqual(state.folder.generation, 1)
 
     def test_beyond_log(self) -> None:
         """The disk may have been rolled back to before the snapshot."""
