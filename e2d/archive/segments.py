@@ -501,7 +501,7 @@ def _header(fields: Fields) -> Header:
         records_bytes=fields.required("records_bytes", _size),
         keys=fields.required("keys", check.list_of(_wrapped_key)),
         term=SeenTerm(
-            fields.get("raft_term", _revision, 0),
+            fields.if_valid("raft_term", _revision) or 0,  # its database may be damaged
             fields.get("term_revision", _revision, 0),
         ),
     )

@@ -204,6 +204,9 @@ def explain_not_restored(step: Wait | Halt, situation: Situation) -> Wait | Halt
     if not reason or step.code not in (Code.BACKING_OFF, Code.GAVE_UP, Code.UNREADABLE):
         return step
     clause = "; despite recovery.onDamage, nothing is restored: "
+    if (order := situation.recovery.order) and order.by is None:  # e2d has stopped it
+        remedy = Advice("to restore the newest backup, run ", restore_command())
+        step = evolve(step, remedy=remedy)
     return evolve(step, reason=Advice(step.reason, clause, reason))
 
 

@@ -20,7 +20,7 @@ from tests.harness.snapshots.restores import (
 )
 from tests.harness.watching import until
 from tests.options import long
-from tests.system.restores.test_damage import page
+from tests.system.restores.test_damage import page, wal_header
 
 ON = '{"leader":"pg1","sync_standby":"pg2"}'
 OFF = '{"leader":null,"sync_standby":null}'
@@ -100,4 +100,12 @@ class OtherRestoresTests(PatroniCase):
         node.crash()
         page(node.data / "member")
         node.start()
-        self.goes_on(node, "E2D-H01")
+        self.goes_on(node, "E2D-W03")
+
+    def test_unreadable(self) -> None:
+        """So it does if e2d itself cannot read the WAL."""
+        (node,) = self.used(1, OFF, ON, onDamage="restore").running()
+        node.crash()
+        wal_header(node.data / "member")
+        node.start()
+        self.goes_on(node, "E2D-H02")
