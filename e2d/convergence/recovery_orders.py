@@ -92,7 +92,7 @@ class RecoveryOrders:
         try:
             if keys and previewed.generation:
                 await self._runner.keep(keys, previewed.generation)
-            else:
+            if previewed.record != situation.recovery.record:
                 await self._runner.record(situation.recovery.record, previewed.record)
         except StepRefused as error:
             raise ClusterChangeRefused(f"{error}: run the command again") from None

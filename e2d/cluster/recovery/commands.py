@@ -26,7 +26,12 @@ from e2d.cluster.recovery.fencing import (
     unproved,
 )
 from e2d.cluster.recovery.generations import generation_of, may_be_alive
-from e2d.cluster.recovery.keeping import keep_beside, keep_unreachable, why_not_kept
+from e2d.cluster.recovery.keeping import (
+    keep_beside,
+    keep_unreachable,
+    kept_generation,
+    why_not_kept,
+)
 from e2d.cluster.recovery.orders import new_order, other_history, unusable_backup
 from e2d.cluster.recovery.passwords import unchecked_passwords
 from e2d.cluster.recovery.promises import CAN_PROMISE
@@ -108,7 +113,8 @@ class RecoveryPreview:
     :param unnamed: unreachable voters that the command does not name with ``--gone``.
         It is refused if there are any.
     :param replaces: the clusters that a restore would replace.
-    :param generation: the generation as which a kept cluster goes on, for ``choose``.
+    :param generation: the generation as which a kept cluster goes on, if the command
+        ends a rivalry in the snapshot store.
     """
 
     record: RecoveryRecord
@@ -167,14 +173,13 @@ def _preview_choice(
 ) -> RecoveryPreview | Refusal | None:
     """Preview ``--keep`` for a serving cluster with a rival; None in any other case."""
     view = situation.recovery
-    keys = situation.observation.keys
+    generation = kept_generation(situation)
     own = view.local.holds
     rival = other_generation(situation)
-    if not (own and rival and keys and keys.lineage) or view.held != (own,):
+    if not (own and rival and generation) or view.held != (own,):
         return None
     if command.keep not in {format_id(own), *(node.name for node in view.holders(own))}:
         return None
-    generation = max(view.next_generation, keys.generation + 1)
     return why_not_kept(situation, rival.cluster_id) or RecoveryPreview(
         record=view.record,
         action="choose",
@@ -536,8 +541,13 @@ def _preview_order(
     ordered = _with_order(situation, order)
     if order.kind is OrderKind.KEEP:
         lines = tuple(_describe_losses(ordered, order))
+        view = ordered.recovery
+        ends_rivalry = view.store.rivals and order.cluster_id == view.local.holds
         return RecoveryPreview(
-            record=ordered.recovery.record, action="keep", lines=lines
+            record=view.record,
+            action="keep",
+            lines=lines,
+            generation=kept_generation(situation) if ends_rivalry else None,
         )
     all_fences = fences(ordered)
     unreachable = set(unproved(all_fences))

@@ -14,12 +14,17 @@ from math import ceil
 from attrs import evolve
 
 from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.cluster.conditions import NoQuorum
 from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.recovery.fencing import fence_by_data
 from e2d.cluster.recovery.generations import generation_of, stored_generation
 from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS, WATCHED_INTERVALS
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
 from e2d.model import ClusterID, OrderKind, RecoveryOrder, StoreState, format_id
+
+_ELECTION_SECONDS = 30.0
+"""Seconds without quorum in which a cluster is not restored just to be kept."""
 
 
 def keep_unreachable(
@@ -86,6 +91,15 @@ def keep_beside(
             "the cluster has quorum, or had it seconds ago, but e2d on this node cannot"
             " read its keys: run the command on a node whose etcd serves"
         )
+    waited = situation.observation.lasted(NoQuorum())
+    if waited is not None and waited < _ELECTION_SECONDS:
+        fence = order.cluster_id and fence_by_data(situation, order.cluster_id)
+        if fence and fence.is_current:
+            return Refusal(
+                "most voters are reachable, and may be about to elect a leader: run"
+                " the command again when etcd serves, or in"
+                f" {duration_text(ceil(_ELECTION_SECONDS - waited))}"
+            )
     return _unrelated(situation, rival) or evolve(
         order, replaces=(*order.replaces, rival)
     )
@@ -112,6 +126,14 @@ def why_not_kept(situation: Situation, rival: ClusterID) -> Refusal | None:
                 f" {duration_text(ceil(seconds))}"
             )
     return _unrelated(situation, rival)
+
+
+def kept_generation(situation: Situation) -> int | None:
+    """The generation as which this node's cluster is kept; None unless it serves."""
+    keys = situation.observation.keys
+    if keys is None or keys.lineage is None:
+        return None
+    return max(situation.recovery.next_generation, keys.generation + 1)
 
 
 def _unrelated(situation: Situation, rival: ClusterID) -> Refusal | None:

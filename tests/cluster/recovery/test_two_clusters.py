@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.cluster.backups.snapshots import may_prune
+from e2d.cluster.conditions import NoQuorum
 from e2d.cluster.guards import must_not_run
 from e2d.cluster.recovery.rules import store_check_seconds
 from e2d.cluster.recovery.steps import StopEtcd
@@ -30,6 +31,7 @@ from tests.cluster.builders import (
     NOON,
     NOW,
     code,
+    holder,
     member,
     member_ref,
     node,
@@ -272,6 +274,17 @@ class KeepTests(SynchronousTestCase):
             text = " ".join(preview.lines)
             self.assertNotRegex(text, "[Oo]ld (cluster|voters|members)")
             self.assertIn("the cluster to be replaced", text)
+
+    def test_just_started(self):
+        """Voters that are about to elect a leader are not restored."""
+        seen = survivor(older().store)
+        for number in (2, 3):
+            said = says(DataKind.HOLDS, member_ref(number))
+            said = evolve(said, voter_list=seen.voter_list)
+            seen = with_node(seen, holder(number), said)
+        early, late = (evolve(seen, since={NoQuorum(): NOW - n}) for n in (5, 30))
+        self.assertIn("elect a leader", typed(early, keep="n1").reason)
+        self.assertEqual(typed(late, keep="n1").action, "survivors")
 
     def test_store_fails(self):
         """The choice could not be recorded."""

@@ -54,7 +54,7 @@ class RivalCase(LogCase):
     def await_silence(self, node):
         """Wait until the other side has missed enough heartbeats."""
         keep = ("recover", "--keep", node.name, "--dry-run")
-        until("the other is silent", lambda: not node.e2d(*keep).code, FORMING, 0.5)
+        until("it may be kept", lambda: not node.e2d(*keep).code, FORMING, 0.5)
 
     def assert_side(self, node, side):
         """The node is healthy, with the data of this side."""
