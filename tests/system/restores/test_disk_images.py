@@ -10,9 +10,16 @@ from tests.harness.etcd.lines import newest, on_each_line
 from tests.harness.manual.advice import follow
 from tests.harness.nodes.cluster_node import Places
 from tests.harness.nodes.clusters import FORMING
+from tests.harness.nodes.copies import store_away
 from tests.harness.nodes.releases import PREVIOUS, install
 from tests.harness.snapshots.change_log import LOGGED
-from tests.harness.snapshots.restores import age_heartbeats, await_code, command, start
+from tests.harness.snapshots.restores import (
+    age_heartbeats,
+    await_code,
+    command,
+    lose,
+    start,
+)
 from tests.harness.snapshots.undoing import numbered
 from tests.harness.watching import until
 from tests.options import long
@@ -23,9 +30,9 @@ OLD, NEW = numbered(5, b"old"), numbered(5, b"new")
 
 
 def commands_in(remedy):
-    """The arguments of each command in some advice, without the node's socket."""
+    """The arguments of each command in some advice, without the node's paths."""
     found = re.findall("`e2d ([^`]*)`", remedy)
-    return [shlex.split(re.sub(r" --socket \S+", "", words)) for words in found]
+    return [shlex.split(re.sub(r" (--socket|-c) \S+", "", words)) for words in found]
 
 
 def printed(node):
@@ -144,6 +151,52 @@ class SingleNodeTests(ImageCase):
         node.start()
         command(node, *printed(node)[0], "--yes")
         cluster.check(node)
+
+
+@long
+class LateStoreTests(ImageCase):
+    """The store answers only after the image has served."""
+
+    def serve_old_data(self):
+        """Return the advice of the node, which has begun a rival generation."""
+        self.roll_back()
+        with store_away(self.node):
+            self.node.serve()
+            for _ in range(20):  # the revision no longer shows the rollback
+                self.gateway.put("meanwhile", "x")
+        self.await_generation(self.node, 2)
+        return await_code(self.node, "E2D-H26", "generation 1")["remedy"]
+
+    def test_keep(self) -> None:
+        """A restart settles nothing, and ``--keep`` makes this the newest backup."""
+        self.serve_old_data()
+        self.node.stop()
+        self.node.serve()
+        await_code(self.node, "E2D-H26")
+        keep = ("recover", "--keep", "n1")
+        until("it may", lambda: not self.node.e2d(*keep, "--dry-run").code, FORMING, 2)
+        command(self.node, *keep, "--yes")
+        await_code(self.node, None)
+        self.recover(self.node)
+        self.assertEqual(self.content(b"/k/"), OLD)
+
+    def test_backup(self) -> None:
+        """The printed restore brings the lost writes back, and ends the rivalry."""
+        remedy = self.serve_old_data()
+        (words,) = (each for each in commands_in(remedy) if "restore" in each)
+        command(self.node, *words, "--yes")
+        self.gateway.close()
+        self.assertEqual(self.content(b"/k/"), NEW)
+        self.await_generation(self.node, 3)
+        await_code(self.node, None)
+
+    def test_total_loss(self) -> None:
+        """Neither generation is restored unasked."""
+        self.serve_old_data()
+        lose(self.node)
+        self.node.start()
+        remedy = await_code(self.node, "E2D-H23", "name one")["remedy"]
+        self.assertEqual(re.findall(r"--generation (\d)", remedy), ["1", "2"])
 
 
 @long
