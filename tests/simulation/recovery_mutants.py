@@ -374,6 +374,7 @@ MUTANTS = (
         "a claim that the store has missed is never made",
         ("late_claim", 0, "two clusters"),
         ("cluster.recovery.rules", "    claim_late,\n", ""),
+        (_BEHIND, "*later[-1:], ", ""),
     ),
     _mutant(
         "a cluster prunes beside its successor",
