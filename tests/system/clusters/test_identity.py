@@ -80,7 +80,10 @@ class IdentityTests(RestoreTestCase):
         self.assert_backed_up(first, own)
 
     def test_restored_by_etcdutl(self) -> None:
-        """A new cluster ID takes the snapshot's lineage; the same ID keeps its own."""
+        """
+        A new cluster ID takes the snapshot's lineage. The same ID again looks like a
+        rolled-back disk, and keeps its lineage once an operator has chosen it.
+        """
         cluster, node = self.alone()
         first = await_identity(node, 1)
         saved = str(node.root / "saved.db")
@@ -98,7 +101,11 @@ class IdentityTests(RestoreTestCase):
             self.assertEqual(done.code, 0, done.err)
             shutil.rmtree(node.data / "member")
             (node.root / f"restored{generation}/member").rename(node.data / "member")
-            node.serve()
+            node.start()
+            if generation == 3:
+                await_code(node, "E2D-H19")
+                command(node, "recover", "--keep", "n1", "--yes")
+            node.wait_ready()
             own = await_identity(node, generation)
             self.assertEqual(own.lineage, first.lineage)
             self.assertNotEqual(own.cluster_id, first.cluster_id)
