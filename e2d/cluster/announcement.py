@@ -228,7 +228,7 @@ def own_state(
         only_line=observation.only_line,
         admission=admission_to_report(situation.membership),
         spares=spares_to_report(situation.membership),
-        data_end=(before and before.data_end) if is_stopping else own_end(observation),
+        data_end=before.data_end if before and is_stopping else own_end(observation),
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()

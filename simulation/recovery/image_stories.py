@@ -34,7 +34,7 @@ def _roll_back(run: RecoveryRun, hosts: Sequence[Host], seconds: float = HEARD) 
 
 
 def _code(host: Host) -> str | None:
-    return host.daemon and host.daemon.view.report().plan.code
+    return host.daemon.view.report().plan.code if host.daemon else None
 
 
 def _expect_halt(run: RecoveryRun, hosts: Sequence[Host]) -> None:

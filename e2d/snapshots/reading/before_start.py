@@ -374,7 +374,7 @@ def _with_clusters(
         summary,
         rivals=tuple(rival.generation for rival in histories.rivals()),
         clusters=tuple(
-            _cluster(histories.of(folder), file and file.if_valid(keys.required))
+            _cluster(histories.of(folder), file, keys)
             for folder, file in heartbeats.items()
         ),
     )
@@ -388,7 +388,10 @@ def _end(heartbeat: ClusterHeartbeat, saved: int) -> DataEnd:
     )
 
 
-def _cluster(history: History, signed: ClusterHeartbeat | None) -> StoredCluster:
+def _cluster(
+    history: History, file: StoredFile[ClusterHeartbeat] | None, keys: SnapshotKeys
+) -> StoredCluster:
+    signed = file.if_valid(keys.required) if file else None
     folder = history.folder
     heartbeat = history.heartbeat
     route = heartbeat.route if heartbeat else None
@@ -414,7 +417,7 @@ def _cluster(history: History, signed: ClusterHeartbeat | None) -> StoredCluster
         backup_at=backup_at,
         raft_term=0 if heartbeat is None else heartbeat.raft_term,
         raft_index=0 if heartbeat is None else heartbeat.raft_index,
-        end=signed and _end(signed, saved),
+        end=_end(signed, saved) if signed else None,
         cluster_name=None if heartbeat is None else heartbeat.cluster_name,
         interval=None if heartbeat is None else heartbeat.interval,
         written_through=route.store_id if route else None,

@@ -169,6 +169,12 @@ class FollowerTests(SynchronousTestCase):
             verdict(with_node(hears(self.seen, 2, NEW), silent)), Code.STARTING
         )
 
+    def test_beside_go_nodes(self) -> None:
+        """They report nothing, so it starts once it has listened."""
+        seen = evolve(self.seen, gossip=(evolve(node(2), meta=None),))
+        self.assertIs(verdict(evolve(seen, started=NOW)), Code.STARTING)
+        self.assertIsNone(verdict(seen))
+
     def test_no_voter(self) -> None:
         """Neither an empty node nor a learner releases it."""
         empty = with_node(self.seen, node(2), says(DataKind.EMPTY, None))
