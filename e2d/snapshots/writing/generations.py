@@ -355,7 +355,8 @@ class GenerationCheck:
         with suppress(StoreError):  # a wrong note would show two clusters for good
             catalogue = await catalogue_in(self._store)
             histories = Histories(contents_of(self._store, catalogue))
-            notes |= await answer(partial(histories.follows, folder)) or {}
+            noted = await answer(partial(histories.follows, folder))
+            notes |= noted or {}
             is_claimed = folder.generation in catalogue.claimed
             if notes and (is_claimed or rivals == ()):
                 notes.setdefault(NOTED_AT, now_at.isoformat())

@@ -27,6 +27,7 @@ from e2d.tap.backups.tools import make_tools
 
 if TYPE_CHECKING:
     from e2d.snapshots.restoring.from_store import StoredBackups
+    from e2d.snapshots.restoring.restorer import Restorer
 
 
 def make_restorer(
@@ -68,7 +69,7 @@ class LazyRestorer:
             await restorer.discard()
 
     @contextmanager
-    def _restorer(self) -> Iterator[IRestorer]:
+    def _restorer(self) -> Iterator[Restorer]:
         from e2d.snapshots.restoring.restorer import Restorer
 
         reactor = self._reactor
