@@ -21,9 +21,9 @@ from e2d.etcd.data.wal_tail import read_tail, records_backwards
 from e2d.interfaces import JobFailed
 from e2d.model import ClusterID, LogPosition, SurvivorSource
 from e2d.rpc import methods
+from tests.harness.etcd.damages import cut_log_after
 from tests.harness.etcd.etcds import EtcdLine, Node
 from tests.harness.etcd.lines import on_each_line, on_newest_line
-from tests.harness.etcd.logs import cut_log_after
 from tests.harness.etcd.scratch import ScratchTestCase, eventually, processes_in
 from tests.harness.machines.other_user import listeners_of, open_to_nobody
 from tests.harness.watching import until

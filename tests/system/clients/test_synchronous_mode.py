@@ -6,6 +6,7 @@ import json
 import re
 import shlex
 
+from tests.harness.etcd.damages import page, wal_header
 from tests.harness.etcd.lines import newest
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL, Cluster
@@ -20,7 +21,6 @@ from tests.harness.snapshots.restores import (
 )
 from tests.harness.watching import until
 from tests.options import long
-from tests.system.restores.test_damage import page, wal_header
 
 ON = '{"leader":"pg1","sync_standby":"pg2"}'
 OFF = '{"leader":null,"sync_standby":null}'

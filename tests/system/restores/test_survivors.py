@@ -11,9 +11,9 @@ from functools import partial
 
 from attrs import frozen
 
+from tests.harness.etcd.damages import cut_log_after
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each, on_each_line, on_newest_line
-from tests.harness.etcd.logs import cut_log_after
 from tests.harness.nodes.clusters import FORMING, POLL
 from tests.harness.nodes.copies import serve_unanswered
 from tests.harness.nodes.releases import install
