@@ -11,20 +11,23 @@ from typing import TYPE_CHECKING
 import click
 
 from e2d.advice import Advice, Command, on_nodes
-from e2d.cli.daemon import exchange
 from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_at,
     ask_daemon,
     daemon_options,
-    read_status,
     save_snapshot_first,
     socket_candidates,
 )
-from e2d.cli.daemon.finding import SocketCandidate, find_daemon
 from e2d.cli.daemon.following import Pending, follow_order, poll_status
 from e2d.cli.rolling_restart import RESTART, cancel_round, restart_all, upgrade_progress
-from e2d.cli.terminal import Failed, confirm, print_result, require_terminal, understood
+from e2d.cli.terminal import (
+    Failed,
+    confirm_with_reactor,
+    print_result,
+    require_terminal,
+    understood,
+)
 from e2d.cli.times import parse_time
 from e2d.cluster.wording import duration_text
 from e2d.model.codes import Code
@@ -83,13 +86,20 @@ def restart(
 
 def _restart_rolling(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
     candidates = socket_candidates(where)
-    _show_version_change(candidates)
     if not yes:
-        confirm(
-            "a rolling restart interrupts the clients of each member in turn",
-            "Restart the etcd of every member, one after the other?",
+        require_terminal(
+            "a rolling restart interrupts the clients of each member in turn"
         )
-    status = ask_at(candidates, restart_all)
+
+    async def restart_members(daemon: DaemonClient) -> Status:
+        await _show_version_change(daemon)
+        if not yes:
+            confirm_with_reactor(
+                "Restart the etcd of every member, one after the other?"
+            )
+        return await restart_all(daemon)
+
+    status = ask_at(candidates, restart_members)
     print_result(status.sent, "all members were restarted", as_json=as_json)
     if progress := upgrade_progress(status):
         click.echo(progress, err=True)
@@ -103,12 +113,9 @@ _SPARE_OUTCOMES: dict[str | None, str] = {
 
 def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
     candidates = socket_candidates(where)
-    _show_version_change(candidates)
     if not yes:
-        reason = "restarting etcd interrupts its clients"
-        require_terminal(reason)
-        confirm(reason, _restart_question(read_status(where)))
-    status, not_applied = ask_at(candidates, _restart)
+        require_terminal("restarting etcd interrupts its clients")
+    status, not_applied = ask_at(candidates, partial(_restart, yes=yes))
     outcome = _SPARE_OUTCOMES.get(status.plan.code, "etcd was restarted and serves")
     print_result(status.sent, outcome, as_json=as_json)
     if progress := upgrade_progress(status):
@@ -118,11 +125,10 @@ def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
         click.echo(f"these changed settings apply only once you restart e2d: {keys}")
 
 
-def _show_version_change(candidates: Sequence[SocketCandidate]) -> None:
+async def _show_version_change(daemon: DaemonClient) -> None:
     """Say so if a restart starts another etcd. Errors are left to that restart."""
-    path, _status = find_daemon(candidates)
-    with suppress(click.ClickException, exchange.NoAnswer):
-        answer = exchange.post(path, "restart/preview", {})
+    with suppress(Failed):
+        answer = await daemon.post("restart/preview")
         before, after = answer.get("from"), answer.get("to")
         if before and after and before != after:
             text = f"on this node, etcd goes from version {before} to {after}"
@@ -136,12 +142,15 @@ def _restart_question(status: Status) -> str:
     return f"Restart etcd on {name}? Its clients will be disconnected.{risk}"
 
 
-async def _restart(daemon: DaemonClient) -> tuple[Status, Sequence[str]]:
+async def _restart(daemon: DaemonClient, *, yes: bool) -> tuple[Status, Sequence[str]]:
     """
     Restart etcd on this node, and wait until it serves.
 
     :return: the new status, and the changed settings that need a restart of e2d itself.
     """
+    await _show_version_change(daemon)
+    if not yes:
+        confirm_with_reactor(_restart_question(await daemon.status()))
     starts = (await daemon.status()).etcd.starts
     limit = SERVE_TIMEOUT_SECONDS + daemon.disk_seconds
     await save_snapshot_first(daemon)

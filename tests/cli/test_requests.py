@@ -42,6 +42,7 @@ class RequestTests(SynchronousTestCase):
         self.sent: list[tuple[str, object]] = []
         self.previews = {
             "defrag/preview": {"members": [], "no_space": False},
+            "restart/preview": {"from": "3.5.37", "to": "3.5.37"},
             "scale/leaving": {"leaving": []},
             "certs/rotate/preview": to_json(self.status.ca_rotation),
             "recover/preview": dict(RECOVERY_PREVIEW),

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import re
 import signal
+import subprocess
 import textwrap
 from pathlib import Path
 
@@ -150,17 +152,32 @@ class RefusalTests(ClusterTestCase):
 class AnnouncedTests(ClusterTestCase):
     """``e2d restart`` names a change of etcd's version before it asks."""
 
+    def declined(self, node: Node, *options: str) -> str:
+        """What the command prints to somebody who answers no."""
+        keyboard, terminal = os.openpty()
+        self.addCleanup(os.close, keyboard)
+        self.addCleanup(os.close, terminal)
+        os.write(keyboard, b"n\n")
+        return subprocess.run(
+            [*node.program, "restart", *options, "-c", str(node.config)],
+            env=node.environment(),
+            stdin=terminal,
+            capture_output=True,
+            text=True,
+            timeout=FORMING,
+            check=False,
+        ).stderr
+
     def test_declined(self) -> None:
         """The versions are those of the file, which only a restart applies."""
         old, new = line_at_hand("3.4"), line_at_hand("3.5")
         node = self.cluster(old).add("n1", requiredClusterSize=1)
         node.serve()
-        self.assertNotIn("goes from", node.e2d("restart").err)
+        self.assertNotIn("goes from", self.declined(node))
         install(node, new)
         for options in ((), ("--rolling",)):
-            asked = node.e2d("restart", *options)
-            self.assertIn(f"from version {old.version} to {new.version}\n", asked.err)
-            self.assertIn("--yes", asked.err)
+            change = f"from version {old.version} to {new.version}\nRestart "
+            self.assertIn(change, self.declined(node, *options))
         self.assertNotIn("Reloaded", node.log())
 
 
