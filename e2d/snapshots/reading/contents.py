@@ -42,6 +42,9 @@ The most manifests that are read for one list of backups.
 Reading them takes some seconds if a request takes 50 ms.
 """
 
+READ_ATTEMPTS = 3
+"""How often an object is asked for, where one error must not decide anything."""
+
 RevisionOf = Callable[[SnapshotName], Awaitable[Revision]]
 """Reads the revision of a snapshot, which may be higher than its name says."""
 
@@ -64,6 +67,18 @@ async def answer(question: Callable[[], _T]) -> _T:
             table = unread.table
             key = unread.key
         table[key] = await table.read(key)
+
+
+async def with_retries(read: Callable[..., Awaitable[_T]], *arguments: object) -> _T:
+    """
+    Return the result of a read from the store, which is tried `READ_ATTEMPTS` times.
+
+    :raises StoreError: each attempt has failed.
+    """
+    for _ in range(READ_ATTEMPTS - 1):
+        with suppress(StoreError):
+            return await read(*arguments)
+    return await read(*arguments)
 
 
 async def _skip_auth(_name: SnapshotName) -> None:

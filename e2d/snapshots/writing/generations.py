@@ -66,7 +66,12 @@ from e2d.model.changes import MAX_BACKLOG, Change
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.claims import restore_claim_name
-from e2d.snapshots.reading.contents import answer, contents_of
+from e2d.snapshots.reading.contents import (
+    READ_ATTEMPTS,
+    answer,
+    contents_of,
+    with_retries,
+)
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.outline import catalogue_in
 from e2d.snapshots.stores.adapters import AdaptedStore
@@ -93,9 +98,6 @@ The comparison detects a cloned cluster, and goes on for `_REVISIONS_AFTER_END`
 revisions, which an idle cluster never gets past. Comparing less often is safe, since a
 clone begins by writing a heartbeat.
 """
-
-_READ_ATTEMPTS = 3
-"""How often a manifest is asked for, so that a single error begins no generation."""
 
 _STOPPING_SECONDS = 60.0
 """Seconds after a restore's claim in which the old members may not have seen it yet."""
@@ -319,10 +321,23 @@ class GenerationCheck:
             if history.folder.lineage == folder.lineage
             and history.folder.generation > folder.generation
         ]
-        others = {*await answer(histories.rivals), *later} - {folder}
+        others = {*await self._stored_rivals(), *later} - {folder}
         inherited = await self._rivals_of(folder) or ()
         rivals = sorted({*inherited, *map(str, (*others, *lacked))})[-MAX_WATCHED:]
         return [Put(RIVALS, encode_rivals(generation, rivals))] if rivals else []
+
+    async def _stored_rivals(self) -> list[ClusterFolder]:
+        """
+        The rivals in the store; all generations if it lists them, but cannot tell.
+
+        An outage fails the listing too, so it only delays the new generation.
+        """
+        for _ in range(READ_ATTEMPTS):
+            catalogue = await catalogue_in(self._store)
+            histories = Histories(contents_of(self._store, catalogue))
+            with suppress(StoreError):
+                return await answer(histories.rivals)
+        return [history.folder for history in histories.all]
 
     async def _rivals_of(self, folder: ClusterFolder) -> tuple[str, ...] | None:
         stored = await self._client.get(RIVALS)
@@ -351,17 +366,21 @@ class GenerationCheck:
         if folder.generation == 1:
             return None
         rivals = await self._rivals_of(folder)
+        catalogue = await catalogue_in(self._store)
+        histories = Histories(contents_of(self._store, catalogue))
+        is_claimed = folder.generation in catalogue.claimed
         notes: dict[str, object] = {}
-        with suppress(StoreError):  # a wrong note would show two clusters for good
-            catalogue = await catalogue_in(self._store)
-            histories = Histories(contents_of(self._store, catalogue))
-            noted = await answer(partial(histories.follows, folder))
-            notes |= noted or {}
-            is_claimed = folder.generation in catalogue.claimed
-            if notes and (is_claimed or rivals == ()):
-                notes.setdefault(NOTED_AT, now_at.isoformat())
-            if is_claimed:
-                notes |= await self._outlived_claim(folder, catalogue)
+        try:
+            question = partial(histories.follows, folder)
+            notes |= await with_retries(answer, question) or {}
+        except StoreError:  # a wrong note would show two clusters for good
+            # This may not be the first heartbeat, so the choice must not seem newer.
+            now_at = min([now_at, *histories.of(folder).backup_times()])
+        if rivals == () or (is_claimed and notes):
+            notes.setdefault(NOTED_AT, now_at.isoformat())
+        if is_claimed:
+            with suppress(StoreError):
+                notes |= await with_retries(self._outlived_claim, folder, catalogue)
         # An emptied store may get the earlier generations back.
         return notes | dict.fromkeys(rivals or (), RIVAL) or None
 
@@ -397,7 +416,7 @@ class GenerationCheck:
         Backups must continue in a store that can be listed and written, but not read.
         """
         with suppress(StoreError):
-            return await BackupStore(self._store).heartbeat(folder)
+            return await with_retries(BackupStore(self._store).heartbeat, folder)
         return None
 
     async def _read_after(
@@ -517,7 +536,7 @@ async def _must_move(
     """Whether the folder may have another history; None if that cannot be checked."""
     if histories.must_move(folder, live):
         return True
-    for _ in range(_READ_ATTEMPTS):
+    for _ in range(READ_ATTEMPTS):
         with suppress(ArchiveError, StoreError):
             return await answer(partial(histories.has_unknown_snapshot, folder, live))
     return None

@@ -1,12 +1,14 @@
 """Which generations are rivals, so that neither has the newest backup."""
 
 from datetime import timedelta
+from math import inf
 from pathlib import Path
 
 from attrs import evolve
 
 from twisted.internet.defer import succeed
 
+from e2d.archive.histories import RIVAL
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.refusals import NotRestorable
 from e2d.cluster.etcd_keys import encode_rivals, read_rivals
@@ -41,6 +43,19 @@ class RivalCase(PointCase):
         """The first generation writes a heartbeat, by a clock so far ahead."""
         written_at = self.saving.wall_clock() + timedelta(seconds=seconds)
         self.edit(self.first, beat="x", revision=revision, written_at=written_at)
+
+    def fail_reads(self, folder, times):
+        """Fail so many reads of a heartbeat. Clearing the result ends the failures."""
+        read, left = type(self.store).read, {heartbeat_path(folder): times}
+
+        async def failing(store, name, consume):
+            if left.get(name):
+                left[name] -= 1
+                raise AWAY
+            return await read(store, name, consume)
+
+        self.patch(type(self.store), "read", failing)
+        return left
 
     def assert_rivals(self, *generations):
         """Without any, the cluster's own backup is the newest."""
@@ -133,6 +148,111 @@ class RestoredTests(RivalCase):
         self.assert_rivals()
 
 
+class UnreadMoveTests(RivalCase):
+    """A restored cluster begins a generation by itself while reads fail."""
+
+    def setUp(self):
+        """Restore it."""
+        super().setUp()
+        self.restored_as(2)
+
+    def move(self, unread, times):
+        """Begin the generation, and let the store work again."""
+        failures = self.fail_reads(unread, times)
+        result(self.saving.taker.generations.move(self.folder()))
+        failures.clear()
+        self.log.write(15)
+
+    def test_one_error(self):
+        """The rival is inherited."""
+        self.goes_on()
+        self.move(self.first, 1)
+        self.assert_rivals(1, 3)
+
+    def test_one_error_without_rival(self):
+        """None is made up."""
+        self.move(self.first, 1)
+        self.assert_rivals()
+
+    def test_never_readable(self):
+        """Backups go on."""
+        self.goes_on()
+        self.fail_reads(self.first, inf)
+        self.next_generation()
+        result(self.saving.save())
+        self.assertEqual(self.saving.names()[-1].folder.generation, 3)
+
+    def test_unread_rival(self):
+        """A generation whose heartbeat could not be read counts as a rival."""
+        self.goes_on()
+        self.move(self.first, inf)
+        self.assert_rivals(1, 3)
+
+    def test_unread_notes(self):
+        """So does one that only the cluster's own heartbeat shows as a rival."""
+        self.edit(self.folder(), follows={str(self.first): RIVAL})
+        self.move(self.folder(), inf)
+        self.assert_rivals(1, 3)
+
+
+class UnreadNotesTests(RivalCase):
+    """Reads fail while a generation writes its first heartbeat."""
+
+    def keep(self, times):
+        """Keep the second of two rivals."""
+        self.restored_as(2)
+        self.goes_on()
+        keys = result(self.saving.taker.observe()).keys
+        result(begin_kept_generation(self.saving.etcd, keys, 3))
+        self.folder()
+        failures = self.fail_reads(self.first, times)
+        result(self.saving.heartbeats.beat())
+        failures.clear()
+        self.assert_rivals()
+        self.log.write(15)
+
+    def test_kept_one_error(self):
+        """Any later heartbeat of the cluster that was given up reopens the choice."""
+        self.keep(1)
+        self.goes_on()
+        self.edit(self.first, beat="y")
+        self.assert_rivals(1, 3)
+
+    def test_kept_unread(self):
+        """Without notes the clocks show it."""
+        self.keep(inf)
+        self.goes_on(90)
+        self.assert_rivals(1, 3)
+
+    def test_notes_lost_later(self):
+        """A new process that cannot read the notes does not renew the choice."""
+        self.keep(0)
+        self.goes_on(90)
+        self.saving.pass_seconds(300)
+        failures = self.fail_reads(self.folder(), inf)
+        self.saving.taker.generations.doubt()
+        result(self.saving.heartbeats.beat())
+        failures.clear()
+        self.assertEqual(self.log.survey().rivals, (1, 3))
+
+    def test_restored_unread(self):
+        """The claim makes the clocks decide."""
+        failures = self.fail_reads(self.first, inf)
+        self.restored_as(2)
+        failures.clear()
+        self.assert_rivals()
+        self.goes_on(90)
+        self.assert_rivals(1, 2)
+
+    def test_restored_late(self):
+        """A cluster that outlived the claim is noted without reading its heartbeat."""
+        self.store.age = lambda name: succeed(10 if "head" in name else 600)
+        failures = self.fail_reads(self.first, inf)
+        self.restored_as(2)
+        failures.clear()
+        self.assert_rivals(1, 2)
+
+
 class KeptTests(RivalCase):
     """An operator has kept one of two rivals."""
 
@@ -180,6 +300,13 @@ class SetBackTests(RivalCase):
 
     def test_rival(self):
         """The new generation is not the newest backup."""
+        self.check(revision=999)
+        self.log.write(5)
+        self.assert_rivals(1, 2)
+
+    def test_one_error(self):
+        """One failed read does not hide the heartbeat that is ahead."""
+        self.fail_reads(self.first, 1)
         self.check(revision=999)
         self.log.write(5)
         self.assert_rivals(1, 2)
