@@ -147,8 +147,10 @@ def salvage_first(situation: Situation) -> StartJob | Wait | Halt | None:
                 problem,
             ),
             remedy=Advice(
-                "fix the cause, and e2d retries; or, to restore without those writes,"
-                " run ",
+                "fix the cause, and e2d retries; or keep those writes with ",
+                restore_command("FILE"),
+                ", where FILE is member/snap/db in the data directory; or, to restore"
+                " without them, run ",
                 restore_command(),
             ),
         )

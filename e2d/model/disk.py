@@ -79,7 +79,7 @@ class HoldsMember:
     :param removed: whether a committed entry of the log removes this member.
     :param last_entry: the position of the log's last entry; None: not known, or etcd is
         running.
-    :param beyond_log: the database's last entry, if the log ends before it.
+    :param beyond_log: the database's last entry, if etcd cannot read the log that far.
     :param revision: the database's revision; the log may have later ones. None in the
         same cases as ``last_entry``.
     :param written_at: when the log was last modified; None: not known.

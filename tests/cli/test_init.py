@@ -154,10 +154,11 @@ class InitTests(SynchronousTestCase):
         self.assertEqual(self.contents(), before)
 
     def test_kept_keys_permit_nothing(self):
-        """With an existing ``keep/``, the store is left as it is."""
+        """With an existing ``keep/``, the store gets no permit, and loses an old one."""
         self.in_compose()
         shutil.rmtree(self.out / "node")
         (backups := self.out.parent / "backups").mkdir()
+        (backups / "new-cluster.json").write_text("{}")
         with (self.out / "keep/node/e2d.yaml").open("a") as file:
             file.write(f"snapshot: {{file: 'file://{backups}/'}}\n")
         done = self.in_compose(f"--peers etcd-0 --store {backups}")

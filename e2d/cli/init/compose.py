@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from e2d.advice import Command, quoted
+from e2d.archive.names import PERMIT
 from e2d.cli.init import files, settings
 from e2d.cli.terminal import Failed, WrongUsage, aborting_on_interrupt
 from e2d.config import Configuration
@@ -53,6 +54,7 @@ def reuse_keys(directory: Path, peers: str | None) -> None:
     if not hosts & settings.members(peers, None, None).host_names:
         raise Failed(f"keep/ is for other nodes than those of --peers. {_UNFIT}")
     try:
+        _remove_permit(configuration)
         with aborting_on_interrupt(), temporary_directory(str(directory)) as work:
             node = shutil.copytree(kept, Path(work, "node"))
             for name, mode in ((".", 0o755), ("e2d.yaml", 0o600), ("pki", 0o700)):
@@ -61,6 +63,13 @@ def reuse_keys(directory: Path, peers: str | None) -> None:
             node.rename(directory / "node")
     except OSError as error:
         raise Failed(f"cannot copy keep/node to node/: {error}") from None
+
+
+def _remove_permit(configuration: Configuration) -> None:
+    """Remove the first ``init``'s permit, which stays if another store was named."""
+    url = configuration.snapshot.file or ""
+    if url.startswith("file://"):
+        Path(url.removeprefix("file://"), PERMIT).unlink(missing_ok=True)
 
 
 def _requiring_snapshot(text: str) -> str:

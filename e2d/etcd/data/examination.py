@@ -60,7 +60,6 @@ from e2d.archive.bbolt.reader import BboltError
 from e2d.etcd.data.breadcrumb import find_breadcrumb
 from e2d.etcd.data.database import (
     is_truncated,
-    read_applied_index,
     read_entry_beyond,
     summarize_database,
 )
@@ -308,15 +307,17 @@ class DirectoryExaminer:
 
     def _with_lost_entries(self, data: HoldsMember, wal: str) -> HoldsMember:
         """Add the damage if the log ends too early: see Note [Database ahead]."""
-        applied = read_applied_index(database_in(self.path))
         end = self._read_torn_tail(wal) or data.last_entry
-        if end is None or applied <= end.index:
+        applied = end and read_entry_beyond(database_in(self.path), end)
+        if end is None or applied is None:
             return data
         damage = (
             f"the data is damaged: etcd can read {wal} only up to entry {end.index},"
-            f" but its database has applied entry {applied}"
+            f" but its database has applied entry {applied.index}"
         )
-        return evolve(data, damage=damage)
+        if data.last_entry and data.last_entry.index > applied.index:
+            damage += f", and lacks the later ones up to {data.last_entry.index}"
+        return evolve(data, damage=damage, beyond_log=applied)
 
     def _revision(self) -> int | None:
         path = database_in(self.path)

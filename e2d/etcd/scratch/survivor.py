@@ -4,9 +4,9 @@ Copies the data of a stopped member, and commits all entries of the copy's Raft 
 Note [A database ahead of its log]: from 3.6 on, a follower may apply committed entries
 before they are in its WAL, so a crash can leave them in the database alone
 (https://github.com/etcd-io/etcd/issues/22655). ``--force-new-cluster`` refuses such
-data, or gets the members wrong. But the log then has nothing that the database lacks,
-so only the database is copied, and restored like a snapshot. The same is done if etcd
-would cut off the log at a damaged record that the database has applied.
+data, or gets the members wrong. So only the database is copied, and restored like a
+snapshot. The same is done if etcd would cut off the log at a damaged record that the
+database has applied. Either way, the log has nothing more that etcd could read.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from e2d.etcd.data.wal import WalError, log_files, read_newest_head
 from e2d.etcd.data.wal_commit import commit_whole_log
 from e2d.etcd.data.wal_tail import read_tail, read_torn_tail
 from e2d.interfaces import JobFailed, ReportProgress
-from e2d.model import JobProgress, LogPosition, SurvivorSource, format_id
+from e2d.model import JobProgress, SurvivorSource, format_id
 from e2d.support.files import database_in
 
 _PIECE_BYTES = 16 * 1024 * 1024
@@ -52,9 +52,7 @@ def copy_survivor(
                 f"cannot copy {member} while etcd is still running on it: stop that"
                 " etcd first"
             ) from None
-        last = _check(member, source)
-        end = read_torn_tail(os.path.join(member, "wal")) or last
-        is_ahead = read_entry_beyond(database.name, end) is not None
+        is_ahead = _check(member, source)
         for path in (directory, copy, f"{copy}/snap", f"{copy}/wal"):
             os.mkdir(path, 0o700)
         files = [database.name] if is_ahead else _files_of(member)
@@ -70,8 +68,11 @@ def copy_survivor(
     return None
 
 
-def _check(member: str, source: SurvivorSource) -> LogPosition:
-    """Check that a member's data is the reported one, and return its log's end."""
+def _check(member: str, source: SurvivorSource) -> bool:
+    """
+    Check that a member's data is the reported one, and return whether its database is
+    ahead of its log.
+    """
     wal = os.path.join(member, "wal")
     cluster_id = read_newest_head(wal).cluster_id
     if cluster_id != source.cluster_id:
@@ -89,7 +90,9 @@ def _check(member: str, source: SurvivorSource) -> LogPosition:
     expected = source.last_entry
     if logged is None:
         raise WalError("the end of the write-ahead log can't be read")
-    last = read_entry_beyond(os.path.join(member, "snap", "db"), logged) or logged
+    database = os.path.join(member, "snap", "db")
+    beyond = read_entry_beyond(database, read_torn_tail(wal) or logged)
+    last = beyond or logged
     if last != expected:
         raise JobFailed(
             Advice(
@@ -102,7 +105,7 @@ def _check(member: str, source: SurvivorSource) -> LogPosition:
                 " again",
             )
         )
-    return logged
+    return beyond is not None
 
 
 def _files_of(member: str) -> list[str]:

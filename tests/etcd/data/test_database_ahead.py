@@ -61,6 +61,13 @@ class DatabaseAheadTests(SynchronousTestCase):
         self.assertIn("entry 3", self.damage(log, 4))
         self.assertIsNone(self.damage(log, 3))
 
+    def test_entries_after_the_block(self) -> None:
+        """A recovery does not claim the entries that only the damaged log has."""
+        log = alone().entry(1, 4, b"v" * 2000).entry(1, 5).entry(1, 6).entry(1, 7)
+        log.files[0][512:1024] = bytes(512)
+        self.assertIn("lacks the later ones up to 7", self.damage(log, 5))
+        self.assertEqual(self.examiner.examine(0.0).newest_entry.index, 5)
+
     def test_other_voter(self) -> None:
         """The cluster has grown since the log's end, so a leader has the entries."""
         self.assertIsNone(self.damage(alone(), 9, voters=(1, 2)))

@@ -119,16 +119,27 @@ class RefusalTests(DamageCase):
         until("it serves", node.ready, FORMING, POLL)
         self.assertEqual(len(node.all("unsaved")), 1)
 
-    def test_without_the_last_write(self, etcd: EtcdLine) -> None:
-        """Without a change log it halts too, and its command restores the backup."""
+    def without_change_log(self, etcd: EtcdLine) -> Node:
+        """The node halts, since it cannot store the last write."""
         _, node = self.crashed(etcd)
         wal_header(node.data / "member")
         off = {"continuous": {"enabled": False}}
         node.configure(snapshot={**node.keys["snapshot"], **off})
         node.start()
         await_code(node, "E2D-H24", "intact in etcd's database")
+        return node
+
+    def test_without_the_last_write(self, etcd: EtcdLine) -> None:
+        """Without a change log it halts too, and its command restores the backup."""
+        node = self.without_change_log(etcd)
         command(node, "snapshot", "restore", "--yes")
         self.assertEqual((len(node.all("large-")), len(node.all("unsaved"))), (10, 0))
+
+    def test_from_the_database(self, etcd: EtcdLine) -> None:
+        """Its other command keeps the last write."""
+        node = self.without_change_log(etcd)
+        command(node, "snapshot", "restore", f"{node.data}/member/snap/db", "--yes")
+        self.assertEqual((len(node.all("large-")), len(node.all("unsaved"))), (10, 1))
 
 
 @long
