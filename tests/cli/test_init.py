@@ -154,7 +154,7 @@ class InitTests(SynchronousTestCase):
         self.assertEqual(self.contents(), before)
 
     def test_kept_keys_permit_nothing(self):
-        """With an existing ``keep/``, the store gets no permit, and loses an old one."""
+        """With an existing ``keep/``, the store is left without a permit."""
         self.in_compose()
         shutil.rmtree(self.out / "node")
         (backups := self.out.parent / "backups").mkdir()
