@@ -192,8 +192,6 @@ def own_state(
     hides_store = observation.store_fails and observation.quorum
     hides_store |= has_minority_store(situation)  # older nodes then skip it, too
     hides_store |= gives_way(situation, snapshot_interval(situation))
-    # An etcd that stops may have gone far beyond the data that it was started on.
-    is_stopping = isinstance(observation.child, Stopping)
     return PeerState(
         data=data,
         member=member,
@@ -228,7 +226,7 @@ def own_state(
         only_line=observation.only_line,
         admission=admission_to_report(situation.membership),
         spares=spares_to_report(situation.membership),
-        data_end=before.data_end if before and is_stopping else own_end(observation),
+        data_end=own_end(observation),
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()

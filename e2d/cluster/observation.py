@@ -152,7 +152,8 @@ class Observation:
     :param lineage: the lineage of this disk's cluster, as recorded on the disk.
     :param generation: the cluster's generation as recorded on the disk, or None.
     :param data_at_start: the data that etcd was last started on, as it was then. If
-        there was none: the member that etcd writes, as far as its log says.
+        there was none: the member that etcd writes, as far as its log says. Its
+        revision is None once etcd has served.
     :param published_in_snapshot: whether etcd has installed a snapshot that has its own
         name already. None unless it is starting, and was started without data.
     :param voter_list: the newest list of voters that this node knows by itself: from

@@ -225,6 +225,7 @@ class Observer:
         self._data_at_start = await self._find_data_at_start(
             child, data, in_place=in_place
         )
+        self._follow_end(has_served=isinstance(child, Serving))
         if data is not None:
             self._started_empty = not isinstance(data, HoldsMember)
         # A name stays while this e2d runs, even if its record is lost meanwhile.
@@ -524,6 +525,12 @@ class Observer:
         if data is None:
             return self._data_at_start
         return data if isinstance(data, HoldsMember) else None
+
+    def _follow_end(self, *, has_served: bool) -> None:
+        """Forget where the data ends once etcd has served, since it has moved on."""
+        data = self._data_at_start
+        if has_served and data is not None:
+            self._data_at_start = evolve(data, revision=None)
 
     async def _examine_running(self) -> DataState | None:
         try:

@@ -7,7 +7,7 @@ from datetime import datetime
 from attrs import field, frozen
 
 from e2d.model.bootstrap import BootstrapProposal, Joining
-from e2d.model.etcd import EtcdMember, LogPosition
+from e2d.model.etcd import DataEnd, EtcdMember, LogPosition
 from e2d.model.gossip import MemberRef
 from e2d.model.identities import ClusterID, MemberID, NodeName
 
@@ -98,6 +98,13 @@ class HoldsMember:
     written_at: datetime | None = field(default=None, eq=False)
     is_truncated: bool = field(default=False, eq=False)
     damage: str | None = field(default=None, eq=False)
+
+    @property
+    def end(self) -> DataEnd | None:
+        """Where the log and the database end; None: not known."""
+        if self.last_entry is None or self.revision is None:
+            return None
+        return DataEnd(index=self.last_entry.index, revision=self.revision)
 
     @property
     def newest_entry(self) -> LogPosition | None:

@@ -75,4 +75,8 @@ def serves(observation: Observation, index: int | None) -> Observation:
     said: EtcdStatus | None = None
     if index is not None:
         said = evolve(status(1, leader=2), raft_index=index)
-    return evolve(observation, child=SERVING, data=None, status=said)
+    data = observation.data_at_start
+    data = data and evolve(data, revision=None)  # as the observer does
+    return evolve(
+        observation, child=SERVING, data=None, data_at_start=data, status=said
+    )

@@ -10,6 +10,7 @@ from attrs import define, evolve, field
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
+from e2d.cluster.backups.behind import own_end
 from e2d.cluster.conditions import NoQuorum, RemovalEvidence
 from e2d.cluster.observation import Observation
 from e2d.cluster.policy import Policy
@@ -18,12 +19,15 @@ from e2d.convergence.etcd_queries import EtcdQueries
 from e2d.convergence.observe import Observer
 from e2d.interfaces import DataDirectoryError, EtcdUnavailable, IEtcdClient
 from e2d.model import (
+    Absent,
     BootstrapPhase,
     BootstrapRecord,
+    ChildState,
     ClusterID,
     EtcdStart,
     HoldsMember,
     InitialState,
+    LogPosition,
     MemberID,
     MemberRef,
     NodeID,
@@ -33,10 +37,13 @@ from e2d.model import (
     ProblemKind,
     RestoreClaim,
     Serving,
+    Starting,
+    Stopping,
     StoreAnswer,
     StoreState,
     Unreadable,
 )
+from e2d.model.etcd import DataEnd
 from simulation.contracts.membership import announcement, peer_state
 from simulation.etcd.data_directory import (
     FakeDataDirectory,
@@ -438,6 +445,46 @@ class HeldTests(LookingCase):
         self.kind_of_directory = SwappedDirectory
         self.observer = self.observer_of(self.leader)
         self.assertIsNone(self.held())
+
+
+class DataEndTests(LookingCase):
+    """Where the data ends that etcd was started on."""
+
+    END = DataEnd(index=7, revision=5)
+
+    def setUp(self) -> None:
+        """The states of etcd are given by the test."""
+        super().setUp()
+        self.child: ChildState = Absent()
+        self.patch(type(self.servers[self.leader]), "state", lambda _: self.child)
+        self.boot(self.END)
+
+    def boot(self, end: DataEnd) -> None:
+        """Read stopped data that ends there, and start etcd."""
+        data = HoldsMember(
+            member_id=self.member(self.leader),
+            cluster_id=ClusterID(2),
+            name=None,
+            last_entry=LogPosition(term=2, index=end.index),
+            revision=end.revision,
+        )
+        self.disk.write(data)
+        self.seen(Absent())
+        self.seen(Starting(pid=7, since=0.0))
+
+    def seen(self, child: ChildState) -> Observation:
+        """What is observed in a state."""
+        self.child = child
+        return self.look()
+
+    def test_stopped_before_serving(self) -> None:
+        """It is known until etcd serves."""
+        self.assertEqual(own_end(self.seen(Stopping(pid=7, since=0.0))), self.END)
+
+    def test_served(self) -> None:
+        """An etcd that has served may have gone far beyond it, also when it stops."""
+        self.assertIsNone(own_end(self.seen(Serving(pid=7, since=0.0))))
+        self.assertIsNone(own_end(self.seen(Stopping(pid=7, since=0.0))))
 
 
 class LendersTests(LookingCase):

@@ -525,9 +525,9 @@ MUTANTS = (
         "a voter that has started etcd is not behind",
         ("image_without_store", 0, "lost write"),
         (
-            _BEHIND,
-            "observation.child, Serving)",
-            "observation.child, Starting | Serving)",
+            _OBSERVE,
+            "has_served=isinstance(child, Serving)",
+            "has_served=isinstance(child, Starting | Serving)",
         ),
     ),
     _mutant(

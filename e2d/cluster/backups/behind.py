@@ -29,7 +29,7 @@ from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names
-from e2d.model import EtcdRole, NodeStatus, Serving, Starting, StoredCluster
+from e2d.model import EtcdRole, NodeStatus, Starting, StoredCluster
 from e2d.model.codes import Code
 from e2d.model.etcd import DataEnd
 
@@ -37,11 +37,7 @@ from e2d.model.etcd import DataEnd
 def own_end(observation: Observation) -> DataEnd | None:
     """Where this node's data ends; None if that is not known, or etcd has served."""
     data = observation.data_at_start
-    if data is None or isinstance(observation.child, Serving):
-        return None
-    if data.last_entry is None or data.revision is None:
-        return None
-    return DataEnd(index=data.last_entry.index, revision=data.revision)
+    return None if data is None else data.end
 
 
 def _ahead_of(situation: Situation, end: DataEnd | None) -> StoredCluster | None:
