@@ -135,6 +135,10 @@ class LiveState:
         own = heartbeat and evolve(heartbeat, is_shared=False, address=None)
         return self.revision < stored or self.is_behind(own)
 
+    def is_only_voter(self, heartbeat: ClusterHeartbeat) -> bool:
+        """Whether a heartbeat names this member, and no other voter."""
+        return [member.member_id for member in heartbeat.members] == [self.member_id]
+
     def _is_elsewhere(self, heartbeat: ClusterHeartbeat) -> bool:
         """
         Whether this member is the heartbeat's only voter, but at another address.
@@ -142,9 +146,7 @@ class LiveState:
         That reveals a clone. A clone of a sole voter has quorum wherever it runs, and
         its data need not be older than the backups.
         """
-        is_alone = [member.member_id for member in heartbeat.members] == [
-            self.member_id
-        ]
+        is_alone = self.is_only_voter(heartbeat)
         is_known = self.address is not None and heartbeat.address is not None
         return is_alone and is_known and self.address != heartbeat.address
 

@@ -44,7 +44,7 @@ from e2d.model import (
     StoreAnswer,
     VoterList,
 )
-from e2d.model.etcd import LongLock, MinorVersion
+from e2d.model.etcd import DataEnd, LongLock, MinorVersion
 from e2d.model.maintenance import ReportedRestart, Space
 from e2d.model.peer_state import Confirmation
 from e2d.model.summary import GivenUp, Setting
@@ -154,6 +154,8 @@ class Observation:
     :param data_at_start: the data that etcd was last started on, as it was then. If
         there was none: the member that etcd writes, as far as its log says. Its
         revision is None once etcd has served.
+    :param first_end: where the data ended on which this e2d first let etcd serve, or
+        is about to; None if that is not known.
     :param published_in_snapshot: whether etcd has installed a snapshot that has its own
         name already. None unless it is starting, and was started without data.
     :param voter_list: the newest list of voters that this node knows by itself: from
@@ -251,6 +253,7 @@ class Observation:
     lineage: str | None = None
     generation: int | None = None
     data_at_start: HoldsMember | None = None
+    first_end: DataEnd | None = None
     published_in_snapshot: bool | None = None
     voter_list: VoterList | None = None
     had_quorum: bool = False

@@ -82,7 +82,7 @@ from e2d.model import (
     StoreAnswer,
     Unreadable,
 )
-from e2d.model.etcd import LongLock, MinorVersion
+from e2d.model.etcd import DataEnd, LongLock, MinorVersion
 from e2d.model.maintenance import Space
 from e2d.model.peer_state import Confirmation
 from e2d.model.summary import Setting
@@ -182,6 +182,8 @@ class Observer:
     _log: Logger = field(factory=Logger)
     _last_name: NodeName | None = field(default=None, init=False)
     _data_at_start: HoldsMember | None = field(default=None, init=False)
+    _first_end: DataEnd | None = field(default=None, init=False)
+    _has_served: bool = field(default=False, init=False)
     _identity: ClusterFolder | None = field(default=None, init=False)
     _place_problem: str | None = field(default=None, init=False)
     _started_empty: bool = field(default=False, init=False)
@@ -277,6 +279,7 @@ class Observer:
             lineage=await self._lineage(),
             generation=self._identity.generation if self._identity else None,
             data_at_start=self._data_at_start,
+            first_end=self._first_end,
             published_in_snapshot=await self._published_in_snapshot(child),
             voter_list=self._own_voters.update(
                 data=data,
@@ -527,8 +530,11 @@ class Observer:
         return data if isinstance(data, HoldsMember) else None
 
     def _follow_end(self, *, has_served: bool) -> None:
-        """Forget where the data ends once etcd has served, since it has moved on."""
+        """Forget where the data ends once etcd has served, but for the first time."""
         data = self._data_at_start
+        if not self._has_served:
+            self._first_end = None if data is None else data.end
+            self._has_served = has_served
         if has_served and data is not None:
             self._data_at_start = evolve(data, revision=None)
 

@@ -24,6 +24,7 @@ from e2d.model import (
     Revision,
     SnapshotSource,
 )
+from e2d.model.etcd import DataEnd
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.writing.claiming import StoreClaims
 from simulation.backups import product
@@ -466,19 +467,25 @@ def _late_store(world: World, random: Random) -> str:
     _put(world, image.life, random, 20)
     if not _keeps_up(world):
         return "no disk is set back, after 20 writes"
+    overtakes = random.choice([False, True])
     for address in [image.life.address, f"moved{len(world.lives)}:2380"]:
         _lose_all(world)
         past = image.life.past[: image.moments]
         life = world.new_life(past, past[-1].state, image.life.cluster_id)
         life.address, life.lacks_writes = address, True
-        world.serve(life, image.disk.copy())
+        first_end = DataEnd(index=life.state.index, revision=life.state.revision)
+        if overtakes:
+            _put(world, life, random, 60)
+            life.become(life.state.compacted_at(life.state.revision))
+        world.serve(life, image.disk.copy(), first_end)
         world.wait(15 + 2 * world.snapshot_seconds)
         answer = world.ask().restore(None)
         if isinstance(answer, Answer) and life in world.writers[answer.folder]:
             world.taken_unasked.append(answer.source)
         world.take_image()
         image = world.images[-1]
-    return "the disk is set back by 20 writes, and then moves"
+    how = ", overtakes the store" if overtakes else ""
+    return f"the disk is set back by 20 writes{how}, and then moves"
 
 
 def _unrecorded(world: World, random: Random) -> str:

@@ -30,6 +30,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import IChangeSource, ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import StoreAnswer
+from e2d.model.etcd import DataEnd
 from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.contents import LogRuns
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
@@ -157,7 +158,9 @@ async def _at_once(function: Callable[[], _T]) -> _T:
     return function()
 
 
-def _taker(given: Surroundings, address: str | None = None) -> SnapshotTaker:
+def _taker(
+    given: Surroundings, address: str | None = None, first_end: DataEnd | None = None
+) -> SnapshotTaker:
     return given.parts.taker(
         inventory=given.parts.inventory(
             clock=given.clock,
@@ -171,6 +174,7 @@ def _taker(given: Surroundings, address: str | None = None) -> SnapshotTaker:
         client=given.client,
         changes=given.client,
         address=address,
+        first_end=lambda: first_end,
         is_own=lambda folder: given.disk.allows(folder.lineage, folder.generation),
         store=given.store,
         settings=SnapshotSettings(
@@ -221,7 +225,9 @@ class Daemon:
     :ivar prunes_since: since when the store has shown no other cluster; else None.
     """
 
-    def __init__(self, given: Surroundings, life: Life) -> None:
+    def __init__(
+        self, given: Surroundings, life: Life, first_end: DataEnd | None = None
+    ) -> None:
         self._given, self._life, self._disk = given, life, given.disk
         self.folder: ClusterFolder | None = None
         self.survey: StoreAnswer | None = None
@@ -231,7 +237,7 @@ class Daemon:
         self._loops = [
             Repeater(clock=given.clock, turn=each) for each in (self._turn, self._look)
         ]
-        taker = _taker(given, life.address)
+        taker = _taker(given, life.address, first_end)
         self._heartbeats = self._make_heartbeats(taker)
         self._snapshots = self._make_snapshots(taker)
         self._upkeep = self._make_upkeep()

@@ -20,6 +20,7 @@ from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage, read_keys
 from e2d.config.configuration import Configuration
 from e2d.model import ClusterID
+from e2d.model.etcd import DataEnd
 from e2d.operations.keeping import begin_kept_generation
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from simulation.backups.etcd import LifeClient
@@ -226,10 +227,10 @@ class World:
         life.lacks_writes = not all(life.had(each.state) for each in self.lives)
         return life
 
-    def serve(self, life: Life, disk: Disk) -> None:
-        """Start the daemon of a new cluster."""
+    def serve(self, life: Life, disk: Disk, first_end: DataEnd | None = None) -> None:
+        """Start the daemon of a new cluster, which may know where its data began."""
         process = self._process(life, disk)
-        daemon = Daemon(process.given, life)
+        daemon = Daemon(process.given, life, first_end)
         self.clusters.append(Cluster(life, disk, process, daemon))
         daemon.start()
 

@@ -486,6 +486,14 @@ class DataEndTests(LookingCase):
         self.assertIsNone(own_end(self.seen(Serving(pid=7, since=0.0))))
         self.assertIsNone(own_end(self.seen(Stopping(pid=7, since=0.0))))
 
+    def test_first_end(self) -> None:
+        """The end of the data that first served is kept through a restart of etcd."""
+        replaced = DataEnd(index=9, revision=8)
+        self.boot(replaced)
+        self.seen(Serving(pid=7, since=0.0))
+        self.boot(DataEnd(index=20, revision=19))
+        self.assertEqual(self.seen(Serving(pid=7, since=0.0)).first_end, replaced)
+
 
 class LendersTests(LookingCase):
     """Who can let a learner in where etcd has users of its own."""

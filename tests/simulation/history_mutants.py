@@ -171,12 +171,17 @@ MUTANTS = (
     ),
     _mutant(
         "a rolled-back disk succeeds the generation whose writes it lacks",
-        ("old disk takes over", "late store", 0),
+        ("old disk takes over", "late store", 2),
         ("snapshots.writing.generations", "[folder] if lacks_writes else []", "[]"),
     ),
     _mutant(
+        "a rolled-back disk that has overtaken the store goes on in its generation",
+        ("old disk takes over", "late store", 10),
+        ("snapshots.writing.generations", "self._began_behind(history, live)", "False"),
+    ),
+    _mutant(
         "a new address settles a rivalry",
-        ("old disk takes over", "late store", 0),
+        ("old disk takes over", "late store", 2),
         ("snapshots.writing.generations", "note, *rivals)", "note)"),
     ),
     _mutant(

@@ -23,6 +23,7 @@ from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import EtcdUnavailable, IByteSource
 from e2d.model import EtcdStart, EtcdStatus, InitialState, MemberID, NodeName
+from e2d.model.etcd import DataEnd
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.writing.heartbeats import HeartbeatService, HeartbeatWriter
 from e2d.snapshots.writing.pruning import Pruner
@@ -136,6 +137,7 @@ class Saving:
     :ivar appointed: whether it is this node's turn.
     :ivar may_prune: whether nobody has paused it.
     :ivar seen: what the loop knows of the heartbeat's content.
+    :ivar first_end: what it knows of the data that etcd was started on.
     :ivar off: seconds that the wall clock is wrong by.
     :ivar log_bytes: the size of the change log since a snapshot; None without one.
     """
@@ -150,6 +152,7 @@ class Saving:
     heartbeats: HeartbeatService = field(init=False)
     cluster_name: str = "e2d"
     seen: object = None
+    first_end: DataEnd | None = None
     route: Route | None = None
     limit_rate: int | None = None
     interval: float = INTERVAL
@@ -197,6 +200,7 @@ class Saving:
                 compression=Compression.NONE,
                 limit_rate=self.limit_rate,
             ),
+            first_end=lambda: self.first_end,
             keys=lambda: self.keys,
             run_in_pool=at_once,
             wall_clock=self.wall_clock,

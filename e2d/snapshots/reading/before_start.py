@@ -380,7 +380,8 @@ def _with_clusters(
     )
 
 
-def _end(heartbeat: ClusterHeartbeat, saved: int) -> DataEnd:
+def stored_end(heartbeat: ClusterHeartbeat, saved: int) -> DataEnd:
+    """How far a cluster had come at least, by its heartbeat and last saved revision."""
     # Each revision that was backed up after the heartbeat took an entry of the log.
     later = max(0, saved - heartbeat.revision)
     return DataEnd(
@@ -417,7 +418,7 @@ def _cluster(
         backup_at=backup_at,
         raft_term=0 if heartbeat is None else heartbeat.raft_term,
         raft_index=0 if heartbeat is None else heartbeat.raft_index,
-        end=_end(signed, saved) if signed else None,
+        end=stored_end(signed, saved) if signed else None,
         cluster_name=None if heartbeat is None else heartbeat.cluster_name,
         interval=None if heartbeat is None else heartbeat.interval,
         written_through=route.store_id if route else None,

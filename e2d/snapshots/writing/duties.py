@@ -28,6 +28,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.stopping import safe_to_stop
 from e2d.interfaces import IGossipRing, ILoop
 from e2d.model import Alarm, DataKind, StoreState
+from e2d.model.etcd import DataEnd
 from e2d.snapshots.reading.cluster_state import folder_of
 
 _ELECTION_SECONDS = 2.0
@@ -150,6 +151,11 @@ class SnapshotDuties:
         if last is None:
             return None
         return last.recovery.local.data is not DataKind.HOLDS or is_damaged(last)
+
+    def first_end(self) -> DataEnd | None:
+        """See `Observation`."""
+        last = self._loop.last_situation()
+        return None if last is None else last.observation.first_end
 
     def is_left_alone(self) -> bool:
         """Whether this node's etcd has lacked a quorum for longer than an election."""

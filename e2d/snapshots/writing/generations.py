@@ -33,6 +33,7 @@ from e2d.archive.change_log import LogName
 from e2d.archive.contents import Table
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import MAX_WATCHED, NOTED_AT, RIVAL, Histories, LiveState
+from e2d.archive.history import History
 from e2d.archive.manifest import (
     ClusterHeartbeat,
     encode_heartbeat,
@@ -63,7 +64,9 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model.changes import MAX_BACKLOG, Change
+from e2d.model.etcd import DataEnd
 from e2d.snapshots.reading.backup_store import BackupStore
+from e2d.snapshots.reading.before_start import stored_end
 from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.claims import restore_claim_name
 from e2d.snapshots.reading.contents import (
@@ -114,6 +117,8 @@ class GenerationCheck:
     :param changes: reads key changes from the same member as ``client``, to compare
         them with the change log; None to skip that comparison.
     :param address: that member's peer address; see `LiveState`.
+    :param first_end: returns where the member's data ended before it first served under
+        this process; None if that is not known.
     :param is_agent: whether something else runs etcd. Then each restore is one by
         hand, and a new generation begins without rivals.
     :ivar checked: the folder that is known to be this cluster's.
@@ -127,6 +132,7 @@ class GenerationCheck:
     _store: ISnapshotStore
     _keys: Callable[[], Awaitable[SnapshotKeys]]
     address: str | None = None
+    _first_end: Callable[[], DataEnd | None] = lambda: None
     _is_agent: bool = False
     _log: Logger = field(factory=Logger)
     checked: ClusterFolder | None = field(default=None, init=False)
@@ -134,6 +140,7 @@ class GenerationCheck:
     setbacks: int = field(default=0, init=False)
     raft_term: int = field(default=0, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
+    _may_have_written: bool = field(default=False, init=False)
     _compared: int = field(default=0, init=False)
     _quiet: int = field(default=0, init=False)
     _until: int = field(default=0, init=False)
@@ -161,13 +168,33 @@ class GenerationCheck:
         self._until = end + _REVISIONS_AFTER_END
         self._quiet = 0
         self._logged_levels.clear()
-        if must_move or await self._differs(folder):
+        if self._began_behind(history, live):
+            await self.move(folder, history.heartbeat, has_diverged=True)
+        elif must_move or await self._differs(folder):
             await self.move(folder, history.heartbeat)
         elif live.is_behind(history.heartbeat):  # only by its address
             await self._follow_address(folder)
         else:
             self.checked = folder
             self.heartbeat = history.heartbeat
+            self._may_have_written = True
+
+    def _began_behind(self, history: History, live: LiveState) -> bool:
+        """
+        Whether a sole voter has served on data that ended before its own backups.
+
+        That is the halt that a late store has missed: see Note [Behind the store] in
+        `e2d.cluster.backups.behind`. etcd may have passed the backups since, and have
+        compacted the proof. With several voters, this one may just have been down.
+        """
+        end, heartbeat = self._first_end(), history.heartbeat
+        if self._may_have_written or end is None or heartbeat is None:
+            return False
+        # A snapshot does not count, since a command may have saved it since the start.
+        logged = history.last_object
+        stored = stored_end(heartbeat, logged.last if logged else 0)
+        is_behind = end.revision < stored.revision and end.index < stored.index
+        return is_behind and live.is_only_voter(heartbeat)
 
     async def confirm(self, folder: ClusterFolder, own_beat: str | None = None) -> bool:
         """

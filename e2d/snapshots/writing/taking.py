@@ -70,7 +70,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import format_id
-from e2d.model.etcd import MinorVersion
+from e2d.model.etcd import DataEnd, MinorVersion
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.cluster_state import (
     ClusterState,
@@ -204,7 +204,7 @@ class SnapshotTaker:
     :param wall_clock: the current time as an aware datetime.
     :param nonce: returns random bytes, given their number.
     :param changes: reads the member's changes, to compare them with the backups. It is
-        passed to `GenerationCheck`, as are ``address`` and ``is_agent``.
+        passed to `GenerationCheck`, as are ``address``, ``first_end`` and ``is_agent``.
     :param is_own: whether a store folder matches the cluster identity on this node's
         disk; called in a thread.
     :param stored_line: reads the etcd minor version that the database records
@@ -229,6 +229,7 @@ class SnapshotTaker:
     _nonce: Callable[[int], bytes]
     _changes: IChangeSource | None = None
     _address: str | None = None
+    _first_end: Callable[[], DataEnd | None] = lambda: None
     _is_agent: bool = False
     _is_own: Callable[[ClusterFolder], bool] = lambda _folder: True
     _when_full: Callable[[], ClusterFolder | None] = lambda: None
@@ -250,6 +251,7 @@ class SnapshotTaker:
             client=self._client,
             changes=self._changes,
             address=self._address,
+            first_end=self._first_end,
             is_agent=self._is_agent,
             store=self._store,
             keys=lambda: self._run_in_pool(self._keys),

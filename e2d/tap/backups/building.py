@@ -71,6 +71,8 @@ def make_snapshots(
     pool = SnapshotThreads(reactor)
     stores = BackupStores(reactor, configuration)
     taker = make_taker(configuration, client, stores.main, pool, is_command=False)
+    duties = agent or SnapshotDuties(loop, ring)
+    taker = evolve(taker, first_end=duties.first_end)
     if agent is not None:
         taker = evolve(taker, is_own=agent.is_own, when_full=agent.folder_when_full)
     keys = partial(load_keys, configuration)
@@ -82,7 +84,7 @@ def make_snapshots(
         jobs=jobs,
         loop=loop,
         ring=ring,
-        duties=agent or SnapshotDuties(loop, ring),
+        duties=duties,
         pool=pool,
         stores=stores,
         taker=taker,

@@ -12,6 +12,7 @@ from e2d.archive.histories import RIVAL
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.refusals import NotRestorable
 from e2d.cluster.etcd_keys import encode_rivals, read_rivals
+from e2d.model.etcd import DataEnd
 from e2d.operations.keeping import begin_kept_generation
 from tests.snapshots.writing.changes.cases import AWAY, PointCase
 from tests.snapshots.writing.changes.logged import result
@@ -333,3 +334,58 @@ class SetBackTests(RivalCase):
         self.assertEqual(value.strip(), encode_rivals(2, [folder]))
         self.assertEqual(read_rivals(value, 2), (folder,))
         self.assertIsNone(read_rivals(value, 3))
+
+
+class OvertakenTests(RivalCase):
+    """Etcd has passed the backups and compacted its history when the store answers."""
+
+    def setUp(self):
+        """The change log goes beyond the heartbeat."""
+        super().setUp()
+        self.saving.heartbeats.stopService()
+        self.log.write(3)
+        self.log.kill(0)
+        self.end = self.log.survey().clusters[-1].end
+        for _ in range(50):
+            self.saving.put()
+        self.saving.forget_history()
+
+    def boot(self, *, index, revision):
+        """Return the generation of a new process, whose data ended so much earlier."""
+        self.saving.first_end = DataEnd(
+            index=self.end.index - index, revision=self.end.revision - revision
+        )
+        self.saving.restart()
+        self.saving.pass_seconds(15)
+        return self.folder().generation
+
+    def test_rolled_back(self):
+        """A sole voter that began behind the change log becomes a rival, once."""
+        self.assertEqual(self.boot(index=1, revision=1), 2)
+        self.saving.taker.generations.doubt()
+        self.assert_rivals(1, 2)
+
+    def test_database_lags(self):
+        """After a power cut, only the Raft log has the last writes."""
+        self.assertEqual(self.boot(index=0, revision=1), 1)
+
+    def test_log_lags(self):
+        """A database may be ahead of its Raft log."""
+        self.assertEqual(self.boot(index=1, revision=0), 1)
+
+    def test_own_writes(self):
+        """What this process has stored since its start does not count."""
+        self.boot(index=0, revision=0)
+        self.saving.taker.generations.doubt()
+        self.assertEqual(self.folder().generation, 1)
+
+    def test_saved_since(self):
+        """Nor does a snapshot that a command has saved before the first check."""
+        result(self.saving.taker.take(result(self.saving.taker.read_state())))
+        self.assertEqual(self.boot(index=0, revision=0), 1)
+
+    def test_follower(self):
+        """One of several voters may have been down, and have caught up."""
+        (own,) = self.log.survey().clusters[-1].voters
+        self.edit(self.first, members=(own, evolve(own, member_id=7, name="n2")))
+        self.assertEqual(self.boot(index=1, revision=1), 1)

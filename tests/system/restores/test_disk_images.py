@@ -190,6 +190,16 @@ class LateStoreTests(ImageCase):
         self.await_generation(self.node, 3)
         await_code(self.node, None)
 
+    def test_overtaken(self) -> None:
+        """It is a rival even if etcd has compacted all that the store could compare."""
+        self.roll_back()
+        with store_away(self.node):
+            self.node.serve()
+            for _ in range(60):
+                revision = self.gateway.put("meanwhile", "x")
+            self.node.ctl("compact", "--physical", str(revision))
+        await_code(self.node, "E2D-H26", "generation 1")
+
     def test_total_loss(self) -> None:
         """Neither generation is restored unasked."""
         self.serve_old_data()
