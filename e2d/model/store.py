@@ -75,8 +75,8 @@ class StoredCluster:
         neither.
     :param backup_at: the time of its last snapshot or segment; None if it has neither.
     :param backup_term: the newest Raft term of its backups, as far as the heartbeat may
-        not know it; else 0. None if that cannot be read. It is only read for the latest
-        cluster with a snapshot.
+        not know it; else 0. None if that cannot be read, or a node's first check has
+        skipped it. It is only read for the latest cluster with a snapshot.
     :param raft_term: the Raft term at the cluster's last heartbeat; 0 if it is not
         known.
     :param raft_index: likewise, the Raft index.

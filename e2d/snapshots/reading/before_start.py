@@ -17,7 +17,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from math import inf
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogObject
@@ -81,11 +81,14 @@ class StoreSurvey:
 
     :param on_claim: called as soon as the claim of a restore is read. Those claims are
         read first, starting with the latest.
+    :param reads_term: whether to download the end of the change log for its Raft term,
+        which is otherwise unknown.
     """
 
     _store: ISnapshotStore
     _keys: SnapshotKeys
     _on_claim: Callable[[RestoreClaim], None] = lambda _claim: None
+    _reads_term: bool = field(default=True, kw_only=True)
 
     async def run(self) -> tuple[StoreAnswer, Heartbeats]:
         """
@@ -146,10 +149,17 @@ class StoreSurvey:
         summary = await answer(
             partial(_with_clusters, summary, contents, heartbeats, self._keys)
         )
-        summary = await answer(partial(_with_term, summary, contents, heartbeats))
+        summary = await self._add_term(summary, contents, heartbeats)
         if LEFT_MARK in sizes or not outline.is_whole:
             summary = await self._unless_left(summary, heartbeats)
         return summary, heartbeats
+
+    async def _add_term(
+        self, summary: StoreAnswer, contents: Contents, heartbeats: Heartbeats
+    ) -> StoreAnswer:
+        if not self._reads_term:
+            contents = evolve(contents, terms=Table(_skip_term))
+        return await answer(partial(_with_term, summary, contents, heartbeats))
 
     def _with_original(self, summary: StoreAnswer) -> StoreAnswer:
         """Add Go e2d's snapshot, or the command with which an operator accepts it."""
@@ -427,6 +437,10 @@ def _cluster(
         last_write_at=max(filter(None, times), default=None),
         heartbeat_at=None if heartbeat is None else heartbeat.written_at,
     )
+
+
+async def _skip_term(_part: LogObject) -> None:
+    """Leave the Raft term of an object of the change log unknown."""
 
 
 def _with_term(

@@ -187,12 +187,14 @@ async def _last_term(reader: LogReader, part: LogObject) -> SeenTerm | None:
     """
     Return the term of the last segment in an object of the change log.
 
-    :return: None if the object is damaged, gone, or too large to read at each check.
+    :return: None if the object cannot be read, or is too large to read at each check.
     """
     terms: deque[SeenTerm] = deque(maxlen=1)
     if part.stored_bytes <= MAX_PART_BYTES:
-        with suppress(ArchiveError, ObjectMissing):
-            await reader.read(part.name, lambda each: terms.append(each.header.term))
+        with suppress(ArchiveError, StoreError):
+            await with_retries(
+                reader.read, part.name, lambda each: terms.append(each.header.term)
+            )
             return terms.pop()
     return None
 

@@ -215,6 +215,7 @@ class StoreCheck:
     _answer: StoreAnswer | None = field(default=None, init=False)
     _answered_at: float = field(default=0.0, init=False)
     _asked_at: float | None = field(default=None, init=False)
+    _has_answered: bool = field(default=False, init=False)
     _asking: bool = field(default=False, init=False)
     _elsewhere: Elsewhere = field(factory=Elsewhere, init=False)
     _elsewhere_until: float = field(default=0.0, init=False)
@@ -357,13 +358,20 @@ class StoreCheck:
         try:
             # First, since the mount may arrive just after a listing that found nothing.
             unmounted = await self._unmounted() if self._unmounted else None
-            survey = StoreSurvey(self._store, await self._keys(), take_claim)
+            # etcd waits only briefly for the first answer, and needs no Raft term.
+            survey = StoreSurvey(
+                self._store,
+                await self._keys(),
+                take_claim,
+                reads_term=self._has_answered,
+            )
             answer, heartbeats = await survey.run()
         except (StoreError, ArchiveError) as error:
             watch.since = None
             watch.is_troubled = True
             # A claim stops an old member, whatever became of the rest of the look.
             return _with_claims(_unclear(Problem.of(error), self._answer), claims)
+        self._has_answered = True
         now = self._clock.seconds()
         watch.leave_out(now - asked_at - _STALLED_SECONDS)
         watch.update(heartbeats, asked_at, now)

@@ -2,8 +2,11 @@
 
 from attrs import evolve
 
+from twisted.internet.defer import Deferred, fail, succeed
+
 from e2d.archive.segments import SeenTerm, read_segments
 from e2d.snapshots.reading import contents
+from e2d.snapshots.reading.polling import StoreCheck
 from tests.packaging.tree import ROOT
 from tests.snapshots.writing.changes.cases import AWAY, LogCase
 from tests.snapshots.writing.changes.logged import result
@@ -90,6 +93,53 @@ class TermTests(LogCase):
         self.log.write(3)
         self.patch(contents, "MAX_PART_BYTES", 10)
         self.assertIsNone(self.cluster().backup_term)
+
+    def read_log_with(self, before):
+        """Log in a new term after a heartbeat; await a call before each read of it."""
+        self.saving.heartbeats.startService()
+        self.log.write(2)
+        self.saving.heartbeats.stopService()
+        self.elect(7)
+        self.log.write(2)
+        read = type(self.store).read
+
+        async def delayed(store, name, consume):
+            if name.endswith(".log"):
+                await before()
+            return await read(store, name, consume)
+
+        self.patch(type(self.store), "read", delayed)
+
+    def test_one_error(self) -> None:
+        """The object is asked for again."""
+        errors = [AWAY]
+        self.read_log_with(lambda: fail(errors.pop()) if errors else succeed(None))
+        self.assertEqual(self.cluster().backup_term, 7)
+
+    def test_unreadable(self) -> None:
+        """The term is unknown, and the rest of the store is still summed up."""
+        self.read_log_with(lambda: fail(AWAY))
+        self.assertIsNone(self.cluster().backup_term)
+
+    def test_look_at_start(self) -> None:
+        """A node's first answer awaits no download. The next one has the term."""
+        download = Deferred()
+        self.read_log_with(lambda: download)
+        check = StoreCheck(
+            clock=self.saving.clock,
+            store=self.store,
+            keys=lambda: succeed(self.log.keys),
+            on_change=lambda: None,
+        )
+        self.store.refused["objects"] = AWAY
+        check.current_answer(0.0)
+        self.store.refused.clear()
+        for _ in range(2):
+            (cluster,) = check.current_answer(0.0).clusters
+            self.assertEqual(cluster.backup_revision, self.revision)
+            self.assertIsNone(cluster.backup_term)
+        download.callback(None)
+        self.assertEqual(check.current_answer().clusters[0].backup_term, 7)
 
     def test_before_heartbeat(self) -> None:
         """An object is not read if a later heartbeat has its revisions."""
