@@ -360,11 +360,10 @@ class GenerationCheck:
         An outage fails the listing too, so it only delays the new generation.
         """
         for _ in range(READ_ATTEMPTS):
-            catalogue = await catalogue_in(self._store)
-            histories = Histories(contents_of(self._store, catalogue))
+            contents = contents_of(self._store, await catalogue_in(self._store))
             with suppress(StoreError):
-                return await answer(histories.rivals)
-        return [history.folder for history in histories.all]
+                return await answer(Histories(contents).rivals)
+        return list((await catalogue_in(self._store)).folders)
 
     async def _rivals_of(self, folder: ClusterFolder) -> tuple[str, ...] | None:
         stored = await self._client.get(RIVALS)
