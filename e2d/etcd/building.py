@@ -114,9 +114,9 @@ class Etcd(Feature):
     async def restart_versions(
         self, configuration: Configuration
     ) -> tuple[EtcdVersion | None, EtcdVersion | None]:
-        """Etcd's version now, and after an operator's restart with a configuration."""
+        """The etcd that ran last, and the one that an operator's restart would run."""
         settings = EtcdSettings.from_configuration(configuration, self.directory.path)
-        return self.launcher.version, await self.launcher.next_version(settings)
+        return self.launcher.last_started, await self.launcher.next_version(settings)
 
     def reconfigure_etcd(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""

@@ -623,7 +623,10 @@ def _survivors_or_backup(situation: Situation, order: RecoveryOrder) -> Iterator
         reason = unusable_backup(view, stored.backup_revision)
         yield Advice("WARNING: nothing is restored if ", reason)
     elif order.chosen and (newest := view.store.newest):
-        yield f"The backup (revision {newest.revision}) is not used, even if newer."
+        yield (
+            f"The backup (revision {newest.revision}) is not used, even if newer: the"
+            " writes that only it has are given up."
+        )
     names = list_names(sorted(node.name for node in view.holders(order.cluster_id)))
     yield (
         f"Will be lost: writes that no remaining node ({names}) has"

@@ -241,14 +241,34 @@ def broken_premise(situation: Situation, order: RecoveryOrder) -> str | None:
             return (
                 f"{node.name} has appeared with data of cluster {format_id(node.holds)}"
             )
-    for voter in (
-        old_voter for fence in fences(situation) for old_voter in fence.voters
-    ):
-        if voter.account is Account.PRESENT and voter.name in order.gone:
-            return f"{voter.name} was declared gone, but is back with its data"
+    if name := _back_after_all(situation, order):
+        return f"{name} was declared gone, but is back with its data"
     if order != view.record.order:
         return None
     return serves_elsewhere(situation) or _overdue(situation, order)
+
+
+def _back_after_all(situation: Situation, order: RecoveryOrder) -> str | None:
+    """
+    A voter that an order declares gone, but that is here with its data.
+
+    The name may mean an absent voter of another cluster, since staging has the same.
+    """
+    named = [
+        (fence.cluster_id, voter)
+        for fence in fences(situation)
+        for voter in fence.voters
+        if voter.name in order.gone
+    ]
+    for cluster_id, voter in named:
+        namesakes = (
+            other.account
+            for other_id, other in named
+            if other.name == voter.name and other_id != cluster_id
+        )
+        if voter.account is Account.PRESENT and Account.NAMED not in namesakes:
+            return voter.name
+    return None
 
 
 def _overdue(situation: Situation, order: RecoveryOrder) -> str | None:

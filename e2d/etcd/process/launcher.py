@@ -141,6 +141,7 @@ class Launcher:
     :param may_restrict: says whether a start restricts the peer port; None: never.
     :ivar version: the version of the running etcd, or else of the one that would be
         started. None until the binary was asked.
+    :ivar last_started: the version of the etcd that was last started or adopted.
     :ivar trusted_cas: the CAs of the etcd that was last started or adopted, if known.
     :ivar failures: what the last start could not write, or why the next would fail.
     """
@@ -158,7 +159,7 @@ class Launcher:
     trusted_cas: TrustedCAs | None = field(default=None, init=False)
     version: EtcdVersion | None = field(default=None, init=False)
     _command: tuple[str, ...] | None = field(default=None, init=False)
-    _last_started: EtcdVersion | None = field(default=None, init=False)
+    last_started: EtcdVersion | None = field(default=None, init=False)
     failures: list[str] = field(factory=list, init=False)
     _file: LaunchFile = field(init=False)
     _binary_finder: BinaryFinder = field(init=False)
@@ -335,7 +336,7 @@ class Launcher:
             binary = await self._chooser.for_upgrade(wanted, running)
         self._require_allowed(binary.version)
         written, unchecked = await self._read_data(binary.version)
-        last = self._last_started
+        last = self.last_started
         # An etcd that was adopted without a record may be of any line.
         moves = last.line != binary.version.line if last else self._command is not None
         if unchecked and moves:
@@ -484,7 +485,7 @@ class Launcher:
         self._file.launch_id = launch.launch_id
         self._command = launch.command
         self.version = binary.version  # a reload may have set another meanwhile
-        self._last_started = binary.version
+        self.last_started = binary.version
         self.failures.clear()
         await self._write_record_if_possible(launch, binary.version.line)
         return PreparedLaunch(
@@ -674,7 +675,7 @@ class Launcher:
         launch = found.launch
         self.trusted_cas = None if launch is None else launch.trusted_cas
         self._command = () if launch is None else launch.command
-        self._last_started = None if launch is None else launch.release
+        self.last_started = None if launch is None else launch.release
         return child, launch
 
     async def compare_settings(self, launch: LaunchRecord | None) -> str | None:

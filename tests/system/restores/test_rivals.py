@@ -167,3 +167,26 @@ class ThreeNodeTests(RivalCase):
         self.assertEqual([node.etcd_pid() for node in self.nodes], pids)
         self.change(self.nodes, "production", "empty")
         self.assert_side(others[0], "production")
+
+
+@long
+class SameNameTests(RivalCase):
+    """Staging has production's name, at another address."""
+
+    def test_keep_production(self):
+        """Production halts, and its command gives up the other node of that name."""
+        _cluster, node = self.one(newest(), snapshot={"interval": "1s"})
+        self.write("production", node)
+        node.stop()
+        age_heartbeats(self.store)
+        keys = {"requiredClusterSize": 1, "snapshot": node.keys["snapshot"]}
+        staging = self.backed_up(newest(), discovery=None, **keys).add("n1")
+        staging.start()
+        await_code(staging, "E2D-H23")
+        command(staging, "recover", "--now", "--yes")
+        self.write("staging", staging)
+        staging.stop()
+        age_heartbeats(self.store)
+        node.start()
+        self.paste(node, await_code(node, "E2D-H25")["remedy"], "--gone n1")
+        self.assert_side(node, "production")
