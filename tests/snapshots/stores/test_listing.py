@@ -229,7 +229,7 @@ class DirectoryTests(SynchronousTestCase):
 
         self.patch(os, "scandir", counted)
         saving = self.saving = Saving(store=self.open(for_ticks=True), may_prune=False)
-        advance(saving)
+        advance(saving, backups)
         for each in (saving.heartbeats, saving.service):
             each.startService()
             self.addCleanup(each.stopService)
