@@ -53,9 +53,9 @@ class StoppingDaemon(DaemonClient):
         sent["cluster"]["member"] = None if self.ordered else member
         return sent
 
-    async def post(self, *_):
-        """Accept the order."""
-        self.ordered = True
+    async def post(self, route, *_):
+        """Accept the order. A preview stops nothing."""
+        self.ordered = self.ordered or not route.endswith("/preview")
         return {"order": 2, "new": True}
 
     async def save_changes(self, **_options):
@@ -77,7 +77,7 @@ class CommandTests(SynchronousTestCase):
 
     def test_restart(self) -> None:
         """``e2d restart``."""
-        self.assert_waits(_restart, 1660)
+        self.assert_waits(partial(_restart, yes=True), 1660)
 
     def test_rolling_restart(self) -> None:
         """``e2d restart --rolling``."""
