@@ -79,7 +79,7 @@ RESOURCES = {
         _is_quota_watched,
     ),
     "memory_bytes": Resource(
-        "memory", "add memory, or raise MemoryMax or the container's limit"
+        "memory", "add memory, or raise MemoryMax, MemoryHigh or the container's limit"
     ),
     "tasks": Resource(
         "processes and threads", "raise TasksMax or the container's limit of PIDs"

@@ -47,6 +47,16 @@ class UsageTests(SynchronousTestCase):
         }
         self.assertEqual(self.measured(files), {"memory_bytes": 0.5, "tasks": 0.9})
 
+    def test_throttled(self) -> None:
+        """``memory.high`` is measured, and named, if it is below ``memory.max``."""
+        files = {
+            "sys/fs/cgroup/memory.max": f"{128 << 20}\n",
+            "sys/fs/cgroup/memory.high": f"{64 << 20}\n",
+            "sys/fs/cgroup/memory.stat": f"anon {48 << 20}\n",
+        }
+        self.assertEqual(self.measured(files), {"memory_bytes": 0.75})
+        self.assertRegex(memory_limit_clause(self.machine(files)), "64 MiB")
+
     def test_memory_limit(self) -> None:
         """Both versions of cgroups give their lowest limit, and "no limit" is none."""
         two = {

@@ -39,9 +39,9 @@ class LimitTests(SynchronousTestCase):
         """Mount it."""
         self.tmpfs = mount_disk(self, Path(self.mktemp()).absolute(), 4000)
 
-    def refusal(self, free_mib: int, code: str) -> str:
+    def refusal(self, free_mib: int, code: str, limit: str = "memory.max") -> str:
         """The last line of the error of some code; empty if it succeeds."""
-        limited = with_free_memory(free_mib)
+        limited = with_free_memory(free_mib, limit)
         done = subprocess.run(  # noqa: S603 - our own code
             [*limited, sys.executable, "-c", _IMPORTS + code, self.tmpfs],
             env=os.environ | {"TMPDIR": str(self.tmpfs)},
@@ -77,6 +77,11 @@ class LimitTests(SynchronousTestCase):
     def test_own_memory(self) -> None:
         """A command does not begin without memory for its caches."""
         self.assertIn("add memory", self.refusal(127, "scratch_database('')"))
+
+    def test_throttled(self) -> None:
+        """The limit at which the kernel would slow etcd down counts too."""
+        refusal = self.refusal(127, "scratch_database('')", "memory.high")
+        self.assertIn("127 MiB", refusal)
 
 
 @slow

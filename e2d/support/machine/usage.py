@@ -57,7 +57,9 @@ def memory_usage(root: Path) -> Iterator[Usage]:
     """
     Yield the memory of the host and of e2d's cgroups, without the page cache.
 
-    Files in a tmpfs count, since the kernel cannot drop them. They are ``shmem`` in
+    Files in a tmpfs count, since the kernel cannot drop them. They are ``shmem``.
+    ``memory.high`` is a limit too: above it, the kernel throttles all processes of the
+    cgroup, etcd among them, and kills none to end that. For both, see
     https://docs.kernel.org/admin-guide/cgroup-v2.html#memory-interface-files
     """
     total = _find(root / "proc/meminfo", r"MemTotal: +(\d+) kB")
@@ -67,6 +69,7 @@ def memory_usage(root: Path) -> Iterator[Usage]:
         yield Usage("memory_bytes", limit - int(available) * 1024, limit)
     for controller, file, line in (
         ("", "memory.max", r"(?:anon|shmem) (\d+)"),
+        ("", "memory.high", r"(?:anon|shmem) (\d+)"),
         ("memory", "memory.limit_in_bytes", r"total_(?:rss|shmem) (\d+)"),
     ):
         for group in _cgroups(root, controller):
@@ -75,7 +78,8 @@ def memory_usage(root: Path) -> Iterator[Usage]:
 
 def free_memory(root: Path = Path("/")) -> int | None:
     """The bytes that are free under the tightest limit; None if that is not known."""
-    return min((usage.limit - usage.used for usage in memory_usage(root)), default=None)
+    free = (max(0, usage.limit - usage.used) for usage in memory_usage(root))
+    return min(free, default=None)
 
 
 def lack_of_memory(size_bytes: int) -> str | None:
@@ -84,7 +88,7 @@ def lack_of_memory(size_bytes: int) -> str | None:
     if free is None or free >= size_bytes + ETCD_RESERVE_MEMORY_BYTES:
         return None
     return (
-        f"only {max(0, free) // _MIB} MiB of memory are free, but e2d needs"
+        f"only {free // _MIB} MiB of memory are free, but e2d needs"
         f" {size_bytes // _MIB + 1} MiB and leaves"
         f" {ETCD_RESERVE_MEMORY_BYTES // _MIB} MiB to etcd"
     )

@@ -51,12 +51,13 @@ def mount_disk(test: SynchronousTestCase, disk: Path, megabytes: int) -> Path:
 
 _LIMITED = """
 mount -t tmpfs none /sys/fs/cgroup
-echo $((($0 + 1) << 20)) >/sys/fs/cgroup/memory.max
+echo $((($0 + 1) << 20)) >/sys/fs/cgroup/"$1"
 echo anon 1048576 >/sys/fs/cgroup/memory.stat
+shift
 exec "$@"
 """
 
 
-def with_free_memory(mib: int) -> list[str]:
+def with_free_memory(mib: int, limit: str = "memory.max") -> list[str]:
     """The prefix of a command to which a cgroup's files show so much free memory."""
-    return ["unshare", "--mount", "sh", "-ec", _LIMITED, str(mib)]
+    return ["unshare", "--mount", "sh", "-ec", _LIMITED, str(mib), limit]

@@ -44,6 +44,22 @@ class FreeMemoryTests(SynchronousTestCase):
         }
         self.assertEqual(self.memory(files), 700)
 
+    def test_throttled(self) -> None:
+        """The lowest ``memory.high`` counts, in e2d's cgroup or in one above it."""
+        files = {
+            "proc/self/cgroup": "0::/a/b\n",
+            "sys/fs/cgroup/a/b/memory.max": "1000\n",
+            "sys/fs/cgroup/a/b/memory.high": "max\n",
+            "sys/fs/cgroup/a/b/memory.stat": "anon 100\n",
+            "sys/fs/cgroup/a/memory.stat": "anon 300\nshmem 100\nfile 600\n",
+        }
+        own, above = "sys/fs/cgroup/a/b/memory.high", "sys/fs/cgroup/a/memory.high"
+        self.assertEqual(self.memory(files), 900)
+        self.assertEqual(self.memory({**files, own: "2000\n"}), 900)
+        self.assertEqual(self.memory({**files, own: "600\n"}), 500)
+        self.assertEqual(self.memory({**files, own: "600\n", above: "600\n"}), 200)
+        self.assertEqual(self.memory({**files, above: "399\n"}), 0)
+
     def test_files_in_memory(self) -> None:
         """The files of a tmpfs are not free, in either version of cgroups."""
         files = {
