@@ -79,7 +79,12 @@ def with_reloadable_changes(
     the existing cluster and create another. So does adding the first seed or removing
     the last: it decides whether the node gossips, and whether it listens for peers
     before it creates a cluster.
+
+    ``recovery.observe`` only pauses a node at its start, so nothing is left to apply
+    when it is removed.
     """
+    if not fresh.recovery.observe:
+        running = evolve(running, recovery=evolve(running.recovery, observe=False))
     changed = with_values_of(
         running, fresh, lambda key: key.applies is not Applies.E2D_START
     )

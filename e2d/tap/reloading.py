@@ -264,7 +264,7 @@ class Reloader:
 def _when_in_effect(configuration: Configuration, path: str) -> str:
     """Say when the change of a key that a reload has applied takes effect."""
     key = declared_key(path)
-    if key is None or key.applies is Applies.E2D_START:  # see `with_ring_keys`
+    if key is None or key.applies is Applies.E2D_START:  # see `e2d.tap.configuration`
         return "these values are already in effect"
     if key.applies is Applies.AT_ONCE or configuration.is_agent:
         return "in effect now"

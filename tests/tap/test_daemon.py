@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.policy import Policy
 from e2d.config import load
+from e2d.config.writing import shared_settings
 from e2d.interfaces import ConfigurationRefused
 from e2d.model import NodeKeys, name_key
 from e2d.model.maintenance import DefragMode
@@ -175,6 +176,14 @@ class ReloadTests(SynchronousTestCase):
         running = configured("{}")
         fresh = configured("dataDir: elsewhere\nclientAddr: 10.0.0.1:2399")
         self.assertEqual(with_reloadable_changes(running, fresh), running)
+
+    def test_observe(self) -> None:
+        """Adding it needs a restart, removing it does not, and nodes may differ."""
+        without, paused = configured("{}"), configured("recovery: {observe: true}")
+        self.assertEqual(with_reloadable_changes(paused, without), without)
+        self.assertEqual(with_reloadable_changes(paused, paused), paused)
+        self.assertEqual(with_reloadable_changes(without, paused), without)
+        self.assertEqual(shared_settings(paused), shared_settings(without))
 
     def test_seeds(self) -> None:
         """They can be replaced. The first one, and having none, need a restart."""

@@ -95,6 +95,7 @@ class Recovery:
         "recovery.observe",
         Boolean(),
         default=False,
-        shared=Shared.YES,
-        about="Start paused: e2d shows what it would do, but does nothing.",
+        about="Start paused: e2d shows what it would do, but does nothing until you "
+        "resume it. Removing the key needs no restart; without `e2d resume`, the pause "
+        "then lasts until e2d next starts.",
     )
