@@ -221,9 +221,24 @@ class Query(Selectable[Row, Mode]):
         """
         Delete the rows that match the query, and return their number.
 
-        Outside a transaction there may be any number. They are deleted in batches, each
-        row only if it still matches. A note on an error says how far it came.
+        In a transaction, a call that fails deletes nothing. Outside, there may be any
+        number of rows. They are deleted in batches, each row only if it still matches.
+        A note on an error says how far it came.
         """
+        if isinstance(self._scope, Autocommit):
+            return await self._delete_in_batches()
+        return await self._scope.run_as_one(
+            lambda scope: with_rows(scope, self._state, self._delete_all)
+        )
+
+    async def _delete_all(self, rows: Rows) -> int:
+        deleted = 0
+        async for entry, row in flatten(Selection(rows, self._clauses).batches()):
+            rows.delete(entry, row)
+            deleted += 1
+        return deleted
+
+    async def _delete_in_batches(self) -> int:
         model = self._state.model
         deleted = 0
 
@@ -238,11 +253,7 @@ class Query(Selectable[Row, Mode]):
                 keys = (model.primary.value_in(row) for _, row in batch)
                 await in_batches(self._state, keys, delete_batch)
         except Error as error:
-            error.add_note(
-                f"at least {deleted} rows were deleted"
-                if isinstance(self._scope, Autocommit)
-                else "some of the deletions may stay in the transaction"
-            )
+            error.add_note(f"at least {deleted} rows were deleted")
             raise
         return deleted
 

@@ -8,7 +8,7 @@ from typing import Any
 from e2d.e2db.coordination.leases import Lease, check_ttl
 from e2d.e2db.errors import Error, UsageError
 from e2d.e2db.kv.ranges import prefixed
-from e2d.e2db.kv.scopes import Autocommit, Scope, outside_transaction
+from e2d.e2db.kv.scopes import Explicit, Scope, outside_transaction
 from e2d.e2db.models.values import Json, Value
 from e2d.e2db.operations import Mode, Row, operation
 from e2d.e2db.queries.conditions import Column, Condition, column_attribute
@@ -59,30 +59,33 @@ class Table(Selectable[Row, Mode]):
         :raises e2d.e2db.UniqueViolation: its key or a unique value is taken.
         """
         data = self._state.model.dump(row)
-        return (await self._insert([data], await self._lease_id(ttl, lease)))[0]
+        lease_id = await self._lease_id(ttl, lease)
+        return (await self._insert(self._scope, [data], lease_id))[0]
 
     @operation
     async def insert_many(self, rows: Iterable[Row]) -> int:
         """
         Add any number of rows, and return that number.
 
-        They go in batches. After an error the earlier batches stay, and a note on the
-        error says how many rows they had.
+        In a transaction, a call that fails adds nothing. Outside, the rows go in
+        batches. After an error the earlier batches stay, and a note on the error says
+        how many rows they had.
         """
+        dumped = map(self._state.model.dump, rows)
+        if isinstance(self._scope, Explicit):
+            data = list(dumped)  # before our turn: the iterable may use the transaction
+            await self._scope.run_as_one(lambda scope: self._insert(scope, data, 0))
+            return len(data)
         inserted = 0
 
         async def insert(batch: Sequence[Mapping[str, Json]]) -> None:
             nonlocal inserted
-            inserted += len(await self._insert(batch, 0))
+            inserted += len(await self._insert(self._scope, batch, 0))
 
         try:
-            await in_batches(self._state, map(self._state.model.dump, rows), insert)
+            await in_batches(self._state, dumped, insert)
         except Error as error:
-            error.add_note(
-                f"the first {inserted} rows were inserted"
-                if isinstance(self._scope, Autocommit)
-                else "some of the rows may stay in the transaction"
-            )
+            error.add_note(f"the first {inserted} rows were inserted")
             raise
         return inserted
 
@@ -190,14 +193,14 @@ class Table(Selectable[Row, Mode]):
         return (self._state.keys.rows, self._state.model.primary.encode(key))
 
     async def _insert(
-        self, batch: Sequence[Mapping[str, Json]], lease: int
+        self, scope: Scope, batch: Sequence[Mapping[str, Json]], lease: int
     ) -> list[Row]:
         async def insert(rows: Rows) -> list[Row]:
             return [await rows.insert(data, lease) for data in batch]
 
         state = self._state
         return await with_rows(
-            self._scope,
+            scope,
             state,
             insert,
             state.keys.last_id if state.model.primary.auto else None,

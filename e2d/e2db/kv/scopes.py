@@ -75,18 +75,35 @@ class Explicit:
     async def run(
         self, work: Callable[[STM], Awaitable[_R]], _contended: Hashable = None
     ) -> _R:
-        """Run an operation in the open transaction, after all earlier operations."""
+        """
+        Run an operation in the open transaction, after all earlier operations. If it
+        fails, even by an exception from a signal handler, its writes are taken back.
+        """
         fences = active_fences(self.client)
 
         async def in_turn() -> _R:
-            if self.stm is None:
+            if (stm := self.stm) is None:
                 raise UsageError(
                     "this transaction is not open: use it inside its with block"
                 )
-            self.stm.expect(*fences)
-            return await work(self.stm)
+            stm.expect(*fences)
+            writes = stm.writes.copy()
+            try:
+                return await work(stm)
+            except BaseException:
+                stm.writes = writes
+                raise
 
         return await self.client.mutexes.run(self, in_turn)
+
+    async def run_as_one(self, work: Callable[[Explicit], Awaitable[_R]]) -> _R:
+        """
+        Run several operations in one turn, so that the transaction gets all of them or
+        none. They must use the scope that ``work`` is given.
+        """
+        return await self.run(
+            lambda stm: stm.nested(lambda inner: work(Explicit(self.client, inner)))
+        )
 
     def end(self) -> STM:
         """

@@ -109,6 +109,7 @@ class STM:
     cleared: list[Range] = field(factory=list, init=False)
     on_commit: list[Callable[[], None]] = field(factory=list, init=False)
     _expected: dict[tuple[Range, int], Expectation] = field(factory=dict, init=False)
+    _violated: list[Expectation] = field(factory=list, init=False)
     restores: int = field(init=False)
     undo: Callable[[STM], Awaitable[None]] | None = field(default=None, init=False)
 
@@ -201,9 +202,35 @@ class STM:
         found = await self._first_entries(expectations) if expectations else []
         for expectation, entry in zip(expectations, found, strict=True):
             keys = expectation.keys if entry.mod_revision == 0 else single(entry.key)
-            self.expect(Expectation(keys, entry.mod_revision))
+            seen = Expectation(keys, entry.mod_revision)
+            self.expect(seen)
             if entry.mod_revision != expectation.revision:
+                self._violated.append(seen)
                 raise expectation.error()
+
+    async def nested(self, work: Callable[[STM], Awaitable[_R]]) -> _R:
+        """
+        Run ``work`` in a transaction that becomes part of this one only if it succeeds.
+        Nothing else may write to this one meanwhile.
+
+        After a failure the commit depends only on a key that made `verify` fail, since
+        the error has told the caller about it.
+        """
+        inner = STM(self._committer, self.conflicts)
+        inner.revision, inner.restores = self.revision, self.restores
+        inner.writes = self.writes.copy()
+        try:
+            result = await work(inner)
+        finally:
+            self.revision, self.restores = inner.revision, inner.restores
+            self.expect(*inner._violated)
+        self.expect(*inner._expected.values())
+        self.scans += inner.scans
+        self.comparisons += inner.comparisons
+        self.cleared += inner.cleared
+        self.on_commit += inner.on_commit
+        self.writes = inner.writes
+        return result
 
     async def commit(self) -> None:
         """

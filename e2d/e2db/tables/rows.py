@@ -170,9 +170,10 @@ class Rows:
             self._check_keys_grow()
             # If a number that we chose is taken, that is no violation.
             self.stm.expect(Expectation(single(key), 0))
-        elif restores.count and number < era_of(restores.seen.revision):
-            self.stm.on_commit.append(partial(restores.put_back.add, key))
         await self.put(None, new, lease)
+        is_old = restores.count and number < era_of(restores.seen.revision)
+        if data[primary.name] and is_old:
+            self.stm.on_commit.append(partial(restores.put_back.add, key))
         if number > stored:
             self._raise_last_id(stored, max(number, used))
         return new.row

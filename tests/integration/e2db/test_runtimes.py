@@ -32,6 +32,10 @@ class Twisted:
         """A database."""
         return e2db.connect_twisted(reactor, endpoint, **options)
 
+    def resolve(self, future) -> None:
+        """Wake those who wait for a future, in the next turn."""
+        reactor.callLater(0, future.callback, None)
+
     async def until(self, condition) -> None:
         """Run until something is true."""
         while not condition():
@@ -49,6 +53,10 @@ class Asyncio:
     def run(self, coroutine) -> None:
         """Run a test."""
         asyncio.run(asyncio.wait_for(coroutine, PATIENCE))
+
+    def resolve(self, future) -> None:
+        """Wake those who wait for a future, in the next turn."""
+        future.set_result(None)
 
     async def until(self, condition) -> None:
         """Run until something is true."""
@@ -150,6 +158,36 @@ class EventLoopTests(ConcurrentTestCase):
                 await read
             await tx.counter("b").add()
         self.assertEqual(1, await db.counter("b").get())
+
+    async def test_failed_bulk_call(self, _loop, db) -> None:
+        """It leaves nothing in a transaction, and a call beside it loses nothing."""
+        users = await db.table(User)
+        async with db.transaction() as tx:
+            rows = [User(0, str(n % 35)) for n in range(36)]
+            failing = tx.table(User).insert_many(rows)
+            other = tx.table(User).insert(User(0, "ann"))
+            with self.assertRaises(e2db.UniqueViolation):
+                await failing
+            await other
+        self.assertEqual([User(1, "ann")], await users.all())
+
+    async def test_cancelled_bulk_call(self, loop, db) -> None:
+        """It leaves nothing in a transaction either."""
+        halfway = loop.future()
+
+        class Late(User):
+            def __init__(self, **fields) -> None:
+                super().__init__(**fields)
+                if fields["id"] == 3:  # e2db has given it its key
+                    loop.resolve(halfway)
+
+        users = await db.table(Late)
+        async with db.transaction() as tx:
+            rows = [Late(id=0, email=str(n)) for n in range(20)]
+            pending = tx.table(Late).insert_many(rows)
+            await halfway
+            await self.cancel(loop, pending)
+        self.assertEqual(0, await users.count())
 
     async def test_many_at_once(self, _loop, db) -> None:
         """Hundreds of inserts get their keys in the order of the calls."""

@@ -237,6 +237,69 @@ class TransactionTests(WithAnn):
             self.assert_refused(e2db.UsageError, "several tables", tx.table, User)
 
 
+class FailedBulkCallTests(WithAnn):
+    """The program catches the error of a bulk call, and commits its transaction."""
+
+    def check_insert(self, kind, rows) -> None:
+        """Only the writes before and after the call stay, and it uses up no keys."""
+        with self.db.transaction() as tx:
+            users = tx.table(User)
+            users.update(self.ann, age=42)
+            self.assertRaises(kind, users.insert_many, rows)
+            self.assertEqual(1, users.count())
+            users.insert_many([User(0, "0")])
+        self.assertEqual([User(1, "ann", age=42), User(2, "0")], self.users.all())
+        self.assertEqual(6, len(self.etcd.items(self.prefix + b"tables/User/index/")))
+
+    def test_violation(self) -> None:
+        """Its rows do not count towards the limits of the transaction either."""
+        rows = [User(0, name) for name in (*map(str, range(70)), "ann")]
+        self.check_insert(e2db.UniqueViolation, rows)
+
+    def test_invalid_row(self) -> None:
+        """It comes after a whole batch."""
+        rows = [User(0, name) for name in (*map(str, range(35)), None)]
+        self.check_insert(e2db.InvalidValue, rows)
+
+    def test_error_of_the_iterable(self) -> None:
+        """It need not be an error of e2db."""
+        rows = (User(0, str(n), age=1 // (35 - n)) for n in range(40))
+        self.check_insert(ZeroDivisionError, rows)
+
+    def test_iterable_uses_transaction(self) -> None:
+        """That is no deadlock."""
+        with self.db.transaction() as tx:
+            users, counter = tx.table(User), tx.counter("copies")
+            users.insert_many(User(0, f"{each.email}{counter.add()}") for each in users)
+        self.assertEqual(["ann", "ann1"], [each.email for each in self.users])
+
+    def test_cause_is_a_read(self) -> None:
+        """The program has learnt that a value is taken, so that must still be true."""
+        with self.assertRaises(e2db.Conflict), self.db.transaction() as tx:
+            rows = [User(0, "bob"), User(0, "ann")]
+            self.assertRaises(e2db.UniqueViolation, tx.table(User).insert_many, rows)
+            tx.counter("duplicates").add()
+            self.users.delete(self.ann)
+
+    def test_revision_stays(self) -> None:
+        """Later reads are at its revision, if it was the first to read."""
+        with self.db.transaction() as tx:
+            users = tx.table(User)
+            self.assertRaises(e2db.UniqueViolation, users.insert_many, [self.ann])
+            self.users.delete(self.ann)
+            self.assertEqual([self.ann], users.all())
+
+    def test_delete(self) -> None:
+        """It meets a damaged row on its second page."""
+        self.users.insert_many(User(0, str(n)) for n in range(139))
+        self.etcd.put(max(self.etcd.items(self.prefix + b"tables/User/rows/")), b"{")
+        with self.db.transaction() as tx:
+            users = tx.table(User)
+            self.assertRaises(e2db.CorruptData, users.where().delete)
+            users.update(self.ann, age=42)
+        self.assertEqual((140, 42), (self.users.count(), self.users.get(1).age))
+
+
 @on_each_line
 class LimitTests(DatabaseTestCase):
     """What e2db allows, etcd accepts. What it refuses, it refuses with the numbers."""
