@@ -6,8 +6,10 @@ import dataclasses
 import inspect
 import re
 import sys
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
+from types import GenericAlias
 from typing import Any, TypeAlias, TypeVar, get_args, get_origin, get_type_hints
 
 import attrs
@@ -121,14 +123,14 @@ def _is_meant_as_field(owner: type, name: str) -> bool:
         return any(field.name == name for field in dataclasses.fields(owner))
     try:
         return _has_marker(_evaluate(owner, name))
-    except Mismatch:
+    except (Mismatch, RecursionError):
         return False
 
 
 def _has_marker(hint: Hint) -> bool:
-    return any(
-        as_marker(argument) or _has_marker(argument) for argument in get_args(hint)
-    )
+    hint = unaliased(hint)
+    # Markers come last, and the type before them may be an alias that has no end.
+    return bool(as_marker(hint)) or any(map(_has_marker, reversed(get_args(hint))))
 
 
 def fields_without_default(kind: type) -> set[str]:
@@ -174,18 +176,53 @@ def _evaluate(owner: type, name: str) -> Hint:
 
     The others are left alone: those of class variables need not be valid at run time.
     """
-    annotations = {name: _annotations(owner)[name]}
-    alone = type(
-        "_", (), {"__annotations__": annotations, "__module__": owner.__module__}
-    )
     names = {
         kind.__name__: kind for kind in (owner, *getattr(owner, "__type_params__", ()))
     }
     names |= {
         key: value for key, value in vars(owner).items() if isinstance(value, type)
     }
+    with _names_are_known():
+        return _resolve(_annotations(owner)[name], owner.__module__, names)
+
+
+def is_alias(hint: Hint) -> bool:
+    """Whether a hint was made by the statement ``type``. It may have arguments."""
+    return type(origin_of(hint)).__name__ == "TypeAliasType"
+
+
+def unaliased(hint: Hint) -> Hint:
+    """The type that an alias stands for. Any other hint is returned as it is."""
+    if not is_alias(hint):
+        return hint
+    alias = origin_of(hint)
+    with _names_are_known():
+        names = {variable.__name__: variable for variable in alias.__type_params__}
+        value = _resolve(alias.__value__, alias.__module__, names)
+    if not names:
+        return unaliased(value)
+    # The parameters come first, so that typing binds them in their declared order.
+    template = GenericAlias(tuple, (*alias.__parameters__, value))
     try:
-        return get_type_hints(alone, localns=names, include_extras=True)[name]
+        bound = template[get_args(hint)]
+    except TypeError:
+        raise Mismatch(
+            "has the wrong number of type arguments: give one for each parameter, as"
+            f" in {alias.__name__}[{', '.join(names)}]"
+        ) from None
+    return unaliased(get_args(bound)[-1])
+
+
+def _resolve(hint: Hint, module: str, names: Mapping[str, Hint]) -> Hint:
+    """Evaluate the parts of a hint that are text, in a module and with more names."""
+    alone = type("_", (), {"__annotations__": {"_": hint}, "__module__": module})
+    return get_type_hints(alone, localns=names, include_extras=True)["_"]
+
+
+@contextmanager
+def _names_are_known() -> Iterator[None]:
+    try:
+        yield
     except (NameError, AttributeError, TypeError, SyntaxError) as error:
         raise Mismatch(
             f"has an unknown type ({error}):"

@@ -30,9 +30,11 @@ from e2d.e2db.models.classes import (
     changes_arguments,
     fields_without_default,
     hint_of,
+    is_alias,
     is_record,
     origin_of,
     parameters_of,
+    unaliased,
 )
 from e2d.e2db.models.markers import Encrypted, Marker, Required, as_marker
 from e2d.e2db.models.values import Json, Mismatch, Unstorable, Value, ValueType
@@ -230,6 +232,7 @@ def to_json(value: Value) -> Json:
 
 
 def _declared(hint: Hint, outer: Sequence[Record]) -> Declared:
+    hint = _flattened(unaliased(hint))
     origin = origin_of(hint)
     arguments = get_args(hint)
     if origin in (Annotated, Final) and arguments:
@@ -240,14 +243,29 @@ def _declared(hint: Hint, outer: Sequence[Record]) -> Declared:
         return _container(origin, arguments, outer)
     if is_record(origin):
         return _nested(hint, outer)
-    # A NewType, or the statement "type" of Python 3.12.
-    if isinstance(hint, NewType) or type(hint).__name__ == "TypeAliasType":
-        return _declared(getattr(hint, "__supertype__", None) or hint.__value__, outer)
+    if isinstance(hint, NewType):
+        return _declared(hint.__supertype__, outer)
     value_type = _leaf(hint)
     members = _members(hint)
     literals = map(to_json, arguments if origin is Literal else ())
     choices = frozenset([*literals, *(value for _path, value in members)])
     return Declared(value_type, members=members, choices=choices)
+
+
+def _flattened(hint: Hint) -> Hint:
+    """
+    Merge the aliases in a union or a ``Literal`` into it, like plain aliases.
+
+    ``Alias | None`` needs no merging, and must keep the name that stored schemas have.
+    """
+    origin = origin_of(hint)
+    parts = get_args(hint)
+    if origin not in (Union, UnionType, Literal) or not any(map(is_alias, parts)):
+        return hint
+    if origin is not Literal and len(parts) - (NoneType in parts) == 1:
+        return hint
+    special: Hint = Literal if origin is Literal else Union
+    return _flattened(special[tuple(map(unaliased, parts))])
 
 
 def _members(hint: Hint) -> tuple[tuple[str, Json], ...]:
@@ -283,6 +301,7 @@ def _leaf(hint: Hint) -> ValueType:
 
 
 def _annotated(inner: Declared, extras: Sequence[object]) -> Declared:
+    extras = [unaliased(extra) for extra in extras]
     if any(map(_hides_marker, extras)):
         raise Mismatch(
             "has markers in a tuple or list: write them one by one, as in"
@@ -294,7 +313,7 @@ def _annotated(inner: Declared, extras: Sequence[object]) -> Declared:
 
 def _hides_marker(extra: object) -> bool:
     return isinstance(extra, tuple | list | set | frozenset) and any(
-        as_marker(item) or _hides_marker(item) for item in extra
+        as_marker(item) or _hides_marker(item) for item in map(unaliased, extra)
     )
 
 
