@@ -348,7 +348,14 @@ def mapping(kind: type, key: ValueType, item: ValueType) -> ValueType:
         return dict(pairs) if key is SCALARS[str] else pairs
 
     def load(data: Json) -> Value:
-        pairs = data.items() if isinstance(data, dict) else checked(data, list)
-        return {key.load(name): item.load(element) for name, element in pairs}
+        pairs = (
+            data.items()
+            if isinstance(data, dict)
+            else [checked(pair, list) for pair in checked(data, list)]
+        )
+        loaded = {key.load(name): item.load(element) for name, element in pairs}
+        if len(loaded) < len(pairs):
+            raise Mismatch("has equal keys, of which a dict would keep only one")
+        return loaded
 
     return ValueType(f"dict[{key.name}, {item.name}]", dump, load)

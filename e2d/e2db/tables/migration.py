@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from copy import deepcopy
 from typing import Any, TypeAlias
 
 from e2d.e2db.coordination.locks import Lock
@@ -29,10 +30,11 @@ from e2d.e2db.kv.settings import check_count
 from e2d.e2db.kv.stm import STM, Entry
 from e2d.e2db.models import ordering
 from e2d.e2db.models.layout import EncodedRow, Layout, TableKeys
+from e2d.e2db.models.meaning import SchemaChange
 from e2d.e2db.models.model import Model
 from e2d.e2db.models.records import to_json
 from e2d.e2db.models.schema import Schema
-from e2d.e2db.models.values import Mismatch
+from e2d.e2db.models.values import Json, Mismatch
 from e2d.e2db.tables.numbering import greatest_used, parse_last_id
 from e2d.e2db.tables.rows import Rows, in_batches
 from e2d.e2db.tables.state import TableState, not_migrating
@@ -170,6 +172,7 @@ class _Rewrite:
         self._steps = steps
         new = state.new_schema()
         self._new = Layout(state.keys, state.model, new, 0, state.row_format(new))
+        self._change = SchemaChange(state.keys.name, old, new)
         self._has_secrets = bool(self._old_format.cipher or self._new.cipher)
         self._greatest_id = 0
 
@@ -221,11 +224,8 @@ class _Rewrite:
     def _convert(self, entry: Entry) -> _LeasedRow | None:
         model = self._state.model
         try:
-            data = self._old_format.unpack(
-                entry.key.removeprefix(self._old_rows), entry.value
-            )
-            for step in self._steps:
-                data = self._apply(step, data)
+            row_id = entry.key.removeprefix(self._old_rows)
+            data = self._after_steps(self._old_format.unpack(row_id, entry.value))
             _check_nothing_is_lost(model, data)
             _check_nothing_is_missing(model, data)
             new = self._new.encode(model.dump(model.record.load(data)))
@@ -243,16 +243,28 @@ class _Rewrite:
             self._greatest_id = max(self._greatest_id, model.primary.value_in(new.row))
         return new, entry.lease
 
+    def _after_steps(self, data: Json) -> Json:
+        """Apply the steps to a stored row, and check that no value would be misread."""
+        stored = None if self._change.is_harmless else deepcopy(data)
+        results = []
+        for step in self._steps:
+            results.append(self._apply(step, data))
+            data = to_json(results[-1])
+            if not isinstance(data, dict):
+                raise UsageError(
+                    "a migration must return the row, or raise e2db.DropRow"
+                )
+        if stored is not None:
+            self._change.check(self._state.model.name, stored, results)
+        return data
+
     def _apply(self, step: Migration, data: dict[str, Any]) -> dict[str, Any]:
         try:
-            result = to_json(step(data))
+            return step(data)
         except Error as error:
             if self._has_secrets:  # the step may have given a secret to another table
                 raise UsageError(f"{type(error).__name__} in a step") from None
             raise
-        if not isinstance(result, dict):
-            raise UsageError("a migration must return the row, or raise e2db.DropRow")
-        return result
 
     def _check_key(self, new: EncodedRow) -> None:
         """
