@@ -95,6 +95,8 @@ class STM:
     :ivar cleared: key ranges to delete at the commit. Reads still see their keys, and
         no write may be in them.
     :ivar on_commit: called after the commit has succeeded.
+    :ivar expected: the conditions that `expect` has added.
+    :ivar violated: those of them that have made `verify` fail.
     :ivar restores: how often the connection had found etcd restored from a backup, as
         of the first read, or else the start.
     :ivar undo: takes the commit back, if only its reply reveals that etcd was restored.
@@ -108,8 +110,8 @@ class STM:
     comparisons: list[Fields] = field(factory=list, init=False)
     cleared: list[Range] = field(factory=list, init=False)
     on_commit: list[Callable[[], None]] = field(factory=list, init=False)
-    _expected: dict[tuple[Range, int], Expectation] = field(factory=dict, init=False)
-    _violated: list[Expectation] = field(factory=list, init=False)
+    expected: dict[tuple[Range, int], Expectation] = field(factory=dict, init=False)
+    violated: list[Expectation] = field(factory=list, init=False)
     restores: int = field(init=False)
     undo: Callable[[STM], Awaitable[None]] | None = field(default=None, init=False)
 
@@ -185,12 +187,12 @@ class STM:
     def expect(self, *expectations: Expectation) -> None:
         """Add conditions that must hold for the transaction to commit."""
         if (
-            len(self._expected)
+            len(self.expected)
             < self.client.settings.max_txn_ops + _MAX_EXCESS_EXPECTATIONS
         ):
             for expectation in expectations:
                 identity = (expectation.keys, expectation.revision)
-                self._expected.setdefault(identity, expectation)
+                self.expected.setdefault(identity, expectation)
 
     async def verify(self, expectations: Sequence[Expectation]) -> None:
         """
@@ -205,7 +207,7 @@ class STM:
             seen = Expectation(keys, entry.mod_revision)
             self.expect(seen)
             if entry.mod_revision != expectation.revision:
-                self._violated.append(seen)
+                self.violated.append(seen)
                 raise expectation.error()
 
     async def nested(self, work: Callable[[STM], Awaitable[_R]]) -> _R:
@@ -223,8 +225,8 @@ class STM:
             result = await work(inner)
         finally:
             self.revision, self.restores = inner.revision, inner.restores
-            self.expect(*inner._violated)
-        self.expect(*inner._expected.values())
+            self.expect(*inner.violated)
+        self.expect(*inner.expected.values())
         self.scans += inner.scans
         self.comparisons += inner.comparisons
         self.cleared += inner.cleared
@@ -257,7 +259,7 @@ class STM:
         return self.is_before_restore and bool(self.revision or self.undo)
 
     def _check_restores(self) -> None:
-        for expectation in self._expected.values():
+        for expectation in self.expected.values():
             if expectation.restores not in (None, self.client.restores.count):
                 raise expectation.error()
         if self._is_outdated():
@@ -277,7 +279,7 @@ class STM:
     def _all_comparisons(self) -> list[Fields]:
         compare: list[Fields] = [
             {"key": key, "range_end": end, "target": "MOD", "mod_revision": revision}
-            for (key, end), revision in self._expected
+            for (key, end), revision in self.expected
         ]
         if self.scans:
             # This finds new and changed keys. Deleted ones need an expectation each.
@@ -326,7 +328,7 @@ class STM:
 
     async def _cause_of_failure(self) -> Error:
         self._check_restores()
-        expectations = list(self._expected.values())
+        expectations = list(self.expected.values())
         self.revision = 0
         found = await self._first_entries(expectations)
         errors = [
