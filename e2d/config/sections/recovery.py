@@ -96,6 +96,6 @@ class Recovery:
         Boolean(),
         default=False,
         about="Start paused: e2d shows what it would do, but does nothing until you "
-        "resume it. Removing the key needs no restart; without `e2d resume`, the pause "
-        "then lasts until e2d next starts.",
+        "resume it. Removing the key needs no restart. Unless you resume e2d, the "
+        "pause then lasts until its next start.",
     )
