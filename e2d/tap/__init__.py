@@ -14,9 +14,9 @@ This module imports the daemon late, because the backup commands use the package
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from typing import Any, cast
+from collections.abc import Sequence
+from contextlib import nullcontext
+from typing import cast
 
 from twisted.application.service import MultiService
 from twisted.logger import ILogObserver, globalLogPublisher
@@ -79,29 +79,18 @@ def makeService(
     """
     from e2d.tap.daemon import Daemon
     from e2d.tap.log_stream import queued
+    from e2d.tap.twistd import Twistd
 
-    twistd = getattr(options, "parent", None) or {}
-    _create_private_log(twistd)
-    log = queued(sys.stdout) if twistd.get("nodaemon") else None
+    outer = getattr(options, "parent", None) or {}  # a .tac file has none
+    log = queued(sys.stdout) if outer.get("nodaemon") else None
     if log is not None:
         sys.stdout = log  # twistd is about to send its log there
-    daemon = Daemon(reactor, options["config"], log=log)
+    twistd = Twistd(outer)
+    starting = twistd.starting if outer else nullcontext
+    daemon = Daemon(reactor, options["config"], log=log, starting=starting)
     # twistd adds its own observer later.
     globalLogPublisher.addObserver(cast("ILogObserver", daemon.complete_advice))
+    if outer:
+        twistd.prepare()
+        globalLogPublisher.addObserver(cast("ILogObserver", twistd.hide_details))
     return daemon
-
-
-def _create_private_log(twistd: Mapping[str, Any]) -> None:
-    """
-    Create twistd's log file for its owner alone, since it quotes the output of hooks.
-
-    twistd would create it with the shell's umask, and keeps the mode when it rotates.
-    """
-    from e2d.support.files import create_private_file
-
-    if not twistd or twistd.get("syslog") or twistd.get("logger"):
-        return
-    path = twistd.get("logfile") or ("-" if twistd.get("nodaemon") else "twistd.log")
-    if path != "-":
-        with suppress(OSError):  # it exists, or twistd is about to report the error
-            create_private_file(path).close()

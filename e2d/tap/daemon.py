@@ -7,7 +7,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import partial
 from typing import cast
 
@@ -44,6 +44,7 @@ from e2d.tap.imports import check_installation
 from e2d.tap.loading import (
     EXIT_CONFIGURATION,
     EXIT_FAILED,
+    CannotStart,
     exit_with,
     load,
 )
@@ -70,6 +71,7 @@ class Daemon(Feature):
     :param flags: ``--listen``, ``--insecure`` and the flags of Go e2d, by name.
     :param execute: replaces this process with the installed e2d; see `Reexec`.
     :param log: the queue that the log is written to, if any.
+    :param starting: is entered for the start, and sees how it ends.
     :raises SystemExit: the configuration has errors, which are on standard error.
     """
 
@@ -80,6 +82,7 @@ class Daemon(Feature):
         flags: Mapping[str, str] = NO_FLAGS.flags,
         execute: Callable[[], None] | None = None,
         log: LogStream | None = None,
+        starting: Callable[[], AbstractContextManager[None]] = nullcontext,
     ) -> None:
         super().__init__()
         self.setName("e2d")
@@ -103,11 +106,12 @@ class Daemon(Feature):
             own_trial(reactor),
         )
         self._log_stream = log
+        self._starting = starting
         self._failed = False
         self._replacing = DeferredLock()
         self._own_children: Children = {}
         self._built_in = _surroundings()
-        with _exiting():
+        with _exiting(SystemExit):
             self._build(loaded)
 
     def _build(self, loaded: Loaded) -> None:
@@ -155,11 +159,11 @@ class Daemon(Feature):
         """
         Lock the data directory, and start all services.
 
-        :raises SystemExit: after a line on standard error: 1 if the data directory
+        :raises CannotStart: after a line on standard error: 1 if the data directory
             can't be used, 2 if the configuration can't be carried out.
         """
         share_one_arena()
-        with _exiting():
+        with self._starting(), _exiting(CannotStart):
             if self._built_in != _surroundings():  # after --uid or --rundir
                 for child in filter(None, self._own_children.values()):
                     child.disownServiceParent()
@@ -298,14 +302,14 @@ def _surroundings() -> tuple[int, str | None]:
 
 
 @contextmanager
-def _exiting() -> Iterator[None]:
+def _exiting(kind: type[SystemExit]) -> Iterator[None]:
     """Turn a failure to build or start the services into a line and an exit code."""
     try:
         yield
     except CannotBuild as error:
-        raise exit_with(str(error), EXIT_CONFIGURATION) from None
+        raise exit_with(str(error), EXIT_CONFIGURATION, kind) from None
     except DataDirectoryError as error:
-        raise exit_with(str(error), EXIT_FAILED) from None
+        raise exit_with(str(error), EXIT_FAILED, kind) from None
 
 
 def _global_reactor() -> IDaemonReactor:

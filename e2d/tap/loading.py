@@ -16,11 +16,24 @@ EXIT_FAILED = 1
 EXIT_CONFIGURATION = 2
 
 
-def exit_with(message: str, code: int) -> SystemExit:
+class CannotStart(SystemExit, Exception):
+    """
+    The services cannot start. The message is one line.
+
+    Only for an ``Exception`` does twistd remove its pid file, and end the wait of its
+    parent process. Only for a ``SystemExit`` does Python print no traceback.
+    """
+
+
+def exit_with(
+    message: str, code: int, kind: type[SystemExit] = SystemExit
+) -> SystemExit:
     """Print one line to standard error, and return a ``SystemExit`` to raise."""
     sys.stderr.write(f"e2d: {message}\n")
     sys.stderr.flush()
-    return SystemExit(code)
+    ending = kind(message)
+    ending.code = code
+    return ending
 
 
 def read_file(path: str | None, flags: Mapping[str, str], host: HostFacts) -> Loaded:

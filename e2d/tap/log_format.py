@@ -122,9 +122,15 @@ def line_observer(
     :param line: `text_line` or `json_line`.
     :param verbose: whether to write debug messages too.
     """
+    observer = FileLogObserver(stream, line)
+    return FilteringLogObserver(observer, [log_levels(verbose=verbose)])
+
+
+def log_levels(*, verbose: bool) -> LogLevelFilterPredicate:
+    """Create the filter that decides which events are worth a line."""
     levels = LogLevelFilterPredicate(LogLevel.debug if verbose else LogLevel.info)
     if not verbose:
         # Such as "Starting factory", which helps only to debug Twisted.
         for namespace in ("twisted", "log_legacy"):
             levels.setLogLevelForNamespace(namespace, LogLevel.warn)
-    return FilteringLogObserver(FileLogObserver(stream, line), [levels])
+    return levels

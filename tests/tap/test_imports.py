@@ -40,8 +40,8 @@ print(*sys.modules)
 TLS = "caCert: ca.crt\n"
 STORES = "snapshot: {file: 's3://a/', copy: {file: 'file:///b/'}}\n"
 
-AT_THE_START = {"e2d.api.systemd"}
-"""The first tree needs it, or none does."""
+AT_THE_START = {"e2d.api.systemd", "e2d.tap.twistd"}
+"""The first tree needs them, or none does."""
 
 FOR_TLS = {
     "e2d.etcd.certs",

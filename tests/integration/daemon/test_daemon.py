@@ -314,6 +314,7 @@ class TwistdTests(DaemonTestCase):
         Gateway(node.client).put("a", "1")
         self.assertEqual(node.stop(), 0, node.log())
         self.assertEqual(node.remains(), [])
+        self.assertNotRegex(node.log(), r"#debug\]|\[-\]")
 
     def test_forks_away(self, etcd: EtcdLine) -> None:
         """Without ``-n`` twistd forks: the daemon serves, and SIGTERM ends it all."""
