@@ -8,7 +8,8 @@ A transaction writes its keys only if none has changed since the comparison. If 
 or etcd refuses it, its halves are tried, down to single keys. That finds a key that was
 written meanwhile, a lease that has ended, and limits lower than etcd's defaults. A
 transaction whose answer was lost can be sent again: its conditions no longer hold.
-No condition tells a key that was deleted again from one that was missing all along.
+No condition tells a key that was deleted again from one that was missing all along: see
+`e2d.undo.later_deletes`.
 
 Note [Whole revisions]
 ----------------------
@@ -200,6 +201,7 @@ class UndoPlan:
         deletion.
     :param objects: the keys of Kubernetes objects, which `Writer.run` does not write.
     :param spared: the keys to which ``overwrite`` does not apply.
+    :param deleted_again: the keys that were put and deleted since the preview.
     """
 
     _comparison: Comparison
@@ -207,6 +209,7 @@ class UndoPlan:
     undoes_marks: bool = False
     objects: Container[bytes] = ()
     spared: Container[bytes] = ()
+    deleted_again: Container[bytes] = ()
 
     def preview(self) -> tuple[Tally, int]:
         """
@@ -252,10 +255,14 @@ class UndoPlan:
                 yield difference
 
     def _indexes_changed_row(self, key: bytes) -> bool:
-        if (entry := _INDEX_ENTRY.fullmatch(key)) is None:
-            return False
-        row = b"%srows/%s%s" % entry.groups()
-        return any(self._comparison.differences(Kind.CHANGED, row))
+        row = _indexed_row(key)
+        return row is not None and any(self._comparison.differences(Kind.CHANGED, row))
+
+    def _was_deleted_again(self, key: bytes) -> bool:
+        """Whether a key was, or its e2db row. Objects are judged with their group."""
+        row = _indexed_row(key) or key
+        is_found = key in self.deleted_again or row in self.deleted_again
+        return is_found and key not in self.objects
 
     def _fate(self, difference: Difference) -> Fate:
         if difference.is_own:
@@ -263,6 +270,8 @@ class UndoPlan:
         overwrites = self.overwrite and difference.key not in self.spared
         fates = WRITES if overwrites else _WITHOUT_OVERWRITE
         usual = fates[difference.kind]
+        if usual is Fate.PUT_BACK and self._was_deleted_again(difference.key):
+            return _why_left_out(difference) or Fate.RACED
         keeps_rows = usual is Fate.PUT_BACK and not self.overwrite
         if keeps_rows and self._indexes_changed_row(difference.key):
             return Fate.STALE_INDEX
@@ -270,6 +279,12 @@ class UndoPlan:
         if is_left and was_marked_since(difference.was, difference.now):
             usual = Fate.OVERWRITTEN
         return (_why_left_out(difference) if usual in _WRITTEN else None) or usual
+
+
+def _indexed_row(key: bytes) -> bytes | None:
+    """The key of the row for which a key is an e2db index entry, if it is one."""
+    entry = _INDEX_ENTRY.fullmatch(key)
+    return None if entry is None else b"%srows/%s%s" % entry.groups()
 
 
 def _why_left_out(difference: Difference) -> Fate | None:

@@ -10,7 +10,11 @@ from __future__ import annotations
 import re
 import sqlite3
 from collections.abc import Iterator
-from enum import StrEnum
+from enum import IntEnum, StrEnum, auto
+from itertools import groupby
+from operator import itemgetter
+
+from attrs import frozen
 
 from e2d.e2db.errors import Error
 from e2d.e2db.models.schema import Schema
@@ -23,7 +27,16 @@ from e2d.undo.temporary_files import UndoError, require_space, scratch_database
 
 _TABLE = re.compile(rb"/e2db/[^/]+/tables/[^/]+/")
 
-_SCHEMA = "CREATE TABLE keys (key BLOB PRIMARY KEY, revision INT, is_restored INT)"
+_SCHEMA = "CREATE TABLE keys (key BLOB PRIMARY KEY, revision INT, origin INT)"
+
+
+class _Origin(IntEnum):
+    """How a key of a table has come to exist."""
+
+    OLD = auto()
+    """It has existed since the past revision."""
+    LATER = auto()
+    RESTORED = auto()
 
 
 class Damage(StrEnum):
@@ -36,16 +49,38 @@ class Damage(StrEnum):
     UNCHECKED = "unchecked"
 
 
+@frozen
+class Finding:
+    """
+    Damage to an e2db table.
+
+    :param detail: the error of a check that could not be made, or the field in which
+        the restore would make a duplicate.
+    :param row: the key of the row that has taken a restored row's unique value.
+    :param forbids: whether the restore may make duplicates, and so must not write.
+    """
+
+    table: bytes
+    damage: Damage
+    detail: str = ""
+    row: bytes = b""
+    forbids: bool = False
+
+
 async def check_tables(
-    cluster: ServingCluster, plan: UndoPlan, selected: bytes | None, *, is_written: bool
-) -> list[tuple[bytes, Damage, str]]:
+    cluster: ServingCluster,
+    plan: UndoPlan,
+    selected: bytes | None,
+    since: int = 0,
+    *,
+    is_written: bool,
+) -> list[Finding]:
     """
     Find the damage that a restore of keys leaves in e2db tables.
 
-    Each finding has the table's prefix, the kind of damage, and any error message.
-
     :param plan: the writes that restore the keys.
     :param selected: the key or prefix that is restored; None if only a part of it is.
+    :param since: the restored revision; 0 if it is of another generation.
     :param is_written: whether those writes have already been made.
     """
     # Also tables without writes, since an interrupted run may have written to them.
@@ -53,15 +88,21 @@ async def check_tables(
     findings = []
     for prefix in sorted({match[0] for match in matches if match}):
         table = _Table(prefix, plan)
+        is_whole = selected is not None and prefix.startswith(selected)
         try:
-            await table.read(cluster)
+            await table.read(cluster, since)
             table.add_plan(is_written=is_written)
-            is_whole = selected is not None and prefix.startswith(selected)
-            damage = set(table.damage(is_whole=is_whole))
+            worst: dict[Damage, Finding] = {}
+            for finding in table.damage(is_whole=is_whole):
+                if finding.forbids or finding.damage not in worst:
+                    worst[finding.damage] = finding
         except (EtcdError, Error, UndoError, sqlite3.Error) as error:
-            findings.append((prefix, Damage.UNCHECKED, str(error)))
+            mixes = any(plan.writes(prefix)) and not (is_whole and plan.overwrite)
+            findings.append(
+                Finding(prefix, Damage.UNCHECKED, str(error), forbids=mixes)
+            )
         else:
-            findings += [(prefix, kind, "") for kind in Damage if kind in damage]
+            findings += [worst[kind] for kind in Damage if kind in worst]
     return findings
 
 
@@ -74,7 +115,7 @@ class _Table:
         self._keys = scratch_database(_SCHEMA)
         self._values = {prefix + b"schema": b"", prefix + b"last-id": b""}
 
-    async def read(self, cluster: ServingCluster) -> None:
+    async def read(self, cluster: ServingCluster, since: int) -> None:
         client = cluster.client
         at = Revision(await client.revision())
         scan = KeyScan(
@@ -83,18 +124,21 @@ class _Table:
         while page := await scan.next_page():
             require_space(0)
             for item in page.items:
-                self._put(item.key, item.value, item.mod_revision)
+                origin = _Origin.LATER if item.create_revision > since else _Origin.OLD
+                self._put(item.key, item.value, item.mod_revision, origin)
 
     def add_plan(self, *, is_written: bool) -> None:
         for write in self._plan.writes(self._prefix):
             if not is_written:  # see Note [Whole revisions]; 0 is a deleted key
                 revision = 0 if write.was is None else -write.written
-                self._put(write.key, write.was or b"", revision)
-            query = "UPDATE keys SET is_restored = 1 WHERE key = ?"
-            self._keys.execute(query, (write.key,))
+                self._put(write.key, write.was or b"", revision, _Origin.RESTORED)
+            query = "UPDATE keys SET origin = ? WHERE key = ?"
+            self._keys.execute(query, (_Origin.RESTORED, write.key))
 
-    def _put(self, key: bytes, value: bytes, revision: int) -> None:
-        self._keys.execute("REPLACE INTO keys VALUES (?, ?, 0)", (key, revision))
+    def _put(self, key: bytes, value: bytes, revision: int, origin: _Origin) -> None:
+        self._keys.execute(
+            "REPLACE INTO keys VALUES (?, ?, ?)", (key, revision, origin)
+        )
         if key in self._values:
             self._values[key] = value
 
@@ -103,20 +147,20 @@ class _Table:
         query = (
             "SELECT * FROM keys WHERE key >= ? AND key < ? AND revision ORDER BY key"
         )
-        for key, revision, is_restored in self._keys.execute(
+        for key, revision, origin in self._keys.execute(
             query, (start, start + b"\xff")
         ):
-            yield key.removeprefix(start), revision, is_restored
+            yield key.removeprefix(start), revision, origin
 
-    def damage(self, *, is_whole: bool) -> Iterator[Damage]:
+    def damage(self, *, is_whole: bool) -> Iterator[Finding]:
         stored, last_id = self._values.values()
         if not stored:
             if any(self._below("rows/")):
-                yield Damage.HIDDEN_ROWS
+                yield Finding(self._prefix, Damage.HIDDEN_ROWS)
             return
         schema = Schema.decode(self._prefix.decode(errors="replace"), stored)
         if self._hides_rows(schema, is_whole=is_whole):
-            yield Damage.HIDDEN_ROWS
+            yield Finding(self._prefix, Damage.HIDDEN_ROWS)
         # Each index has one entry for each row, with the revision of that row.
         checksum = 0
         greatest = b""
@@ -125,36 +169,52 @@ class _Table:
         for name, description in schema.fields.items():
             flags = description.split()
             if "auto" in flags and greatest.removesuffix(b"#") > max(last_id, b"p"):
-                yield Damage.INDEXES
+                yield Finding(self._prefix, Damage.INDEXES)
             if "primary" not in flags and {"indexed", "unique"}.intersection(flags):
-                path = f"index/{schema.generation}/{name}/"
-                yield from self._index_damage(path, checksum, flags)
+                yield from self._index_damage(schema.generation, name, checksum, flags)
 
     def _hides_rows(self, schema: Schema, *, is_whole: bool) -> bool:
         has_old_schema = any(self._plan.writes(self._prefix + b"schema"))
         if is_whole and (has_old_schema or self._plan.overwrite):
             return False  # other generations are from an unfinished migration
         return any(
-            is_restored or has_old_schema
-            for key, _, is_restored in self._below("rows/")
+            origin == _Origin.RESTORED or has_old_schema
+            for key, _, origin in self._below("rows/")
             if not key.startswith(schema.generation.encode())
         )
 
     def _index_damage(
-        self, path: str, checksum: int, flags: list[str]
-    ) -> Iterator[Damage]:
-        # Once it is encrypted, None looks like any other value.
-        is_optional = "?" in "".join(flags) or "." in path  # or its parent may be
-        hides_none = is_optional and "encrypted" in flags
-        previous = was_restored = None
-        for key, revision, is_restored in self._below(path):
-            value, _, row_id = key.partition(b"#")
-            checksum -= hash(b"%d %s" % (revision, row_id))
-            is_unique = "unique" in flags and value != b"!"  # None may be repeated
-            is_suspect = not hides_none or is_restored != was_restored
-            if is_unique and value == previous and is_suspect:
-                yield Damage.POSSIBLE_DUPLICATES if hides_none else Damage.DUPLICATES
-            previous = value
-            was_restored = is_restored
+        self, generation: str, field: str, checksum: int, flags: list[str]
+    ) -> Iterator[Finding]:
+        for key, revision, _ in self._below(f"index/{generation}/{field}/"):
+            checksum -= hash(b"%d %s" % (revision, key.partition(b"#")[2]))
         if checksum:
-            yield Damage.INDEXES
+            yield Finding(self._prefix, Damage.INDEXES)
+        if "unique" in flags:
+            yield from self._duplicates(generation, field, flags)
+
+    def _duplicates(
+        self, generation: str, field: str, flags: list[str]
+    ) -> Iterator[Finding]:
+        # Once it is encrypted, None looks like any other value.
+        is_optional = "?" in "".join(flags) or "." in field  # or its parent may be
+        hides_none = is_optional and "encrypted" in flags
+        damage = Damage.POSSIBLE_DUPLICATES if hides_none else Damage.DUPLICATES
+        rows = self._prefix + f"rows/{generation}/".encode(errors="replace")
+        entries = (
+            (*key.partition(b"#")[::2], origin)
+            for key, _, origin in self._below(f"index/{generation}/{field}/")
+        )
+        for value, same in groupby(entries, itemgetter(0)):
+            origins = []
+            other = b""
+            for _, row_id, origin in same:
+                origins.append(origin)
+                if origin != _Origin.RESTORED:
+                    other = rows + row_id
+            # Only None can be in two rows at a time.
+            was_shared = sorted(origins) != [_Origin.LATER, _Origin.RESTORED]
+            is_none = was_shared if hides_none else value == b"!"
+            if len(origins) > 1 and not is_none:
+                is_new = bool(other) and _Origin.RESTORED in origins
+                yield Finding(self._prefix, damage, field, other, forbids=is_new)

@@ -12,6 +12,7 @@ from e2d.interfaces import Delete, EtcdRefused, EtcdUnavailable, Put
 from e2d.undo.kubernetes.derived import derived
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.kubernetes.objects import Objects
+from e2d.undo.later_deletes import LaterDeletes
 from e2d.undo.past import Comparer
 from e2d.undo.putting_back import Fate, UndoPlan, Writer
 from e2d.undo.sources import look_at_cluster
@@ -178,7 +179,10 @@ class Story:
         keys = {old.key for old in UndoPlan(objects, overwrite=True).writes(b"")}
         order = self.order.Order(objects, keys - derived(objects, keys), whole)
         writer = Writer(self.clock, self)
-        ordered = self.writing.ObjectWriter(cluster, writer, order, lambda _text: None)
+        self.later = LaterDeletes(self.client, objects, cluster.revision, print)
+        ordered = self.writing.ObjectWriter(
+            cluster, writer, order, self.later, lambda _text: None
+        )
         now(ordered.prepare(past, None))
         return ordered, writer.done
 
@@ -186,6 +190,7 @@ class Story:
         """Run the command; return its tally, unless it was interrupted."""
         ordered, done = self.plan(revision)
         self.wait(self.random.choice([0, 1, 40]))  # the operator reads the preview
+        now(self.later.require())
 
         async def write() -> None:
             await ordered.write(lambda _done: None)

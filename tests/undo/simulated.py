@@ -1,17 +1,23 @@
 """One restore of keys on a simulated etcd, among other writers and faults."""
 
+import json
 from contextlib import nullcontext
 from random import Random
+
+from etcd3.etcdrpc import kv_pb2
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
 
 from e2d.archive.rows import Selection
 from e2d.interfaces import EtcdRefused, EtcdUnavailable, Put
+from e2d.model.changes import Changes
 from e2d.undo.comparison import Comparison
+from e2d.undo.later_deletes import LaterDeletes
 from e2d.undo.past import Comparer
 from e2d.undo.sources import look_at_cluster
 from simulation.etcd.changes import FakeChangeSource
+from simulation.etcd.store import item_of
 from simulation.etcd.world import EtcdWorld
 
 KEYS = [b"/k/%02d" % number for number in range(24)]
@@ -27,12 +33,26 @@ def now(coroutine):
     raise AssertionError("it waits")
 
 
+class _Client(FakeChangeSource):
+    """Its changes have etcd's own rows."""
+
+    async def changes(self, first, last, take):
+        def encoded(change):
+            item = kv_pb2.KeyValue(**item_of(json.loads(change.row))._asdict())
+            return change._replace(row=item.SerializeToString())
+
+        async def convert(batch) -> None:
+            await take(Changes(list(map(encoded, batch.changes)), batch.leases))
+
+        return await super().changes(first, last, convert)
+
+
 def one_etcd(clock, random):
     """A client of a new cluster, and its machine."""
     world = EtcdWorld(clock, random)
     machine = world.add("n1")
     world.found("n1")
-    return FakeChangeSource(world=world, origin=None, url=machine.client_url), machine
+    return _Client(world=world, origin=None, url=machine.client_url), machine
 
 
 class Network:
@@ -48,6 +68,7 @@ class Network:
         self.operations = random.choice([1, 3, 128])
         self.size_bytes = random.choice([500, 1500, 1 << 20])
         self.lost = random.choice([0, 0.3])
+        self.on_the_way = 0
 
     async def transact(self, conditions, then, otherwise):
         """See `IEtcdClient.transact`."""
@@ -63,6 +84,7 @@ class Network:
                 (answer.errback if is_error else answer.callback)(outcome)
 
         def arrive() -> None:
+            self.on_the_way -= 1
             try:
                 outcome = now(self._client.transact(conditions, then, otherwise))
             except EtcdRefused as error:
@@ -72,6 +94,7 @@ class Network:
         if random.random() < self.lost:  # before or after it arrives
             lost = EtcdUnavailable("n1", "connection lost")
             self._clock.callLater(random.random(), settle, lost)
+        self.on_the_way += 1
         self._clock.callLater(random.random(), arrive)
         return await answer
 
@@ -82,7 +105,7 @@ class Story:
 
     :param code: the module `e2d.undo.putting_back`, or a mutant of it.
     :ivar raced: the writes of others that must stay. None is a delete.
-    :ivar unknown: keys that were deleted where etcd has no condition that shows it.
+    :ivar unknown: keys that were deleted again during the writing, which nothing shows.
     """
 
     def __init__(self, code, seed) -> None:
@@ -139,7 +162,19 @@ class Story:
             comparison=comparison,
         ).compare_with(revision)
         self.raced = {k: v for k, v in self.raced.items() if v and not self.overwrite}
-        return self.code.UndoPlan(comparison, self.overwrite)
+        later = LaterDeletes(self.client, comparison, cluster.revision, print)
+        self.ask()
+        await later.require()
+        return self.code.UndoPlan(comparison, self.overwrite, deleted_again=later)
+
+    def ask(self) -> None:
+        """While the question waits, keys are put and deleted again."""
+        if self.network.on_the_way:  # an interrupted run is still writing
+            return
+        for key in self.random.choices(KEYS, k=self.random.choice([0, 1, 12])):
+            now(self.client.put(key, b"job", None))
+            now(self.client.delete(key, None))
+            self.raced[key] = None
 
     def restore(self, revision) -> bool:
         """Run the command once, and return whether it has come to its end."""

@@ -355,6 +355,11 @@ class SimulationTests(SynchronousTestCase):
         self.caught("lost a write", old, new)
 
     @thorough
+    def test_mutant_without_history(self) -> None:
+        """It puts back a key that was deleted again while the question waited."""
+        self.caught("lost a write", "return is_found and", "return False and")
+
+    @thorough
     def test_mutant_without_halves(self) -> None:
         """It gives up all keys of a transaction for one."""
         old = "elif half :="

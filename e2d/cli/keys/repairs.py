@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from attrs import frozen
 
+from e2d.cli.key_access import word
 from e2d.cluster.maintenance.prefixes import escape_key
+from e2d.undo.past import Past
 from e2d.undo.putting_back import UndoPlan
 from e2d.undo.sources import ServingCluster
 from e2d.undo.tables import Damage, check_tables
@@ -29,6 +31,19 @@ _ADVICE = {
     Damage.UNCHECKED: "may be inconsistent: it could not be checked ({why}). "
     + _REBUILD,
 }
+_REFUSALS = {
+    Damage.DUPLICATES: "would have a unique value twice: the row {row} has taken the"
+    " {why} of a deleted one. Change or delete that row, and run this again",
+    Damage.POSSIBLE_DUPLICATES: "would have a unique value twice, unless it is None:"
+    " the row {row} has the encrypted {why} of a deleted one. Give that row another"
+    " value, if only for the time of the restore, and run this again",
+    Damage.UNCHECKED: "could not be checked for duplicates ({why}). Mend that, and run"
+    " this again",
+}
+_OTHER_WAYS = (
+    ". Or leave the table out with --exclude {table}, or discard all its later writes"
+    " with `{replace}`"
+)
 
 
 @frozen
@@ -36,11 +51,14 @@ class Repair:
     """
     A manual repair that an e2db table needs after a restore. The fields are those of
     the JSON output.
+
+    :param refused: whether the restore does not begin because of it.
     """
 
     table: str
     problem: Damage
     advice: str
+    refused: bool = False
 
     def is_failure(self, *, has_written: bool) -> bool:
         """
@@ -59,6 +77,7 @@ class Repair:
 async def repairs_for(
     cluster: ServingCluster,
     plan: UndoPlan,
+    past: Past,
     selected: bytes | None,
     replace: Callable[[bytes], str],
     *,
@@ -73,11 +92,26 @@ async def repairs_for(
     :param replace: returns the command that restores a prefix exactly.
     :param is_written: whether the writes have been made already.
     """
-    damages = await check_tables(cluster, plan, selected, is_written=is_written)
+    since = past.revision if past.is_own else 0
+    findings = await check_tables(cluster, plan, selected, since, is_written=is_written)
     repairs = []
-    for prefix, damage, reason in damages:
-        table = escape_key(prefix)
-        rest = _ADVICE[damage].format(replace=replace(prefix), why=reason)
-        advice = f"after this restore, the e2db table {table} {rest}"
-        repairs.append(Repair(table, damage, advice))
+    for finding in findings:
+        damage = finding.damage
+        refused = finding.forbids and not is_written
+        text = _REFUSALS[damage] + _OTHER_WAYS if refused else _ADVICE[damage]
+        rest = text.format(
+            table=word(finding.table),
+            replace=replace(finding.table),
+            why=finding.detail,
+            row=word(finding.row),
+        )
+        table = escape_key(finding.table)
+        start = "nothing was changed:" if refused else "after this restore,"
+        advice = f"{start} the e2db table {table} {rest}"
+        repairs.append(Repair(table, damage, advice, refused))
     return repairs
+
+
+def refusal_in(repairs: Iterable[Repair]) -> str:
+    """The first table's reason why a restore must not begin; empty if none has one."""
+    return next((repair.advice for repair in repairs if repair.refused), "")

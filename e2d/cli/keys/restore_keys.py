@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
 
@@ -15,7 +16,7 @@ from e2d.cli.backups.session import Session
 from e2d.cli.keys.compared_keys import ComparedKeys
 from e2d.cli.keys.objects_preview import ObjectsPreview
 from e2d.cli.keys.options import command_for
-from e2d.cli.keys.repairs import repairs_for
+from e2d.cli.keys.repairs import Repair, refusal_in, repairs_for
 from e2d.cli.keys.undo_output import (
     SHOWN,
     Addition,
@@ -30,8 +31,9 @@ from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.kubernetes.objects import Objects
 from e2d.undo.kubernetes.order import Order
 from e2d.undo.kubernetes.writing import ObjectWriter
+from e2d.undo.later_deletes import LaterDeletes
 from e2d.undo.past import Past
-from e2d.undo.putting_back import MAX_NAMED_KEYS, Tally, UndoPlan, Writer
+from e2d.undo.putting_back import MAX_NAMED_KEYS, Fate, Tally, UndoPlan, Writer
 from e2d.undo.temporary_files import UndoError
 
 
@@ -115,6 +117,7 @@ class Restore:
         compared: ComparedKeys,
         replacing: Restore,
         writer: Writer,
+        later: LaterDeletes,
     ) -> tuple[UndoPlan, ObjectWriter | None, Addition]:
         assert session.cluster is not None
         objects = compared.comparison
@@ -123,6 +126,7 @@ class Restore:
             self.overwrite or self.back_to is not None,
             undoes_marks=isinstance(self.selection, Kubernetes),
             spared=compared.spared,
+            deleted_again=later,
         )
         if not isinstance(objects, Objects):
             return plan, None, Addition()
@@ -130,7 +134,7 @@ class Restore:
         written = list(filter(objects.cluster.place, keys))
         order = Order(objects, written, self.selection)
         plan = evolve(plan, objects=order.written)
-        ordered = ObjectWriter(session.cluster, writer, order, print_note)
+        ordered = ObjectWriter(session.cluster, writer, order, later, print_note)
         await ordered.prepare(compared.past, session.backups)
         preview = ObjectsPreview(
             writer=ordered,
@@ -187,7 +191,11 @@ class Restore:
         selection = self.selection
         replacing = self._exactly(compared.past.revision, compared.past.generation)
         writer = Writer(session.clock, session.client, session.quota)
-        plan, ordered, more = await self._plan(session, compared, replacing, writer)
+        seen = await session.client.revision()
+        later = LaterDeletes(session.client, compared.comparison, seen, print_note)
+        plan, ordered, more = await self._plan(
+            session, compared, replacing, writer, later
+        )
         tally, size = plan.preview()
         listing = "" if self.back_to else self.command(selection, name="diff")
         if compared.edited:
@@ -202,6 +210,7 @@ class Restore:
             repairs_for,
             session.cluster,
             plan,
+            compared.past,
             None if self.until or selection.excluded else selection.key,
             lambda prefix: replacing.command(Selection(prefix, is_prefix=True)),
         )
@@ -209,32 +218,52 @@ class Restore:
         output.preview(
             tally, selection, existed=compared.existed, overwrite=plan.overwrite
         )
-        if more.refusal:
+        if refusal := more.refusal or refusal_in(output.repairs):
             if self.dry_run and self.as_json:
                 output.unchanged(tally, dry_run=True)
-            raise Failed(more.refusal)
+            raise Failed(refusal)
         if tally.writes:
             await session.quota.require(size)
         if self.dry_run or not tally.writes:
             output.unchanged(tally, dry_run=self.dry_run)
             return
         if not self.yes:
-            confirm_with_reactor("Go on?")
-            await session.quota.require(size)  # the answer may have taken long
+            await _confirm(session, size, partial(repairs, is_written=False))
+        if tally.counts[Fate.PUT_BACK]:
+            await writer.retried(later.follow if self.yes else later.require)
         before = await session.client.revision()
         undo = self._undo(before, session.cluster.generation)
         output.begin(before, undo.command(selection))
-        try:
+        with _reporting_unfinished(output, writer, ordered, tally):
             notes = await _write(writer, ordered, plan, tally)
             # Clients may have written since the preview.
             output.repairs = await repairs(is_written=True)
-        except BaseException:
-            output.interrupted(writer.done, tally)
-            raise
-        finally:
-            output.missing(ordered.missing() if ordered else [])
         output.done(writer.done, *notes)
         output.require_finished(writer.done)
+
+
+async def _confirm(
+    session: Session, size_bytes: int, repairs: Callable[[], Awaitable[list[Repair]]]
+) -> None:
+    """Ask the operator, and repeat the checks, since the answer may take long."""
+    confirm_with_reactor("Go on?")
+    await session.quota.require(size_bytes)
+    if refusal := refusal_in(await repairs()):
+        raise Failed(refusal)
+
+
+@contextmanager
+def _reporting_unfinished(
+    output: RestoreOutput, writer: Writer, ordered: ObjectWriter | None, tally: Tally
+) -> Iterator[None]:
+    """Report what the writing leaves undone, also after an error or Ctrl-C."""
+    try:
+        yield
+    except BaseException:
+        output.interrupted(writer.done, tally)
+        raise
+    finally:
+        output.missing(ordered.missing() if ordered else [])
 
 
 def _edits(compared: ComparedKeys, plan: UndoPlan, present: Restore) -> Iterator[str]:

@@ -299,7 +299,8 @@ class RestoreOutput:
             lines += [f"  {short_key(key)}" for key in counters[:SHOWN]]
         if self._more.first:
             self._print(self._more.first)
-        self._print(*lines, *self._more.lines, *map(str, self.repairs))
+        warnings = (str(repair) for repair in self.repairs if not repair.refused)
+        self._print(*lines, *self._more.lines, *warnings)
 
     def unchanged(self, planned: Tally, *, dry_run: bool) -> None:
         """Report that the restore has written nothing."""

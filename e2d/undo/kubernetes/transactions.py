@@ -15,7 +15,7 @@ never holds, to learn whether etcd would refuse its size.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Container, Iterable, Iterator, Sequence
 
 from attrs import define, evolve, field
 
@@ -55,6 +55,7 @@ class Transactions:
     """
     The transactions of one restore of Kubernetes objects.
 
+    :param deleted_again: the keys that were put and deleted since the preview.
     :ivar saved: the guarded objects, which the comparison may lack.
     :ivar fates: what has become of each key.
     :ivar revisions: when each key was last written.
@@ -65,6 +66,7 @@ class Transactions:
     _writer: Writer
     _order: Order
     _outcomes: Outcomes
+    _deleted_again: Container[bytes]
     saved: Comparison = field(factory=Comparison, init=False)
     fates: dict[bytes, Fate] = field(factory=dict, init=False)
     revisions: dict[bytes, int] = field(factory=dict, init=False)
@@ -235,10 +237,7 @@ class Transactions:
         planned = self.planned(key)
         objects = self._order.objects
         if item is None:
-            if planned.now is None or key in self._deleted:
-                return True
-            is_going = key in self._order.endangered or is_marked(planned.now)
-            return (is_going or key in objects.recreated) and not self._is_erased(key)
+            return self._may_be_missing(planned)
         new = read_envelope(item.value)
         if new and new.is_forced_by(read_envelope(planned.was)):
             return False
@@ -250,6 +249,19 @@ class Transactions:
             return is_going or has_only_new_status(planned.now, item.value)
         is_automatic = objects.cluster.comes_with_namespace(key) and item.version == 1
         return is_automatic or self._is_memory(key, new)
+
+    def _may_be_missing(self, planned: Difference) -> bool:
+        """Whether nobody but Kubernetes or this restore has deleted a missing key."""
+        key = planned.key
+        objects = self._order.objects
+        if key in self._deleted_again:
+            old = read_envelope(planned.was)
+            is_memory = old is not None and self._is_memory(key, old)
+            return is_memory or objects.cluster.comes_with_namespace(key)
+        if planned.now is None or key in self._deleted:
+            return True
+        is_going = key in self._order.endangered or is_marked(planned.now)
+        return (is_going or key in objects.recreated) and not self._is_erased(key)
 
     def _is_memory(self, key: bytes, new: Envelope) -> bool:
         is_controlled = bool(new.controller) and not new.is_work

@@ -28,6 +28,7 @@ from e2d.undo.kubernetes.keys import JOBS, PODS, WORKLOADS
 from e2d.undo.kubernetes.order import Group, Order, Rank, uses_of
 from e2d.undo.kubernetes.outcomes import Outcomes
 from e2d.undo.kubernetes.transactions import READS_AT_ONCE, Transactions
+from e2d.undo.later_deletes import LaterDeletes
 from e2d.undo.past import Past
 from e2d.undo.putting_back import Fate, Writer
 from e2d.undo.sources import Backups, ServingCluster
@@ -57,6 +58,7 @@ class ObjectWriter:
     """
     Writes the groups of an `Order`.
 
+    :param later: is read again after each wait for pods.
     :param note: tells the operator what is waited for.
     """
 
@@ -65,6 +67,7 @@ class ObjectWriter:
         cluster: ServingCluster,
         writer: Writer,
         order: Order,
+        later: LaterDeletes,
         note: Callable[[str], None],
     ) -> None:
         self.order = order
@@ -72,11 +75,12 @@ class ObjectWriter:
             cluster, progress=lambda *_: nullcontext(lambda _done: None)
         )
         self._writer = writer
+        self._later = later
         self._note = note
         self._objects = order.objects
         self._outcomes = Outcomes(order.objects, order.work)
         self._outcomes_read: int = cluster.revision
-        self._transactions = Transactions(writer, order, self._outcomes)
+        self._transactions = Transactions(writer, order, self._outcomes, later)
         self._late = [group for group in order.groups if group.is_late]
 
     async def prepare(self, past: Past, backups: Backups | None) -> None:
@@ -179,6 +183,7 @@ class ObjectWriter:
                 f" {escape_key(pods[0].keys[0])}"
             )
             await deferLater(self._cluster.clock, FORGET_SECONDS)
+            await self._writer.retried(self._later.follow)
             await self._write(pods)
         transactions = self._transactions
         if transactions.divided:
@@ -279,6 +284,8 @@ class ObjectWriter:
                 if not all(pods[key].is_marked for key in keys):
                     self._note("kube-controller-manager must run to delete them")
             await self._settle()  # a controller has to see that its workload is gone
+            if limit:
+                await self._writer.retried(self._later.follow)
             if ready:
                 await self._read_outcomes(self._outcomes_read, None)
                 again = set(self.order.work).difference(self.finished())

@@ -5,8 +5,6 @@ from io import StringIO
 from random import Random
 from types import SimpleNamespace
 
-from etcd3.etcdrpc import kv_pb2
-
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -14,10 +12,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cli.backups.options import KeyOptions
 from e2d.cli.backups.output import progress_bar
 from e2d.cli.backups.session import Session
+from e2d.cli.keys import restore_keys
 from e2d.cli.keys.restore_keys import Restore
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.sources import look_at_cluster
-from simulation.etcd import changes
 from tests.undo.documents import claim, stored, volume
 from tests.undo.simulated import now, one_etcd
 
@@ -37,10 +35,6 @@ def without(*names):
     return Kubernetes(ROOT, excluded=tuple(ROOT + name.encode() for name in names))
 
 
-def _as_protobuf(item):
-    return kv_pb2.KeyValue(**item._asdict()).SerializeToString()
-
-
 class RestoreCase(SynchronousTestCase):
     """Names of objects are keys without the root."""
 
@@ -48,7 +42,6 @@ class RestoreCase(SynchronousTestCase):
         """An etcd with a namespace."""
         self.clock = Clock()
         self.client, _ = one_etcd(self.clock, Random(0))
-        self.patch(changes, "encode_row", _as_protobuf)
         self.put(SHOP)
 
     def put(self, objects):
@@ -71,6 +64,11 @@ class RestoreCase(SynchronousTestCase):
         self.good = self.put(objects)
         self.last = self.put(dict.fromkeys(objects) | dict(changes))
 
+    def confirm_after(self, meanwhile, **options):
+        """Run `restore` without ``--yes``, and call a function while it asks."""
+        self.patch(restore_keys, "confirm_with_reactor", lambda _question: meanwhile())
+        return self.restore(yes=False, **options)
+
     def restore(self, selection=ALL, fails=None, *, writes=False, **options):
         """Restore the span with ``--yes``, and return what was said."""
         cluster = now(look_at_cluster(self.clock, self.client, progress_bar))
@@ -82,13 +80,11 @@ class RestoreCase(SynchronousTestCase):
             quota=SimpleNamespace(require=succeed, take=succeed),
         )
         unset = ("generation", "back_to", "overwrite", "dry_run", "path", "as_json")
-        options = (
-            dict.fromkeys(unset) | {"overwrite": False, "until": self.last} | options
-        )
+        usual = {"overwrite": False, "until": self.last, "yes": True}
+        options = dict.fromkeys(unset) | usual | options
         asked = Restore(
             selection=selection,
             wanted=self.good,
-            yes=True,
             opening=KeyOptions(files=(), unsigned=False),
             **options,
         )

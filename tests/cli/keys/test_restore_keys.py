@@ -5,6 +5,7 @@ import json
 from e2d.archive.rows import Selection
 from e2d.cli.terminal import Failed, WrongUsage
 from e2d.undo.kubernetes.keys import Kubernetes
+from e2d.undo.temporary_files import UndoError
 from tests.cli.keys.restores import (
     CLAIM,
     DATABASE,
@@ -18,6 +19,7 @@ from tests.cli.keys.restores import (
     without,
 )
 from tests.undo.documents import claim, stored, volume
+from tests.undo.simulated import now
 
 
 class VolumeTests(RestoreCase):
@@ -267,3 +269,61 @@ class DryRunTests(RestoreCase):
         self.assertIs(self.is_dry(dry_run=False), False)
         self.assertEqual(self.get(SET), DATABASE[SET])
         self.assertIs(self.is_dry(dry_run=False), False)
+
+
+class DeletedAgainTests(RestoreCase):
+    """Objects are created and deleted again after the preview."""
+
+    def come_and_go(self, objects):
+        """Do that, and return the revision."""
+        self.put(objects)
+        return self.put(dict.fromkeys(objects))
+
+    def test_job(self) -> None:
+        """It stays away with its dependants, and other objects come back."""
+        job = {"jobs/shop/pay": stored("Job", "pay")}
+        secret = {"secrets/shop/pay": stored("Secret", "card", "Job/pay")}
+        self.lose(job | secret | DATABASE)
+        said = self.confirm_after(
+            lambda: self.come_and_go(job), fails=Failed, writes=True
+        )
+        self.assertIn("Left 2 keys that somebody wrote", said)
+        self.assertEqual(
+            list(map(self.get, job | secret | DATABASE)), [None, None, DATABASE[SET]]
+        )
+
+    def test_generated(self) -> None:
+        """What Kubernetes itself has created and deleted is no conflict."""
+        account = {"serviceaccounts/shop/default": stored("ServiceAccount", "default")}
+        self.lose(account)
+        shop = Kubernetes(ROOT, namespaces=(b"shop",))
+        self.confirm_after(
+            lambda: self.come_and_go(account), selection=shop, until=None
+        )
+        self.assertTrue(self.get("serviceaccounts/shop/default"))
+
+    def test_compacted(self) -> None:
+        """Without that history, nothing is written."""
+        self.lose(DATABASE)
+        said = self.confirm_after(
+            lambda: now(self.client.compact(self.come_and_go(DATABASE))),
+            fails=UndoError,
+            writes=True,
+        )
+        self.assertIn("compacted", said)
+        self.assertIsNone(self.get(SET))
+
+    def test_while_pods_stop(self) -> None:
+        """The history is read again during the wait for them."""
+        claims = {"volumes": [{"persistentVolumeClaim": {"claimName": "data"}}]}
+        spec = {"nodeName": "n", **claims}
+        pod = stored("Pod", "pod", "Deployment/web", spec)
+        marked = stored("Pod", "pod", "Deployment/web", spec, deletionTimestamp="now")
+        template = {"template": {"spec": claims}}
+        web = {"deployments/shop/web": stored("Deployment", "web", spec=template)}
+        self.put(OLD_DISK | {"pods/shop/web": pod})
+        self.lose(web, {"pods/shop/web": marked})
+        self.clock.callLater(20, self.come_and_go, web)
+        self.clock.callLater(30, self.put, {"pods/shop/web": None})
+        self.assertIn("somebody wrote", self.restore(fails=Failed, writes=True))
+        self.assertIsNone(self.get("deployments/shop/web"))

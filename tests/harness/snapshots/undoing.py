@@ -1,8 +1,11 @@
 """What tests of ``e2d keys history``, ``diff`` and ``restore`` share."""
 
 import json
+import os
+import pty
 import re
 import shlex
+import subprocess
 from base64 import b64decode
 
 from tests.harness.clients.load import Gateway
@@ -56,6 +59,33 @@ class UndoCase(LogCase):
     def keys(self, *words, code=0):
         """Run one of the commands."""
         return command(self.node, "keys", *words, code=code)
+
+    def confirm_after(self, meanwhile, *words, code=0):
+        """Run a command, call a function while it asks, say yes; return its output."""
+        node = self.node
+        keyboard, terminal = pty.openpty()
+        self.addCleanup(os.close, keyboard)
+        self.addCleanup(os.close, terminal)
+        with subprocess.Popen(
+            [*node.program, "keys", *words, "-c", str(node.config)],
+            env=node.environment(),
+            stdin=terminal,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        ) as process:
+            said = ""
+            while not said.endswith("Go on?"):
+                character = process.stdout.read(1)
+                self.assertTrue(character, said)
+                said += character
+            try:
+                meanwhile()
+            finally:
+                os.write(keyboard, b"y\n")
+            said += process.stdout.read()
+        self.assertEqual(process.returncode, code, said)
+        return said
 
     def told(self, *words):
         """The JSON of one of the commands."""

@@ -57,6 +57,18 @@ class TableTests(UndoCase):
         self.assertEqual(planned.get("repairs", []), self.repairs)
         return done["counts"]
 
+    def refused(self, problem, table="User/"):
+        """The restore and its dry run fail, and write nothing. Returns the error."""
+        before = self.content(b"/e2db/")
+        words = ("restore", f"--prefix=/e2db/app/tables/{table}")
+        words += (f"--revision={self.good}",)
+        planned = json.loads(self.keys(*words, "--dry-run", "--json", code=1).out)
+        self.repairs = planned["repairs"]
+        self.assertEqual([repair["problem"] for repair in self.repairs], [problem])
+        error = self.keys(*words, "--yes", code=1).err.splitlines()[-1]
+        self.assertEqual(self.content(b"/e2db/"), before)
+        return error
+
     def replace_as_advised(self) -> None:
         """Run the command of the first repair."""
         words = shlex.split(re.search("`e2d keys (.*)`", self.repairs[0]["advice"])[1])
@@ -101,24 +113,37 @@ class TableTests(UndoCase):
             self.assertEqual(other.table(User).insert(User(0, "next")).id, new.id)
 
     def test_collisions(self, etcd) -> None:
-        """Rows that were written since can contradict the old ones."""
+        """A unique value that was taken since is refused until it is free again."""
         self.begin_without_store(etcd)
         self.fill()
         self.users.delete(1)
         twin = self.users.insert(User(0, "u0"))
         self.users.update(5, role="user")
-        self.restore(needs=["duplicates"])
-        same, admins = self.users.email == "u0", self.users.role == "admin"
-        self.assertEqual(self.users.where(same).all(), [self.rows[0], twin])
+        self.assertRegex(self.refused("duplicates"), f"/rows/.*{twin.id}#.*email")
+        self.users.delete(twin)
+        self.restore()
+        admins = self.users.role == "admin"
         self.assertEqual(self.users.where(admins).all(), [])
         self.assertEqual(self.users.get(5).role, "user")
-
-        with self.assertRaises(e2db.MigrationError) as caught:
-            self.db.table(User, version=2)
-        self.assertIn("u0", str(caught.exception))
-        self.users.delete(twin)
         self.rows[4].role = "user"
         self.assert_whole(self.users, self.rows)
+
+    @long
+    def test_while_asking(self, etcd) -> None:
+        """A value is taken after the preview, or a row comes and goes."""
+        self.begin_without_store(etcd)
+        self.fill()
+        words = ("restore", "--prefix=/e2db/", f"--revision={self.good}")
+        self.users.delete(1)
+        insert = partial(self.users.insert, User(0, "u0"))
+        self.assertIn("unique", self.confirm_after(insert, *words, code=1))
+        self.users.delete(self.users.where(self.users.email == "u0").one())
+
+        def come_and_go() -> None:
+            self.users.delete(self.users.insert(User(1, "other", age=9)))
+
+        self.confirm_after(come_and_go, *words)
+        self.assert_whole(self.users, self.rows[1:])
 
     @long
     def test_taken_keys(self, etcd) -> None:
@@ -194,35 +219,45 @@ class TableTests(UndoCase):
         secret.delete(1)
         twin = secret.insert(User(0, "a"))
         rows[1] = secret.update(2, role="admin")
-        self.restore(table="", needs=["duplicates"])
+        self.refused("duplicates", table="")
         self.assertEqual(self.repairs[0]["table"], "/e2db/app/tables/Secret/")
-        again = self.restore(table="", needs=["duplicates"])
-        self.assertEqual(again["put_back"], 0)
         secret.delete(twin.id)
+        self.restore(table="")
         self.assertEqual(secret.all(), rows)
         self.assertEqual(secret.where(secret.role == "user").all(), rows[:1])
 
     @long
     def test_encrypted_none(self, etcd) -> None:
-        """Two rows with None look like duplicates, which is only a warning."""
+        """A value that two rows had together is None. Any other may be a duplicate."""
         self.begin_without_store(etcd)
         self.fill()
         hosts = self.db.table(Host, encrypted=True)
         rows = [hosts.insert(Host(name, 1)) for name in "ab"]
         self.good = self.gateway.put("mark", "x")
         hosts.delete("a")
-        self.restore(table="Host/", warns=["possible_duplicates"])
+        rows[1] = hosts.update("b", rack=2)
+        self.restore(table="Host/")
+        self.assertCountEqual(hosts.all(), rows)
+
+        rows[0] = hosts.update("a", serial=7)
+        self.good = self.gateway.put("mark", "x")
+        hosts.delete("a")
+        hosts.insert(Host("c", 1, serial=7))
+        self.assertIn("None", self.refused("possible_duplicates", table="Host/"))
+        self.replace_as_advised()
         self.assertCountEqual(hosts.all(), rows)
 
     @long
     def test_unchecked(self, etcd) -> None:
-        """A table that cannot be checked fails only a run that writes."""
+        """A table that cannot be checked is only written as a whole."""
         self.begin_without_store(etcd)
         self.fill()
         self.users.delete(1)
         self.gateway.put("/e2db/app/tables/User/schema", "unreadable")
-        self.restore(needs=["unchecked"])
-        self.restore(warns=["unchecked"])
+        self.restore(table="User/schema", warns=["unchecked"])
+        self.refused("unchecked")
+        self.replace_as_advised()
+        self.assert_whole(self.users, self.rows)
 
     @long
     def test_large_row(self, etcd) -> None:

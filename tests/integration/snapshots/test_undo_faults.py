@@ -48,6 +48,31 @@ class FaultTests(UndoCase):
         self.assertTrue(any("To undo this restore" in e for e in process.stdout))
         return process
 
+    def finish_job(self) -> None:
+        """Put the first key, and delete it again."""
+        self.write({b"/k/00000": b"again"})
+        self.delete(b"/k/00000")
+
+    def test_deleted_again(self, etcd) -> None:
+        """A job that is queued and finished while the question waits stays away."""
+        self.begin_without_store(etcd)
+        said = self.confirm_after(self.finish_job, *self.lose(numbered(2)))
+        self.assertIn("after the preview:\n  /k/00000\n", said)
+        self.assertEqual(self.content(b"/k/"), {b"/k/00001": b"1"})
+
+    @long
+    def test_compacted_meanwhile(self, etcd) -> None:
+        """Without the history since the preview, nothing is written."""
+        self.begin_without_store(etcd)
+
+        def meanwhile() -> None:
+            self.finish_job()
+            self.node.ctl("compact", "--physical", str(self.gateway.put("other", "x")))
+
+        said = self.confirm_after(meanwhile, *self.lose(numbered(2)), code=1)
+        self.assertRegex(said.splitlines()[-1], "nothing was changed.*compacted")
+        self.assertEqual(self.content(b"/k/"), {})
+
     @long
     def test_racers(self, etcd) -> None:
         """What is written after the preview stays, also with ``--overwrite``."""
