@@ -22,7 +22,7 @@ from e2d.snapshots.restoring.drill.room import DrillSkipped
 from e2d.snapshots.restoring.drill.trial import DrillResult
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
 from e2d.status.text import printable
-from e2d.support.files import explain_error
+from e2d.support.files import database_in, explain_error
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.mounts import is_mount_point
 from e2d.support.machine.threads import SnapshotThreads
@@ -44,12 +44,12 @@ async def drill_by_hand(
     :raises click.ClickException: the drill failed, or can't run here.
     """
     keys = partial(load_keys, configuration, key_files, only_to_open=True)
-    cert = None if configuration.is_agent else configuration.certs.server_cert
-    as_root = bool(configuration.ca_cert and cert and _is_absent(cert))
-    if as_root:  # a machine that only tests backups
+    # A machine that only tests backups needs nothing of the cluster but their key.
+    as_root = not os.path.exists(database_in(configuration.data_dir))
+    if as_root and not configuration.is_agent:
         click.echo(
-            f"warning: {printable(cert)} was not found, so this drill does not test"
-            " a node's certificates or its login",
+            f"note: no member's data was found in {printable(configuration.data_dir)},"
+            " so this drill does not test a node's certificates or its login",
             err=True,
         )
     with ExitStack() as stack:
@@ -77,18 +77,6 @@ async def drill_by_hand(
             err=True,
         )
     return result
-
-
-def _is_absent(path: str) -> bool:
-    """
-    Whether a file is known not to exist. False if this user may not enter its
-    directory.
-    """
-    try:
-        os.lstat(path)
-    except OSError as error:
-        return isinstance(error, FileNotFoundError)
-    return False
 
 
 def _directory(configuration: Configuration, stack: ExitStack) -> str:

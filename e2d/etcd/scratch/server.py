@@ -111,8 +111,11 @@ Matches the flags of ``etcd.extraArgs`` that a temporary etcd does not get.
 They need a connection or peers, or lock memory.
 """
 
-_CA_FLAGS = re.compile(r"crl-file|cert-allowed-|cipher-suites")
-"""Matches etcd's flags that may rule out a certificate which e2d has made for it."""
+_ACCESS_FLAGS = re.compile(r"crl-file|cert-allowed-|cipher-suites|^auth-token$")
+"""
+Matches etcd's flags that may rule out a certificate which e2d has made for it, or that
+name keys for tokens, which a client with a certificate does not need.
+"""
 
 _KEY_FILE = re.compile(r"(?<=-key=)[^,]+")
 """
@@ -213,7 +216,7 @@ class ScratchServer:
         tls = ClientTLS(ca=paths["ca"], cert=paths["cert"], key=paths["key"])
         connect = partial(self._connect, tls=tls, login=None)
         options = self._settings.options
-        kept = (pair for pair in options.extra_args if not _CA_FLAGS.search(pair[0]))
+        kept = [arg for arg in options.extra_args if not _ACCESS_FLAGS.search(arg[0])]
         settings = evolve(
             self._settings,
             client_tls=TLSFiles(**paths),
@@ -303,6 +306,11 @@ def _explain(error: EtcdError, program: Program) -> str:
         return f"exited: {program.problem}"
     if isinstance(error, EtcdDenied):
         return f"denied access: {error.message}; {WAY_INTO_RESTORED_DATA}"
+    if isinstance(error, NoCredentials):
+        return (
+            f"failed: {error.reason}; if a password file is lost, write a new password"
+            " into it: with etcd.auth.enable, a restore sets that one"
+        )
     if isinstance(error, EtcdUnavailable):
         return f"failed: {error.reason}"
     return f"failed: {error}"
