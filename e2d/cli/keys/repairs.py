@@ -41,8 +41,8 @@ _REFUSALS = {
     " this again",
 }
 _OTHER_WAYS = (
-    ". Or leave the table out with --exclude {table}, or discard all its later writes"
-    " with `{replace}`"
+    ". A wider restore can leave the table out with --exclude. To replace the table,"
+    " which deletes its later rows and changes, run `{replace}`"
 )
 
 
@@ -100,7 +100,6 @@ async def repairs_for(
         refused = finding.forbids and not is_written
         text = _REFUSALS[damage] + _OTHER_WAYS if refused else _ADVICE[damage]
         rest = text.format(
-            table=word(finding.table),
             replace=replace(finding.table),
             why=finding.detail,
             row=word(finding.row),

@@ -146,6 +146,31 @@ class TableTests(UndoCase):
         self.assert_whole(self.users, self.rows[1:])
 
     @long
+    def test_around_a_refusal(self, etcd) -> None:
+        """Other tables come back without it, and that restore can be undone."""
+        self.begin_without_store(etcd)
+        self.fill()
+        hosts = self.db.table(Host)
+        host = hosts.insert(Host("a", 1, serial=1))
+        self.good = self.gateway.put("mark", "x")
+        hosts.clear()
+        self.users.delete(1)
+        self.users.insert(User(0, "u0"))
+        self.refused("duplicates", table="")
+        done = self.told(
+            "restore",
+            "--prefix=/e2db/",
+            "--exclude=/e2db/app/tables/User/",
+            f"--revision={self.good}",
+            f"--until={self.gateway.put('mark', 'y')}",
+            "--yes",
+        )
+        self.assertEqual(hosts.all(), [host])
+        self.assertIn("--back-to", done["undo"])
+        self.keys(*self.advised(done["undo"], "restore"), "--yes")
+        self.assertEqual(hosts.all(), [])
+
+    @long
     def test_taken_keys(self, etcd) -> None:
         """A row keeps a key that it has taken, and a new table hides the old one."""
         self.begin_without_store(etcd)
