@@ -35,6 +35,14 @@ from e2d.support.repeats import RepeatFilter
 
 _T = TypeVar("_T")
 
+OUTAGE_SECONDS = 4.0
+"""
+Seconds for which a request is repeated while a store reports a temporary failure.
+
+That is less than a store may hold up etcd's snapshot stream, so a store that keeps
+failing is reported with its error, and not as one that hangs.
+"""
+
 _LIMIT_GROWTH_FACTOR = 4
 
 _MAX_LIMIT_SECONDS = 320.0

@@ -112,4 +112,4 @@ class BucketCase(SynchronousTestCase):
         endpoint = f"{self.scheme}://127.0.0.1:{self.bucket.server_port}"
         keys = f"endpoint: '{endpoint}', region: us-east-1, pathStyle: true"
         options = loaded(f"snapshot: {{file: '{url}', s3: {{{keys}}}}}").snapshot
-        return open_s3_store(url, options, at_once, S3Timeouts(attempts=1))
+        return open_s3_store(url, options, at_once, S3Timeouts(attempts=1, outage=0))

@@ -6,10 +6,12 @@ from __future__ import annotations
 
 import http.client
 import re
+import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import timedelta
 from email.utils import format_datetime
+from functools import cache
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Event, Thread
 from typing import TypeAlias
@@ -36,6 +38,7 @@ __all__ = [
     "ignore_condition",
     "lose_answer",
     "only_for",
+    "outage",
     "redirect",
     "refuse",
     "spoil",
@@ -45,6 +48,7 @@ __all__ = [
 
 _KINDS = [
     ("begin", r"POST [^?]+\?uploads"),
+    ("role", r"POST /$"),
     ("batch", r"POST [^?]+\?delete"),
     ("part", r"PUT .*[?&]partNumber="),
     ("complete", r"POST .*[?&]uploadId="),
@@ -205,6 +209,17 @@ def unlist(pattern: str) -> Fault:
 def only_for(part: str, fault: Fault) -> Fault:
     """A fault for the objects that have this in their names."""
     return lambda asked: (fault if part in asked.path else forward)(asked)
+
+
+def outage(seconds: float, fault: Fault) -> Fault:
+    """A fault that ends some seconds after the first request has met it."""
+    began = cache(time.perf_counter)
+
+    def passing(asked: _Handler) -> None:
+        is_over = began() + seconds < time.perf_counter()
+        (forward if is_over else fault)(asked)
+
+    return passing
 
 
 def spoil(spoiling: Callable[[str], object]) -> Fault:

@@ -26,6 +26,7 @@ from tests.harness.stores.azurite import (
     section,
     shared_azurite,
 )
+from tests.options import long
 from tests.snapshots.stores.contract import StoreContract
 
 
@@ -202,6 +203,7 @@ class ScriptedTests(AzureTestCase):
     @driven
     async def test_broken_download(self) -> None:
         """The rest is fetched, but never from another version of the blob."""
+        self.store = type(self.store)(self.store.url, self.pool.run, 60, 0.05)
         headers = {"ETag": "1", "Last-Modified": DATE}
         half = (200, "ab", {**headers, "Content-Length": "4"})
         headers["Content-Range"] = "bytes 2-3/4"
@@ -210,10 +212,18 @@ class ScriptedTests(AzureTestCase):
         self.mock.answers = [half, (206, "cd", {**headers, "ETag": "2"})]
         await self.fails(read_document(self.store, "a"), "read a")
 
+    @long
+    @driven
+    async def test_outage(self) -> None:
+        """Three seconds of errors fail no request."""
+        self.mock.answers = [refusal(503, "ServerBusy")]
+        reactor.callLater(3, self.mock.answers.__setitem__, 0, listing("a"))
+        self.assertEqual(await self.store.objects(), (StoredObject("a", 1),))
+
     @driven
     async def test_hangs(self) -> None:
         """Each call ends, and an upload takes only a few blocks meanwhile."""
-        self.store = type(self.store)(self.store.url, self.pool.run, 0.05)
+        self.store = type(self.store)(self.store.url, self.pool.run, 0.05, 0.05)
         await self.all_fail("did not answer")
         upload = await self.store.upload("a", 10**9)
         for _ in range(4):

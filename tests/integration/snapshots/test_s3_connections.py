@@ -74,7 +74,9 @@ class RequestTests(ProxiedTestCase):
     @driven
     async def test_attempts(self) -> None:
         """A failure on a connection that has worked is reported with advice."""
-        store = self.open("/", S3Timeouts(attempts=1), endpoint=self.proxy.endpoint)
+        store = self.open(
+            "/", S3Timeouts(attempts=1, outage=0), endpoint=self.proxy.endpoint
+        )
         calls = {
             "write": lambda: store.write("a", b"x"),
             "read": lambda: read_document(store, "a"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from datetime import UTC, datetime
 from itertools import repeat
@@ -23,10 +24,12 @@ from tests.harness.stores.s3_proxy import (
     forward,
     hang,
     lose_answer,
+    outage,
     redirect,
     refuse,
     spoil,
 )
+from tests.options import long
 from tests.snapshots.stores.contract import whole
 
 FOLDER = ClusterFolder(lineage="11ea9e0000000000", generation=1, cluster_id=1)
@@ -35,6 +38,7 @@ PARTS = [b"x" * 6_000_000, b"y" * 6_000_000]
 SAVED = b"".join(PARTS)
 
 BUSY = refuse(503, "SlowDown", "Please reduce your request rate.")
+FAILING = refuse(500, "InternalError")
 DENIED = refuse(403, "AccessDenied", "Access Denied.")
 PORTAL = answer(200, b"<html><body>Log in</body></html>", Content_Type="text/html")
 
@@ -47,7 +51,7 @@ class FaultTests(S3TestCase):
         super().setUp()
         self.proxy = FaultyProxy.to(self.server.endpoint)
         self.addCleanup(self.proxy.stop)
-        self.faulty = self.through(S3Timeouts(attempts=2))
+        self.faulty = self.through(S3Timeouts(attempts=2, outage=0))
         self.sound = self.open("/")
         self.saves = 0
 
@@ -194,7 +198,7 @@ class FaultTests(S3TestCase):
     async def test_hanging(self) -> None:
         """A store that says nothing is given up."""
         await self.save(self.sound)
-        hasty = self.through(S3Timeouts(connect=1, answer=1, attempts=1))
+        hasty = self.through(S3Timeouts(connect=1, answer=1, attempts=1, outage=0))
         for kind in ["begin", "part", "complete", "write"]:
             with self.subTest(kind=kind):
                 self.proxy.faults = {kind: repeat(hang)}
@@ -233,6 +237,69 @@ class FaultTests(S3TestCase):
                 self.proxy.faults = {"read": repeat(fault)}
                 reading = self.faulty.read(snapshot, whole)
                 self.assertIn(words, await self.refused(reading))
+
+
+class OutageTests(ProxiedTestCase):
+    """With the default timeouts, a short outage is not noticed."""
+
+    async def upload(self) -> None:
+        """Upload an object in parts, and read it back."""
+        async with completing(await self.store.upload("a", 3)) as upload:
+            await upload.write(b"new")
+        self.assertEqual(await self.store.read("a", whole), b"new")
+
+    @driven
+    async def test_part(self) -> None:
+        """An upload outlasts a second of HTTP 500."""
+        self.proxy.faults = {"part": repeat(outage(1, FAILING))}
+        await self.upload()
+        self.assertGreater(self.proxy.seen.count("part"), 1)
+
+    @long
+    @driven
+    async def test_each_request(self) -> None:
+        """Every request outlasts three seconds of errors or broken connections."""
+        for kind, fault in [
+            ("begin", refuse(503, "ServiceUnavailable")),
+            ("part", lose_answer),
+            ("complete", BUSY),
+            ("size", FAILING),
+            ("read", answer(502, b"Bad Gateway")),
+            ("list", FAILING),
+        ]:
+            self.proxy.faults = {kind: repeat(outage(3, fault))}
+            await self.upload()
+            self.assertEqual(len(await self.store.objects()), 1)
+
+    @long
+    @driven
+    async def test_role(self) -> None:
+        """So does the request that assumes a role, until it gets another answer."""
+        sts = {"AWS_ENDPOINT_URL_STS": self.proxy.endpoint}
+        self.patch(os, "environ", {**os.environ, **sts})
+        self.proxy.faults = {"role": iter([FAILING] * 4 + [DENIED])}
+        store = self.open("/", role="arn:aws:iam::123456789012:role/e2d")
+        await refusal(store.objects())
+        self.assertEqual(self.proxy.seen, ["role"] * 5)
+
+    @long
+    @driven
+    async def test_lasting(self) -> None:
+        """An outage that lasts is reported with the server's error."""
+        self.always(FAILING)
+        self.assertIn("InternalError", await refusal(self.store.objects()))
+
+    @driven
+    async def test_rival_meanwhile(self) -> None:
+        """A repeated conditional write does not replace what was created meanwhile."""
+
+        def rival_wins(asked: Any) -> None:  # noqa: ANN401 - the proxy's request
+            self.server.client().put_object(Bucket=self.bucket, Key="etcd/a", Body=b"2")
+            FAILING(asked)
+
+        self.proxy.faults = {"write": iter([FAILING, FAILING, rival_wins])}
+        self.assertFalse(await self.store.create("a", b"1"))
+        self.assertEqual(await self.store.read("a", whole), b"2")
 
 
 class AgeTests(ProxiedTestCase):

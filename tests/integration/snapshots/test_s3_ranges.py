@@ -40,7 +40,7 @@ class RangeTests(S3TestCase):
         super().setUp()
         self.proxy = FaultyProxy.to(self.server.endpoint)
         self.addCleanup(self.proxy.stop)
-        timeouts = S3Timeouts(attempts=1)
+        timeouts = S3Timeouts(attempts=1, outage=0)
         self.store = self.open("/", timeouts, endpoint=self.proxy.endpoint)
         self.key = {"Bucket": self.bucket, "Key": "large"}
         self.s3 = self.server.client()

@@ -71,7 +71,9 @@ class BatchTests(ProxiedTestCase):
     @driven
     async def test_unconfirmed(self) -> None:
         """Only an object that the server names as deleted counts."""
-        store = self.open("/", S3Timeouts(attempts=1), endpoint=self.proxy.endpoint)
+        store = self.open(
+            "/", S3Timeouts(attempts=1, outage=0), endpoint=self.proxy.endpoint
+        )
         partly = (
             b"<DeleteResult><Deleted><Key>b</Key></Deleted>"
             b"<Error><Key>a</Key><Code>InternalError</Code></Error></DeleteResult>"

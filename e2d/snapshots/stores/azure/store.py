@@ -40,6 +40,7 @@ from e2d.snapshots.stores.ages import measure_age
 from e2d.snapshots.stores.azure.settings import URL, settings_for
 from e2d.snapshots.stores.listing import all_objects
 from e2d.snapshots.stores.objects import PieceReader, read_in_pool
+from e2d.snapshots.stores.stalls import OUTAGE_SECONDS
 from e2d.support.files import RunInPool
 
 _T = TypeVar("_T")
@@ -148,11 +149,14 @@ class AzureStore:
 
     :param url: one that `e2d.snapshots.plugins.store_problem` accepts.
     :param answer_seconds: how long the server may be silent, in each of three attempts.
+    :param outage_seconds: the sum of the pauses between them. By default, obstore makes
+        all three within 0.3 s.
     """
 
     url: str
     _run_in_pool: RunInPool
     _answer_seconds: float = 60.0
+    _outage_seconds: float = OUTAGE_SECONDS
     _client: Client | None = field(default=None, init=False)
     _connecting: Lock = field(factory=Lock, init=False)
 
@@ -280,6 +284,7 @@ class AzureStore:
             settings: Any = settings_for(place, os.environ)
         except ValueError as error:
             raise StoreError(f"{self.url}: {error}") from None
+        pause = timedelta(seconds=self._outage_seconds / 2)
         return Client(
             place["container"],
             prefix=place["path"] or None,
@@ -290,7 +295,11 @@ class AzureStore:
                 "read_timeout": timedelta(seconds=self._answer_seconds),
                 "timeout": _MAX_DOWNLOAD,
             },
-            retry_config={"max_retries": 2, "retry_timeout": _MAX_DOWNLOAD},
+            retry_config={
+                "max_retries": 2,
+                "retry_timeout": _MAX_DOWNLOAD,
+                "backoff": {"init_backoff": pause, "max_backoff": pause, "base": 2},
+            },
         )
 
 

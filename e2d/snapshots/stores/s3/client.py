@@ -23,7 +23,9 @@ from zope.interface import implementer
 from e2d.config.sections.snapshot import S3Options, Snapshots
 from e2d.interfaces import IUpload, ObjectMissing, StoreError
 from e2d.snapshots.stores.s3 import google
+from e2d.snapshots.stores.s3.retries import OutageRetries
 from e2d.snapshots.stores.s3.session import open_session
+from e2d.snapshots.stores.stalls import OUTAGE_SECONDS
 
 Client: TypeAlias = Any
 """An S3 client. It is untyped, because botocore makes its classes at run time."""
@@ -39,12 +41,14 @@ class S3Timeouts:
 
     :param connect: the seconds allowed for connecting.
     :param answer: the seconds allowed between two pieces of a response.
-    :param attempts: how often a request is tried before it counts as failed.
+    :param attempts: how often a request is tried at least, before it counts as failed.
+    :param outage: the seconds for which it is repeated after a temporary failure.
     """
 
     connect: float = 10.0
     answer: float = 60.0
     attempts: int = 3
+    outage: float = OUTAGE_SECONDS
 
 
 @frozen(kw_only=True)
@@ -160,6 +164,7 @@ def connect(
     )
     _request_encryption(client, options.s3)
     events = client.meta.events
+    events.register("needs-retry.s3", OutageRetries(timeouts.outage).pause)
     events.register("before-sign.s3.PutObject", _send_at_once)
     events.register("before-sign.s3.DeleteObjects", _check_by_md5)
     events.register("before-parse.s3.ListObjectVersions", google.translate_versions)

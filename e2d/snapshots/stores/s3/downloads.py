@@ -22,6 +22,8 @@ from typing import Any
 from attrs import define
 from botocore.exceptions import BotoCoreError, ClientError
 
+from e2d.snapshots.stores.s3.retries import TEMPORARY_STATUSES
+
 _MAX_RESUMES = 5
 """How often a broken download of an object or a range is resumed."""
 
@@ -43,11 +45,6 @@ _LARGE_BYTES = 8 * 1024 * 1024
 The size in bytes above which an object is downloaded in parallel ranges.
 
 A smaller object has arrived before more connections would pay.
-"""
-
-_TEMPORARY_STATUSES = (429, 500, 502, 503, 504)
-"""
-The HTTP statuses of temporary failures: 429 (RFC 6585), and those botocore retries.
 """
 
 
@@ -97,7 +94,7 @@ def _is_refusal(error: Exception) -> bool:
     if not isinstance(error, ClientError):
         return False
     status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode")
-    return status not in _TEMPORARY_STATUSES
+    return status not in TEMPORARY_STATUSES
 
 
 def _in_ranges(

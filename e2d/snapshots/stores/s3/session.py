@@ -22,6 +22,7 @@ from botocore.loaders import Loader
 from botocore.utils import BadIMDSRequestError, IMDSRegionProvider, parse_timestamp
 
 from e2d.config.sections.snapshot import Snapshots
+from e2d.snapshots.stores.s3.retries import OutageRetries
 from e2d.support.aws_sessions import create_session
 
 Session: TypeAlias = Any
@@ -116,6 +117,7 @@ def _session_with(role: _Role, region: str | None, models: Loader) -> Session:
 
 def _prepare(core: Session, models: Loader) -> None:
     core.register_component("data_loader", models)
+    core.register("needs-retry.sts", OutageRetries().pause)
     parsers = core.get_component("response_parser_factory")
     parsers.set_parser_defaults(timestamp_parser=_parse_timestamp)
 
