@@ -276,6 +276,11 @@ class Passphrase:
     weakened: bool = field(default=False, kw_only=True)
 
     @property
+    def length(self) -> int:
+        """The number of the passphrase's characters."""
+        return len(self._words)
+
+    @property
     def name(self) -> str:
         """
         The passphrase's label in messages. All passphrases share it, so it reveals

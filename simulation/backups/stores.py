@@ -196,7 +196,7 @@ def keys_of(names: Sequence[str]) -> SnapshotKeys:
     keys = [
         Secret(hashlib.sha256(each.encode()).digest())
         if each.startswith("secret")
-        else _CheapPassphrase(each, bytes(16))
+        else _CheapPassphrase(f"{each} of a test", bytes(16))
         for each in reversed(names)
         if each != "none"
     ]

@@ -103,6 +103,14 @@ One is for the current folder. If the cluster then moves to a new folder, the se
 for that.
 """
 
+_MIN_PASSPHRASE_LENGTH = 12
+"""
+The fewest characters of the passphrase for a cluster's first backup ever.
+
+A shorter one can be guessed, or was cut: Compose and shells drop a ``$`` and the word
+after it.
+"""
+
 STALL_SECONDS = 5.0
 """
 Seconds that a store may hold up etcd's snapshot stream; etcdctl waits as long for a
@@ -522,6 +530,26 @@ class SnapshotTaker:
         if not lineages and state.last_snapshot is not None:
             Logger().warn("{url} has none of this cluster's earlier backups", url=url)
 
+    async def _check_passphrase(self, state: ClusterState, keys: SnapshotKeys) -> None:
+        """Refuse a short passphrase, unless the cluster has ever had a backup."""
+        if keys.passphrase is None or keys.passphrase.length >= _MIN_PASSPHRASE_LENGTH:
+            return
+        if state.keys.snapshot or state.keys.restored_encrypted is not None:
+            return
+        folders = (await self._search()).folders
+        if any(folder.lineage == state.folder.lineage for folder in folders):
+            return
+        if await self.stalls.wait(self._store.original()) is None:
+            raise SnapshotFailed(
+                Problem(
+                    "the passphrase in snapshot.passphraseFile has fewer than"
+                    f" {_MIN_PASSPHRASE_LENGTH} characters (Compose or a shell may have"
+                    " cut it at a $)",
+                    "write the output of `openssl rand -hex 32` into that file, and"
+                    " keep a copy elsewhere",
+                )
+            )
+
     async def _take(
         self, state: ClusterState, progress: Callable[[int], None]
     ) -> TakenSnapshot:
@@ -530,6 +558,7 @@ class SnapshotTaker:
         before = state.keys.snapshot
         keys = await self._run_in_pool(self._keys)
         self.only_seals = keys.only_seals
+        await self._check_passphrase(state, keys)
         try:
             packing, wrapped, raft_term = await self._upload(
                 name, state, keys, progress

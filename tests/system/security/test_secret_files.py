@@ -40,6 +40,17 @@ class SecretTests(LogCase):
         self.assert_signed(node)
 
     @long
+    def test_short_passphrase(self) -> None:
+        """A new node stores nothing with it, says why, and notices a better one."""
+        snapshot = self.directory() | self.encrypted(b"Tr0u\n")
+        cluster = self.cluster(requiredClusterSize=1, discovery=None, snapshot=snapshot)
+        (node,) = cluster.found(1)
+        node.wait_status("it says why", lambda status: "12 characters" in str(status))
+        self.assertIn("12 characters", command(node, "snapshot", "save", code=1).err)
+        self.secret.write_text("Tr0u$bador&3")
+        command(node, "snapshot", "save")
+
+    @long
     def test_every_reader_refuses(self) -> None:
         """Unsigned backups are used only with ``--unsigned``, and never silently."""
         _, node = self.one(newest())
