@@ -64,7 +64,7 @@ services:
     network_mode: none
     environment: {E2D_COMPOSE_PROJECT: "${COMPOSE_PROJECT_NAME}"}
     entrypoint: [sh, /compose/init.sh]
-    volumes: [".:/compose:z", *backups, "etcd-0:/var/lib/e2d"]
+    volumes: [".:/compose:z", *backups, "etcd-0:/var/lib/e2d", "etcd-1:/volumes/1", "etcd-2:/volumes/2"]
 
 volumes:
   etcd-0:

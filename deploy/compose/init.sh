@@ -9,20 +9,26 @@ usual=$(sed -n 's/^[^#]*COMPOSE_PROJECT_NAME *=[ "'\'']*\([a-z0-9_-]*\).*/\1/p' 
 usual=${usual:-e2d}
 # Docker creates a directory that it is told to mount.
 rmdir node 2>/dev/null || true
+# A new volume gets the owner of its place in the image, and these places are not there.
+for volume in /volumes/*; do
+    if [ -d "$volume" ] && [ -z "$(ls -A "$volume")" ]; then
+        chown --reference=/var/lib/e2d "$volume"
+        chmod --reference=/var/lib/e2d "$volume"
+    fi
+done
 
 # Whether a data directory has only the records of a node that halted before it had a member.
 never_served() {
     [ "$(ls -A "$1")" = e2d ] && [ ! -e "$1/e2d/member" ] && [ ! -e "$1/e2d/joining" ]
 }
 
-has_data=
 # Up to e2d 1.5, init put the keys into config/.
-for used in node config/pki /var/lib/e2d/*; do
+for used in node config/pki /var/lib/e2d/* /volumes/*/*; do
     [ -e "$used" ] || continue
     if never_served "$used"; then continue; fi # left by `up` without init
     case $used in
         */e2d-temporary-*) continue ;; # left by a killed command
-        /*) if [ -e keep ]; then has_data=yes; continue; fi ;; # node/ is made from keep/
+        /*) if [ -e keep ]; then continue; fi ;; # `e2d init` compares it with the data
     esac
     echo "$used already exists, and init is only for a new cluster."
     owner=$(sed -n 's/^# project: //p' node/compose.env 2>/dev/null || echo "$usual")
@@ -61,6 +67,8 @@ trap : INT TERM
 yours=node
 for name in keep .env; do [ -e $name ] || yours="$yours $name"; done
 code=0
+E2D_COMPOSE_VOLUMES=$(echo /var/lib/e2d /volumes/*)
+export E2D_COMPOSE_VOLUMES
 e2d init --peers etcd-0,etcd-1,etcd-2 --store /var/backups/e2d "$@" --out-dir . || code=$?
 trap '' INT TERM
 [ -e node ] || exit $code
@@ -79,10 +87,4 @@ chown -R e2d: node/pki
 chown :e2d node node/e2d.yaml
 chmod 2750 node
 chmod 640 node/e2d.yaml
-if [ "$has_data" ]; then
-    echo "warning: the volumes of the project $project already have data, and init cannot check"
-    echo "that keep/ belongs to it. With another cluster's keys, the nodes would serve that data"
-    echo "to the other cluster's clients, and could not decrypt its backups. If in doubt, do not"
-    echo "start the nodes: move node/ and keep/ away, and see 'docker compose ls --all'."
-fi >&2
 exit $code

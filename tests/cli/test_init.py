@@ -119,7 +119,9 @@ class InitTests(SynchronousTestCase):
 
     def in_compose(self, words="--peers etcd-0"):
         """Run the command as the service ``init`` of the project ``two``."""
-        runner = CliRunner(env={"E2D_COMPOSE_PROJECT": "two"})
+        volumes = f"{self.out.parent}/0 {self.out.parent}/1"
+        variables = {"E2D_COMPOSE_PROJECT": "two", "E2D_COMPOSE_VOLUMES": volumes}
+        runner = CliRunner(env=variables)
         arguments = ["--store=none", *words.split(), "--out-dir", str(self.out)]
         return runner.invoke(init, arguments)
 
@@ -174,6 +176,30 @@ class InitTests(SynchronousTestCase):
         (self.out / "keep/node/pki/ca.key").unlink()
         self.assertIn("ca.key", self.in_compose().output)
         self.assertEqual(os.listdir(self.out), ["keep"])
+
+    def beside_volume(self, files_in_volume):
+        """Run ``init`` with its own ``keep/``, beside a volume with these files."""
+        for name, content in files_in_volume.items():
+            (path := self.out.parent / "1" / name).parent.mkdir(
+                parents=True, exist_ok=True
+            )
+            path.write_bytes(content)
+        shutil.rmtree(self.out / "node", ignore_errors=True)
+        return self.in_compose()
+
+    def test_keep_beside_data(self):
+        """Only the ``keep/`` whose CA has signed the nodes' certificates is taken."""
+        self.in_compose()
+        with (self.out / "keep/node/e2d.yaml").open("a") as file:
+            file.write("snapshot: {file: 'file:///b/'}\n")
+        own = {"e2d/pki/peer.crt": (self.out / files.CLIENT_CERT).read_bytes()}
+        other = {"e2d/pki/peer.crt": files.cluster_secrets()[files.CLIENT_CERT]}
+        self.assertEqual(self.beside_volume(other).exit_code, 0)  # it only halted
+        self.assertIn("does not use", self.beside_volume({"member/a": b""}).output)
+        self.assertEqual(os.listdir(self.out), ["keep"])
+        self.assertEqual(self.beside_volume(own).exit_code, 0)
+        without_tls = {"data/member/a": b""}
+        self.assertIn("does not use", self.beside_volume(without_tls).output)
 
     def test_readme_with_store(self):
         """With backups, it does not warn of an empty cluster."""

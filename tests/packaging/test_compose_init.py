@@ -16,9 +16,10 @@ WRITE_NODE = "mkdir node; touch node/e2d.yaml"
 
 
 def run_script(top: Path, programs: Path, project: str) -> subprocess.CompletedProcess:
-    """Run ``init --help`` on two directories in place of its mounts."""
+    """Run ``init --help`` on directories in place of its mounts."""
     script = (ROOT / "deploy/compose/init.sh").read_text()
     script = script.replace("cd /compose", "").replace("/var/lib/e2d", '"$0"')
+    script = script.replace("/volumes/", f'"{top}"/others/')
     path = f"{programs}:{os.environ['PATH']}"
     return subprocess.run(  # noqa: S603 - our own script
         ["/bin/sh", "-c", script, top / "volume", "--help"],
@@ -33,7 +34,7 @@ def run_script(top: Path, programs: Path, project: str) -> subprocess.CompletedP
 
 @slow
 class VolumeTests(SynchronousTestCase):
-    """The script looks at the checkout and at the first node's volume."""
+    """The script looks at the checkout and at the nodes' volumes."""
 
     def refusal(self, name: str = "", project: str = "e2d", env: str = "") -> str:
         """The errors of ``init --help``, with a directory in the volume, and .env."""
@@ -45,6 +46,10 @@ class VolumeTests(SynchronousTestCase):
     def test_data(self) -> None:
         """A node's data is refused."""
         self.assertIn("data already exists", self.refusal("data"))
+
+    def test_other_volume(self) -> None:
+        """So is the data of another node, if the first one's volume is new."""
+        self.assertIn("member already exists", self.refusal("../others/2/member"))
 
     def test_halted_node(self) -> None:
         """The records of a node that never had a member are no data."""
@@ -90,13 +95,14 @@ class FinishingTests(SynchronousTestCase):
             (top / "bin" / name).chmod(0o755)
         return top
 
-    def test_unchecked_keys(self) -> None:
-        """Nothing shows whether ``keep/`` belongs to a volume's data."""
-        for volume, warns in (("volume/data", True), ("volume", False)):
-            top = self.checkout("keep", volume, e2d=WRITE_NODE, chown="")
-            done = run_script(top, top / "bin", "e2d")
-            self.assertEqual(done.returncode, 0, done)
-            self.assertEqual("cannot check" in done.stderr, warns, done)
+    def test_kept_keys(self) -> None:
+        """``e2d init`` learns of all volumes, and its refusal leaves no trace."""
+        refusing = 'echo "$E2D_COMPOSE_VOLUMES"; exit 1'
+        top = self.checkout("keep", "volume/member", "others/1/member", e2d=refusing)
+        done = run_script(top, top / "bin", "e2d")
+        self.assertEqual(done.returncode, 1, done)
+        self.assertEqual(done.stdout.split(), [f"{top}/volume", f"{top}/others/1"])
+        self.assertFalse((top / ".env").exists())
 
     def test_interrupted(self) -> None:
         """Once node/ is written, Compose does not start the nodes without TLS."""

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from e2d.advice import Command, quoted
@@ -13,6 +14,9 @@ from e2d.archive.names import PERMIT
 from e2d.cli.init import files, settings
 from e2d.cli.terminal import Failed, WrongUsage, aborting_on_interrupt
 from e2d.config import Configuration
+from e2d.config.sections.certificates import issued_directory
+from e2d.etcd.certs.pem_files import CertificateError, read_certificates
+from e2d.pki.chains import issuer_of
 from e2d.support.temporary import temporary_directory
 
 REUSED = (
@@ -23,6 +27,9 @@ REUSED = (
 )
 
 _UNFIT = "Put the right keep/ here, or move it away to create a new cluster"
+
+_SIGNS_OF_DATA = ("member", "e2d/member", "e2d/joining")
+"""etcd's files, and e2d's records of a member. A node that only halted has none."""
 
 
 def project() -> str | None:
@@ -53,6 +60,13 @@ def reuse_keys(directory: Path, peers: str | None) -> None:
     hosts = {peer.host for peer in configuration.discovery.initial_peers}
     if not hosts & settings.members(peers, None, None).host_names:
         raise Failed(f"keep/ is for other nodes than those of --peers. {_UNFIT}")
+    if not all(_is_signed(data, kept / files.CA_CERT) for data in _used_directories()):
+        raise Failed(
+            "the volumes have the data of a cluster that does not use the CA in keep/."
+            " Put that cluster's keep/ here, with its present CA. To run the cluster of"
+            " this keep/ beside it, put another COMPOSE_PROJECT_NAME and other ports"
+            " into .env"
+        )
     try:
         _remove_permit(configuration)
         with aborting_on_interrupt(), temporary_directory(str(directory)) as work:
@@ -63,6 +77,22 @@ def reuse_keys(directory: Path, peers: str | None) -> None:
             node.rename(directory / "node")
     except OSError as error:
         raise Failed(f"cannot copy keep/node to node/: {error}") from None
+
+
+def _used_directories() -> Iterator[Path]:
+    """The data directories of members, in the volumes that ``init.sh`` has named."""
+    for volume in os.environ.get("E2D_COMPOSE_VOLUMES", "").split():
+        for data in (Path(volume), Path(volume, "data")):  # with node/, or config/
+            if any((data / name).exists() for name in _SIGNS_OF_DATA):
+                yield data
+
+
+def _is_signed(data: Path, ca_cert: Path) -> bool:
+    """Whether a CA has issued the certificate of a node, which may have expired."""
+    with suppress(CertificateError):
+        chain = read_certificates(f"{issued_directory(str(data))}/peer.crt")
+        return issuer_of(chain, read_certificates(str(ca_cert))) is not None
+    return False
 
 
 def _remove_permit(configuration: Configuration) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
+from e2d.cli.init.files import cluster_secrets
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.containers.compose import (
     ENDPOINTS,
@@ -124,6 +125,10 @@ class ComposeTests(ComposeTestCase):
         self.new_checkout()
         self.assertIn("put its keep/ here", self.refusal_of_init())
         shutil.copytree(keep, self.project / "keep")
+        other_ca = cluster_secrets()["node/pki/ca.crt"]
+        (self.project / "keep/node/pki/ca.crt").write_bytes(other_ca)
+        self.assertIn("does not use the CA in keep/", self.attempt(INIT).err)
+        shutil.copytree(keep, self.project / "keep", dirs_exist_ok=True)
         self.compose(INIT)
         self.bring_back()
         self.compose("exec etcd-0 e2d wait --for serving")
