@@ -100,6 +100,13 @@ class Catalogue:
         others = (name for name in self.unknown if name.startswith(f"{folder}/"))
         return folder not in used and not any(".json" in name for name in others)
 
+    def has_later(self, lineage: str, generation: int) -> bool:
+        """Whether a later generation of a lineage has a complete backup."""
+        return any(
+            folder.lineage == lineage and folder.generation > generation
+            for folder in self.folders
+        )
+
     def newest_in(self, folder: ClusterFolder) -> SnapshotName | None:
         """The newest backup of one cluster; None if it has none."""
         own = (stored.name for stored in self.snapshots if stored.name.folder == folder)

@@ -10,7 +10,7 @@ answers come from `Contents`, whose tables begin empty. A missing entry raises `
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from datetime import datetime
 from typing import Any, TypeVar
 
@@ -101,9 +101,12 @@ class Contents:
     :param auth: the state of etcd's authentication, read from the snapshot itself.
     :param ends: the last revision before any damage, for each object of the change log.
     :param terms: the term of each such object's last segment; None if it is unreadable.
+    :param unreadable: the folders whose heartbeat was found to be unreadable: see Note
+        [Unreadable generations] in `e2d.archive.histories`.
     """
 
     catalogue: Catalogue
+    unreadable: Collection[ClusterFolder]
     heartbeats: Table[ClusterFolder, ClusterHeartbeat | None]
     restores: Table[tuple[str, int], RestoreProposal | None]
     snapshots: Table[ClusterFolder, Sequence[SnapshotName]]

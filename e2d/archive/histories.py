@@ -21,6 +21,14 @@ quorum. So there only a heartbeat or a snapshot shows that a cluster has gone on
 Where nothing is noted, or the store lacked that heartbeat then, clocks have to do.
 They never decide which backup is the newest: they only show that an operator has to.
 
+Note [Unreadable generations]
+-----------------------------
+A bucket may archive old objects, or lose their key. Once a later generation has a
+snapshot, an earlier one is only read to see whether it is a rival, and the names of its
+objects show that too: a cluster that takes writes stores them. So there an unreadable
+heartbeat counts as absent, and an unreadable manifest or claim as damaged. The restore
+says so. Nothing else may be unreadable, and no state of that generation is chosen.
+
 Note [Part of a store]
 ----------------------
 Other tools copy objects in any order. e2d writes a claim, a heartbeat, a snapshot, its
@@ -72,6 +80,11 @@ _LONGEST_WRITE = timedelta(minutes=5)
 
 _UNFINISHED_COPY_WARNING = (
     "{}. If this store is an unfinished copy, it lacks later backups."
+)
+
+_UNREADABLE_WARNING = (
+    "the earlier generation {} is archived or unreadable, so only the names of its"
+    " objects show that it has no later writes."
 )
 
 
@@ -588,11 +601,10 @@ class Histories:
         later -= {folder.generation for folder in catalogue.folders}
         if later and generation is None:
             signs.append(f"generation {max(later)} was begun, but has no snapshot")
-        return (
-            evolve(point, warning=_UNFINISHED_COPY_WARNING.format(signs[-1]))
-            if signs
-            else point
-        )
+        warnings = [_UNFINISHED_COPY_WARNING.format(sign) for sign in signs[-1:]]
+        if unreadable := self._contents.unreadable:
+            warnings.append(_UNREADABLE_WARNING.format(max(unreadable).generation))
+        return evolve(point, warning=" ".join(warnings)) if warnings else point
 
     def _without_snapshots(self) -> list[History]:
         """
@@ -786,6 +798,9 @@ def _has_gone_on(history: History, note: object, since: datetime) -> bool:
     :param note: as for `_is_as_noted`; None if there is none.
     :param since: when that generation began, by its own clock.
     """
+    if history.is_unreadable:
+        logged = [part.ended_at] if (part := history.last_object) else []
+        return max(history.backup_times() + logged) > since
     heartbeat = history.heartbeat
     match note:
         case [str(beat), int(revision)] if heartbeat and heartbeat.beat != beat:

@@ -137,6 +137,11 @@ class History:
         return self._contents.heartbeats[self.folder]
 
     @property
+    def is_unreadable(self) -> bool:
+        """Whether this is an earlier generation whose heartbeat cannot be read."""
+        return self.heartbeat is None and self.folder in self._contents.unreadable
+
+    @property
     def snapshots(self) -> Sequence[SnapshotName]:
         """This cluster's snapshots, oldest first."""
         return self._contents.snapshots[self.folder]

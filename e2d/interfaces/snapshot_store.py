@@ -26,6 +26,14 @@ class ObjectMissing(StoreError):
     """The snapshot store has no such object."""
 
 
+class ObjectUnreadable(StoreError):
+    """
+    The snapshot store refuses to send an object, and another attempt will not help.
+
+    The object is archived, for example, or access to it or to its key is denied.
+    """
+
+
 class RemovalDenied(StoreError):
     """
     The snapshot store's access rules forbid e2d to remove an object, perhaps on
@@ -137,6 +145,7 @@ class ISnapshotStore(Interface):
 
         :param consume: reads the object. Its result or exception is passed on.
         :raises ObjectMissing: there is no such object.
+        :raises ObjectUnreadable: it is archived, or access to it is denied.
         """
 
     async def write(name: str, content: bytes) -> None:

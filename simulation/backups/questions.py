@@ -111,7 +111,7 @@ class Questions:
     _parts: Parts
     _content: dict[str, bytes]
     _keys: SnapshotKeys
-    _kind: type[MemorySnapshotStore] = MemorySnapshotStore
+    _kind: Callable[..., MemorySnapshotStore] = MemorySnapshotStore
 
     def _store(self) -> MemorySnapshotStore:
         return self._kind(content=self._content)

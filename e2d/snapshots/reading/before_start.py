@@ -19,7 +19,7 @@ from math import inf
 
 from attrs import evolve, field, frozen
 
-from e2d.archive.catalogue import Catalogue
+from e2d.archive.catalogue import Catalogue, catalogue_of
 from e2d.archive.change_log import LogObject
 from e2d.archive.contents import Contents, LogPart, Table
 from e2d.archive.errors import ArchiveError, KeyMissing
@@ -39,7 +39,7 @@ from e2d.archive.refusals import Incomplete, LogBroken, NotListed
 from e2d.archive.remains import Remains, is_saved_by_hand
 from e2d.cluster.etcd_keys import MAX_SIZE
 from e2d.config.endpoints import are_on_loopback
-from e2d.interfaces import ORIGINAL, ISnapshotStore, ObjectMissing
+from e2d.interfaces import ORIGINAL, ISnapshotStore, ObjectMissing, ObjectUnreadable
 from e2d.model import (
     NewestBackup,
     RestoreClaim,
@@ -52,6 +52,7 @@ from e2d.model.etcd import DataEnd
 from e2d.model.recovery import RestoreOffer
 from e2d.snapshots.reading.backup_store import BackupStore, StoredFile
 from e2d.snapshots.reading.choosing import BackupChooser
+from e2d.snapshots.reading.claims import decode_restore_claim
 from e2d.snapshots.reading.contents import answer
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from e2d.snapshots.reading.left_mark import LeftMark
@@ -111,7 +112,7 @@ class StoreSurvey:
         if len(foundings) == len(sizes) and not has_original:
             return evolve(await self._empty(foundings), has_permit=has_permit), {}
         catalogue = await outline.catalogue()
-        heartbeats = await self._heartbeats(sizes, claims)
+        heartbeats = await self._heartbeats(sizes, claims, catalogue)
         catalogue = evolve(catalogue, with_heartbeat=frozenset(heartbeats))
         description = self._describe(catalogue, outline, has_original=has_original)
         summary = StoreAnswer(
@@ -241,18 +242,24 @@ class StoreSurvey:
             count += f" (e2d did not write {catalogue.unknown[0][:100]!a})"
         return f"{self._store.url} holds {at_least}{count}"
 
-    async def _claims(self, names: Iterable[str]) -> tuple[RestoreClaim, ...]:
-        claim_names = filter(RESTORE_CLAIM.fullmatch, names)
+    async def _claims(self, sizes: Mapping[str, int]) -> tuple[RestoreClaim, ...]:
+        claim_names = filter(RESTORE_CLAIM.fullmatch, sizes)
         by_generation = sorted(claim_names, key=posixpath.basename)
         claims: list[RestoreClaim] = []
         for name in reversed(by_generation[-MAX_WATCHED:]):
-            claim = await BackupStore(self._store).restore_claim(name, self._keys)
+            try:
+                claim = await BackupStore(self._store).restore_claim(name, self._keys)
+            except ObjectUnreadable:  # see Note [Unreadable generations]
+                claim = decode_restore_claim(name, b"", self._keys)
+                before = claim.lineage, claim.generation - 1
+                if not catalogue_of(sizes.items()).has_later(*before):
+                    raise
             claims.insert(0, claim)
             self._on_claim(claim)
         return tuple(claims)
 
     async def _heartbeats(
-        self, names: Iterable[str], claims: Iterable[RestoreClaim]
+        self, names: Iterable[str], claims: Iterable[RestoreClaim], catalogue: Catalogue
     ) -> Heartbeats:
         """Read the latest clusters' heartbeats. See Note [A listing may lie]."""
         directories = {name.rpartition("/")[0] for name in names}
@@ -277,6 +284,9 @@ class StoreSurvey:
             except ObjectMissing:
                 if folder in listed:
                     heartbeats[folder] = None
+            except ObjectUnreadable:  # see Note [Unreadable generations]
+                if not catalogue.has_later(folder.lineage, folder.generation):
+                    raise
         return heartbeats
 
     def _newest(

@@ -32,6 +32,7 @@ from e2d.interfaces import (
     ORIGINAL,
     ISnapshotStore,
     ObjectMissing,
+    ObjectUnreadable,
     StoreError,
 )
 from e2d.model import SnapshotSource
@@ -288,6 +289,8 @@ class BackupChooser:
             warning = SHARED_LOG if stored.decode().is_shared else None
         except ObjectMissing:
             warning = _NO_HEARTBEAT
+        except ObjectUnreadable:  # see Note [Unreadable generations]
+            raise
         except (ArchiveError, StoreError):
             warning = _UNREADABLE_HEARTBEAT
         return evolve(backup, warnings=tuple(filter(None, (warning, point.warning))))

@@ -17,10 +17,10 @@ from e2d.archive.contents import Contents, LogPart, Marks, Table, Unread
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, LaterFormat
 from e2d.archive.history import first_base
-from e2d.archive.manifest import Manifest
-from e2d.archive.names import SnapshotName
+from e2d.archive.manifest import ClusterHeartbeat, Manifest
+from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.segments import SeenTerm, Segment
-from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
+from e2d.interfaces import ISnapshotStore, ObjectMissing, ObjectUnreadable, StoreError
 from e2d.model import Revision
 from e2d.snapshots.reading.backup_store import BackupStore, reaching
 from e2d.snapshots.reading.change_log import LogReader
@@ -106,6 +106,7 @@ def contents_of(
     :param auth: reads the state of a snapshot's users and roles.
     """
     backups = BackupStore(store)
+    unreadable: set[ClusterFolder] = set()
 
     async def read_manifest(name: SnapshotName) -> Manifest | ArchiveError:
         try:
@@ -113,6 +114,10 @@ def contents_of(
                 return await manifest(name)
             return (await backups.manifest_file(name)).decode()
         except ObjectMissing as error:
+            return ArchiveError(str(error))
+        except ObjectUnreadable as error:
+            if not catalogue.has_later(name.folder.lineage, name.folder.generation):
+                raise
             return ArchiveError(str(error))
         except ArchiveError as error:
             return error
@@ -122,7 +127,8 @@ def contents_of(
 
     return Contents(
         catalogue=catalogue,
-        heartbeats=Table(backups.heartbeat),
+        unreadable=unreadable,
+        heartbeats=Table(partial(_heartbeat, backups, catalogue, unreadable)),
         restores=Table(backups.restore_of),
         snapshots=Table(partial(snapshots_in, store)),
         is_listed=Table(is_listed),
@@ -133,6 +139,22 @@ def contents_of(
         ends=Table(partial(_last_readable_revision, LogReader(store, SnapshotKeys()))),
         terms=Table(partial(_last_term, LogReader(store, SnapshotKeys()))),
     )
+
+
+async def _heartbeat(
+    backups: BackupStore,
+    catalogue: Catalogue,
+    unreadable: set[ClusterFolder],
+    folder: ClusterFolder,
+) -> ClusterHeartbeat | None:
+    """Read a heartbeat, or add an earlier generation's folder to ``unreadable``."""
+    try:
+        return await backups.heartbeat(folder)
+    except ObjectUnreadable:
+        if not catalogue.has_later(folder.lineage, folder.generation):
+            raise
+    unreadable.add(folder)
+    return None
 
 
 async def _log_part(

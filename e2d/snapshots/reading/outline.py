@@ -22,6 +22,7 @@ snapshots and the log after the newest one are then listed.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from math import isqrt
 
 from attrs import define, field
@@ -35,7 +36,7 @@ from e2d.archive.names import (
     ClusterFolder,
     skippable_prefix,
 )
-from e2d.interfaces import ISnapshotStore, StoredObject
+from e2d.interfaces import ISnapshotStore, ObjectUnreadable, StoredObject
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.snapshots.stores.listing import PAGE, page_in, sizes_of
@@ -155,7 +156,9 @@ async def _end_of(
     store: ISnapshotStore, folder: ClusterFolder
 ) -> Sequence[StoredObject]:
     """List the end of a cluster's folder, which includes its newest snapshot."""
-    named = await BackupStore(store).named_by_heartbeat(folder)
+    named = None
+    with suppress(ObjectUnreadable):
+        named = await BackupStore(store).named_by_heartbeat(folder)
     if named is not None:
         objects, following = await page_in(store, folder, named, _SHORT_PAGE)
         if following is None and _has_backup(objects):

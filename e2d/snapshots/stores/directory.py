@@ -25,6 +25,7 @@ from e2d.interfaces import (
     IUpload,
     ObjectMissing,
     ObjectPage,
+    ObjectUnreadable,
     StoredObject,
     StoreError,
 )
@@ -125,6 +126,8 @@ class DirectoryStore:
                 return _FileReader(open(path, "rb", buffering=0), path)
             except FileNotFoundError:
                 raise ObjectMissing(f"{path}: there is no such file") from None
+            except PermissionError as error:
+                raise ObjectUnreadable(explain_error(error, path, "read")) from None
             except OSError as error:
                 raise StoreError(explain_error(error, path, "read")) from None
 

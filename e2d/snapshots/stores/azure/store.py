@@ -32,6 +32,7 @@ from e2d.interfaces.snapshot_store import (
     NoOldVersions,
     ObjectMissing,
     ObjectPage,
+    ObjectUnreadable,
     RemovalDenied,
     StoredObject,
     StoreError,
@@ -95,9 +96,12 @@ class _Exists(StoreError):
     """
 
 
-_KINDS = {"BlobNotFound": ObjectMissing} | dict.fromkeys(
-    ("BlobAlreadyExists", "ConditionNotMet"), _Exists
-)
+_KINDS = {
+    "BlobAlreadyExists": _Exists,
+    "BlobArchived": ObjectUnreadable,
+    "BlobNotFound": ObjectMissing,
+    "ConditionNotMet": _Exists,
+}
 
 
 def _store_error(url: str, action: str, text: str) -> StoreError:

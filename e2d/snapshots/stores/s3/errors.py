@@ -26,6 +26,7 @@ from e2d.advice.target import VARIABLES_ADVICE
 from e2d.archive.retention import NO_ROOM_ADVICE
 from e2d.interfaces import (
     ObjectMissing,
+    ObjectUnreadable,
     RemovalDenied,
     StoreError,
 )
@@ -48,6 +49,13 @@ _MISSING_RIGHTS = {
 """Advice for the operator, by the denied S3 operation. All others are writes."""
 
 _DENIED = ("403", "AccessDenied")
+_UNREADABLE = (
+    *_DENIED,
+    "InvalidObjectState",
+    "KMS.DisabledException",
+    "KMS.KMSInvalidStateException",
+    "KMS.NotFoundException",
+)
 _ENCRYPTION = "if the bucket requires encryption, set snapshot.s3.sse and kmsKeyId"
 _KMS_RIGHTS = (
     "grant kms:GenerateDataKey and kms:Decrypt on the key to e2d's user or role"
@@ -105,6 +113,8 @@ def as_store_error(url: str, action: str) -> Iterator[None]:
         kind = ObjectMissing if code in _MISSING else StoreError
         if code in _DENIED and error.operation_name == "DeleteObject":
             kind = RemovalDenied
+        if code in _UNREADABLE and error.operation_name == "GetObject":
+            kind = ObjectUnreadable
         raise kind(_refusal(error, code).after(f"{tried}: ")) from None
     except (
         BotoCoreError,
