@@ -58,6 +58,19 @@ class AgentValuesTests(SynchronousTestCase):
         self.assertEqual(agents["spec"]["replicas"], 3)
         self.assertEqual(self.render("Pod"), [])
 
+    def test_network_policy(self) -> None:
+        """The agents have the label that APISIX's etcd admits, if no value says no."""
+
+        def labels(*options: str) -> dict[str, str]:
+            [agents] = self.render("StatefulSet", *options)
+            self.assertNotIn("client", str(agents["spec"]["selector"]))
+            return agents["spec"]["template"]["metadata"]["labels"]
+
+        apisix = "--set=members={apisix-etcd-0.apisix-etcd-headless:2379}"
+        self.assertEqual(labels(apisix)["apisix-etcd-client"], "true")
+        own = labels("--set-string=podLabels.shop-etcd-client=false")
+        self.assertEqual(own["shop-etcd-client"], "false")
+
     def test_name_with_service(self) -> None:
         """The Service and a pod give one name, or a restore would refuse the backup."""
         for member, name in (

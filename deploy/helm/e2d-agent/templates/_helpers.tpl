@@ -16,13 +16,26 @@
 {{- merge (include "e2d-agent.selector" . | fromJson) (.Values.commonLabels | default dict) | toJson }}
 {{- end }}
 
-{{- define "e2d-agent.defaults" -}}
-{{- /* A StatefulSet's pods and Services must give one name: a restore refuses backups with another. */}}
+{{- /* The name of etcd's StatefulSet. Its pods and Services must give one name: a restore refuses backups with another. */}}
+{{- define "e2d-agent.etcd" -}}
 {{- $host := regexFind "^[a-z][^.:]*" (first .Values.members | default "") }}
+{{- regexReplaceAll "-([0-9]+|headless)$" $host "" | default "etcd" }}
+{{- end }}
+
+{{- /*
+The pods' labels, without the selector's. The network policy of Bitnami's chart (templates/networkpolicy.yaml) admits
+NAME-client, and under APISIX's chart 3 nothing else. That one shortens the label to the 63 characters of a key.
+*/}}
+{{- define "e2d-agent.podLabels" -}}
+{{- $client := include "e2d-agent.etcd" . | trunc 56 | trimSuffix "-" | printf "%s-client" }}
+{{- merge dict (.Values.podLabels | default dict) (dict $client "true") | toJson }}
+{{- end }}
+
+{{- define "e2d-agent.defaults" -}}
 apiVersion: e2d.crit.sh/v1beta1
 kind: BackupAgent
 # The name that e2d's own chart gives the cluster when it takes that StatefulSet over.
-cluster: {name: "{{ regexReplaceAll "-([0-9]+|headless)$" $host "" | default "etcd" }}.{{ .Release.Namespace }}"}
+cluster: {name: "{{ include "e2d-agent.etcd" . }}.{{ .Release.Namespace }}"}
 dataDir: /var/lib/e2d/data
 # For the probes, over IPv4 or IPv6.
 api: {addr: "[::]:7981"}

@@ -40,7 +40,7 @@ spec:
     matchLabels: {{ $selector }}
   template:
     metadata:
-      labels: {{ merge dict (.Values.podLabels | default dict) (fromJson $labels) | toJson }}
+      labels: {{ merge (include "e2d-agent.podLabels" . | fromJson) (fromJson $labels) | toJson }}
       annotations: {{ merge (dict "checksum/config" (include "e2d-agent.checksum" .)) (.Values.podAnnotations | default dict) | toJson }}
     spec:
       {{- include "e2d-agent.pod" . | trim | nindent 6 }}

@@ -21,7 +21,7 @@ kind: Pod
 metadata:
   name: restore-{{ $member }}
   namespace: {{ quote $.Release.Namespace }}
-  labels: {{ merge (dict "app.kubernetes.io/name" "e2d-restore") ($.Values.podLabels | default dict) (include "e2d-agent.labels" $ | fromJson) | toJson }}
+  labels: {{ merge (dict "app.kubernetes.io/name" "e2d-restore") (include "e2d-agent.podLabels" $ | fromJson) (include "e2d-agent.labels" $ | fromJson) | toJson }}
   annotations: {{ merge (dict "checksum/pod" $checksum) ($.Values.podAnnotations | default dict) | toJson }}
 spec:
   {{- $spec | trim | nindent 2 }}
