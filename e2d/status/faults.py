@@ -29,7 +29,9 @@ def faults_of(status: Status) -> list[str]:
     """The codes of all faults that this node knows of, also of other nodes' faults."""
     verdict = verdict_of(status)
     if verdict.state in ("healthy", "current") and verdict.code is None:
-        return []
+        # An agent is current even if it could not start again.
+        warned = {one.code for one in status.warning_details}
+        return list(warned & {Code.NODE_FAILURE.value})
     codes = {code.value for code in _without_warning(status)}
     codes |= {one.code for one in status.warning_details if one.code}
     codes = {code for code in codes if traits_of(code).spoils_health}

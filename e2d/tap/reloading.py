@@ -86,13 +86,8 @@ class Reloader:
             process.reactor.callLater(POLL_SECONDS, self.reload)
             return
         process.root.reconnect()
-        try:
+        with suppress(ConfigurationError):
             self._reload()
-        except ConfigurationError as error:
-            for problem in error.problems:
-                _log.error("{problem}", problem=str(problem))
-            _log.error("The running configuration is kept")
-            process.settings.is_rejected = True
 
     def _file_version(self) -> tuple[int, ...] | None:
         """The configuration file's inode, size and ctime; None if there is no file."""
@@ -192,8 +187,19 @@ class Reloader:
         Read the configuration again, and apply what can change while running.
 
         :return: the changed keys that need a restart of e2d itself.
-        :raises ConfigurationError: it has errors, and nothing was applied.
+        :raises ConfigurationError: it has errors, and nothing was applied. The log has
+            them, and the status warns.
         """
+        try:
+            return self._read_and_apply()
+        except ConfigurationError as error:
+            for problem in error.problems:
+                _log.error("{problem}", problem=str(problem))
+            _log.error("The running configuration is kept")
+            self._process().settings.is_rejected = True
+            raise
+
+    def _read_and_apply(self) -> Sequence[str]:
         self._read_version = self._file_version()
         if self._path == STANDARD_INPUT:
             _log.warn("Not reloaded: the configuration came from standard input")

@@ -96,9 +96,12 @@ class Settings:
         if self.unserved_address:
             warnings += choices(Code.CONFIGURATION, self.unserved_address)
         if self.is_rejected:
-            text = "the configuration was not reloaded because it has errors"
+            text = (
+                "the configuration was not reloaded because it has errors, so e2d"
+                " might not start again"
+            )
             remedy = "correct the errors that e2d's log names, and reload again"
-            warnings.append(StatusWarning(Code.CONFIGURATION, text, remedy=remedy))
+            warnings.append(StatusWarning(Code.NODE_FAILURE, text, remedy=remedy))
         if keys := ", ".join(self.not_applied):
             text = f"the change of {keys} applies once you restart e2d"
             warnings.append(StatusWarning(Code.CONFIGURATION, text))

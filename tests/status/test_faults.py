@@ -149,9 +149,10 @@ class FaultTests(SynchronousTestCase):
             self.assertEqual(summary_of(warned(code)).details, ())
 
     def test_agent(self) -> None:
-        """Only "current" is healthy, with whatever warning."""
+        """Only "current" is healthy, with any warning but a failure of the node."""
         agent = evolve(HEALTHY, agent=AgentReport())
         self.assertEqual(faults(warned(Code.SLOW_DISK, agent)), "")
+        self.assertEqual(faults(warned(Code.NODE_FAILURE, agent)), "W57")
         self.assertEqual(faults(warned(Code.BACKUPS_VANISHED, agent)), "W58")
         self.assertEqual(faults(changed("snapshots", agent, users_unknown=True)), "W88")
         at_risk = changed("agent", agent, risk="a reason")

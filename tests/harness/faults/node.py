@@ -1,6 +1,7 @@
 """Faults of one machine: its limits, disk, programs, ports and files."""
 
 import shutil
+import signal
 import socket
 from datetime import timedelta
 from pathlib import Path
@@ -250,6 +251,13 @@ def auth_enabled_by_hand(scene) -> None:
     node.ctl("auth", "enable")
 
 
+def reload_rejected(scene) -> None:
+    """A key is misspelt, and e2d is reloaded."""
+    node = serve(scene.one())
+    node.configure(evictAftre="5m")
+    node.send(signal.SIGHUP)
+
+
 def password_changed(scene) -> None:
     """Root's password is changed, but not its file."""
     node = scene.one()
@@ -320,6 +328,15 @@ def agent_refused(scene) -> None:
     (member,) = scene.plain()
     member.kill()
     scene.beside(member).start()
+
+
+def agent_reload_rejected(scene) -> None:
+    """A key of an agent is misspelt, and it is reloaded."""
+    agent = scene.beside(*scene.plain())
+    agent.start()
+    agent.wait_ready()
+    agent.configure(clientAdr="127.0.0.1:2379")
+    agent.send(signal.SIGHUP)
 
 
 def _agent_with_password(scene, password: str):

@@ -86,6 +86,7 @@ ROWS = (
     alone(node.data_disk_full, NO_SPACE, alerts=DOWN),
     alone(node.log_files_deleted, "write-ahead log", alerts="E2dHalted!"),
     alone(node.auth_enabled_by_hand, "authentication is on", alerts="E2dDenied"),
+    alone(node.reload_rejected, "configuration", "errors", alerts="E2dUnhealthy:W57"),
     alone(node.data_without_permission, "permission", "{n1.data}", alerts=DOWN),
     alone(
         node.binary_missing,
@@ -169,6 +170,12 @@ ROWS = (
     ),
     beside(
         node.hook_on_noexec_mount, "{n1.root}/notify", "noexec", alerts="E2dHookFailing"
+    ),
+    Row(
+        node.agent_reload_rejected,
+        {"agent": ("configuration", "errors")},
+        healthy=True,
+        alerts="E2dUnhealthy:W57",
     ),
     Row(node.agent_refused, {"agent": ("refused", "{agent.client}")}, alerts=NO_ETCD),
     Row(
