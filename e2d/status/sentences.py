@@ -7,6 +7,7 @@ from datetime import datetime
 from math import ceil
 
 from e2d.advice import ELSEWHERE, HERE, Advice, Command, Place, on_nodes
+from e2d.cluster.leases import LONGEST_WAIT
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
 from e2d.model.codes import Code
@@ -231,7 +232,8 @@ def loss_phrases(cost: Snapshots) -> tuple[str, str] | None:
     takes = f"about {duration_text(restore)}"
     if (elsewhere := cost.restore_elsewhere_seconds or 0) > restore:
         takes += f" ({duration_text(elsewhere)} at other addresses)"
-    return lost, takes
+    # Which of them there will be at the moment of a loss cannot be known.
+    return lost, f"{takes}, and up to {LONGEST_WAIT} s more if clients hold leases"
 
 
 def lacks_first_snapshot(status: Status) -> bool:

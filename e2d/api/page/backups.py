@@ -101,7 +101,7 @@ def _total_loss(status: Status, snapshots: Snapshots, *, warned: bool) -> Tag:
             Tone.UNKNOWN, "The cost of a total loss is not known on this node."
         )
     lost_writes, restore_time = phrases
-    wait: Content = [", and wait ", element("b", restore_time), " for the restore"]
+    wait: Content = [". The restore would take ", element("b", restore_time)]
     return state(
         Tone.CAUTION if warned or caveat else Tone.GOOD,
         "If all machines failed now, you would lose ",

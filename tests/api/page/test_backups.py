@@ -55,7 +55,9 @@ class BackupTests(SynchronousTestCase):
         """The last span reaches the present, although the listing is older."""
         page = Shown(backed_up(), listed(span(3600, 500, (1, 9))))
         self.assertIn(
-            "you would lose up to 1 s of writes, and wait about 40 s", page["backups"]
+            "you would lose up to 1 s of writes. The restore would take about 40 s,"
+            " and up to 66 s more",
+            page["backups"],
         )
         self.assertIn(
             "every revision from 1 h ago until now; 1 snapshot", page["backups"]
