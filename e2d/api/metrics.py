@@ -22,6 +22,7 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector, CollectorRegistry
 
+from e2d.cluster.leases import LONGEST_WAIT
 from e2d.cluster.membership.members import MemberReport
 from e2d.interfaces import IDaemonView
 from e2d.model import EtcdMember, EtcdRole, EtcdStatus, JobKind, RingTraffic
@@ -50,6 +51,7 @@ Each is a label of a gauge, which is 1 for the current state.
 _PREFIXES_OMITTED_BY_AGENTS = (
     *("e2d_etcd_child", "e2d_etcd_ready", "e2d_etcd_denied", "e2d_safe_to_stop"),
     *("e2d_defrag", "e2d_membership", "e2d_paused", "e2d_restores", "e2d_two_clusters"),
+    "e2d_database_full",
 )
 """The name prefixes of metrics about work that a backup agent does not do."""
 
@@ -98,6 +100,11 @@ class ReportCollector(Collector):
         yield from _child(report)
         yield from _cluster(report)
         yield from _space(report.space)
+        yield CounterMetricFamily(
+            "e2d_database_full_total",
+            "How often this node has found the database full, and begun a repair.",
+            value=report.times_full,
+        )
         yield from _performance(report)
         yield from _plan(report)
         yield from _snapshots(report)
@@ -253,7 +260,7 @@ def _snapshots(report: Report) -> Iterator[Metric | None]:
         yield _gauge(
             "e2d_restore_estimate_seconds",
             "About how long a restore from the store would take, with its waits.",
-            snapshots.restore_seconds,
+            snapshots.restore_seconds and snapshots.restore_seconds + LONGEST_WAIT,
         )
     if last is not None:
         yield _gauge(

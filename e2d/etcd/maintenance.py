@@ -57,7 +57,8 @@ class Space(Feature):
         if (situation := self._loop.last_situation()) is None:
             return report
         space = space_report(situation, self._watch.growth, self._defragmenter.counts)
-        return evolve(report, space=space)
+        times_full = self._repair.times_full if self._repair else 0
+        return evolve(report, space=space, times_full=times_full)
 
     def warnings(self) -> Iterator[StatusWarning]:
         """Warn of a NOSPACE repair, a failing defragmentation, or too little space."""

@@ -90,6 +90,7 @@ class SpaceRepair(InterruptibleService):
     :param skipped_seconds: returns for how long this process has stood still so far.
     :ivar doing: what it does or waits for, in a line; None if there is no alarm.
     :ivar still_full: whether it waits for an operator to make room.
+    :ivar times_full: how often it has found a new alarm.
     """
 
     retry_seconds = RETRY_SECONDS
@@ -103,6 +104,8 @@ class SpaceRepair(InterruptibleService):
     _log: Logger = field(factory=Logger)
     doing: str | None = field(default=None, init=False)
     still_full: bool = field(default=False, init=False)
+    times_full: int = field(default=0, init=False)
+    _is_counted: bool = field(default=False, init=False)
     _progress: Progress = field(default=Progress(), init=False)
     _unrecorded: bool = field(default=False, init=False)
     _eager_until: float = field(default=-inf, init=False)
@@ -123,6 +126,10 @@ class SpaceRepair(InterruptibleService):
         if last is None:
             return IDLE_SECONDS
         full = last.observation.alarmed(Alarm.NO_SPACE)
+        if last.observation.alarms is not None:
+            if full and not self._is_counted:
+                self.times_full += 1
+            self._is_counted = bool(full)
         try:
             return await (self._repair(last) if full else self._prevent(last))
         except (CancelledError, EtcdError, OSError) as error:

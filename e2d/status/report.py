@@ -548,6 +548,7 @@ class Report:
     :param restart: None: there was no rolling restart, or not known.
     :param last_snapshot: the newest of the cluster; None: there is none, or not known.
     :param recorded_snapshot: the same, or else the one from before a restore.
+    :param times_full: how often this node has found the database full.
     :param events: the last ones that this node has seen, oldest first.
     :param hook_failures: how often each hook has failed, in the configuration's order.
     :param samples: of etcd's metrics in the last hour. An agent has none.
@@ -576,6 +577,7 @@ class Report:
     reserved_by: str | None = None
     ca_rotation: RotationReport | None = None
     space: SpaceReport = SpaceReport()
+    times_full: int = 0
     events: tuple[Event, ...] = ()
     hook_failures: tuple[int, ...] = ()
     other_nodes: tuple[OtherNode, ...] = ()

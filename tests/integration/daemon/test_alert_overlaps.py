@@ -169,3 +169,111 @@ class MovingTests(SynchronousTestCase):
             fired(15, lambda *_: [fault("W85", member="m1")]),
             [("E2dUnhealthy:W85", None, 11)],
         )
+
+
+def critical(alerts: list[tuple]) -> list[tuple]:
+    """Those of `fired` that wake somebody."""
+    return [alert for alert in alerts if alert[0].endswith("!")]
+
+
+class ReturningTests(SynchronousTestCase):
+    """A fault ends for a moment, again and again."""
+
+    def test_refilled(self) -> None:
+        """A database that fills after each repair pages, though no scrape sees it."""
+        for every, first in ((1, 20), (12, 50)):
+
+            def samples(minute, _node, every=every):
+                yield gauge("e2d_database_full_total", minute // every)
+
+            self.assertEqual(
+                fired(55, samples), [("E2dDatabaseKeepsFilling!", None, first)]
+            )
+
+    def test_import(self) -> None:
+        """Repairs that are over within ten minutes raise nothing."""
+
+        def samples(minute, _node):
+            yield gauge("e2d_database_full_total", min(max(0, minute - 8), 10))
+
+        self.assertEqual(fired(60, samples), [])
+
+    def test_quorum(self) -> None:
+        """Five short outages page. Four restarts of a sole voter do not."""
+        for count, alerts in ((4, []), (5, [("E2dNoQuorum!", None, 10)])):
+
+            def samples(minute, _node, count=count):
+                yield gauge("e2d_etcd_ready", minute % 2 == 0 or minute > 2 * count)
+
+            self.assertEqual(fired(30, samples, NODES[:1]), alerts)
+
+    def test_halt(self) -> None:
+        """The general rule pages for one that never lasts long enough for its own."""
+
+        def samples(minute, _node):
+            if minute % 3:
+                yield from (plan("H01"), fault("H01"))
+
+        self.assertEqual(
+            critical(fired(30, samples, NODES[:1])), [("E2dUnhealthy:H01!", None, 20)]
+        )
+
+    def test_disk(self) -> None:
+        """Each deleted file of etcd's log lifts the free space over the limit."""
+
+        def samples(minute, _node):
+            yield gauge("e2d_disk_free_bytes", (140 - minute % 4 * 20) * 2**20)
+
+        self.assertEqual(
+            fired(30, samples, NODES[:1]), [("E2dDiskNearlyFull!", "n1", 18)]
+        )
+
+    def test_crashing_daemon(self) -> None:
+        """No other node reports a sole one whose e2d is down every other minute."""
+        self.assertEqual(
+            fired(30, lambda minute, _: [gauge("up", minute % 2 == 0)], NODES[:1]),
+            [("E2dNodeDown", "n1", 19)],
+        )
+
+    def test_slow_restore(self) -> None:
+        """The estimate falls with each hourly snapshot."""
+
+        def samples(minute, _node):
+            yield gauge("e2d_restore_estimate_seconds", 100 + minute % 60 * 40)
+
+        self.assertEqual(
+            fired(385, samples, NODES[:1]), [("E2dRestoreSlow", None, 381)]
+        )
+
+
+class StoppedAgentTests(SynchronousTestCase):
+    """The only agent stops after three minutes, and etcd serves on."""
+
+    def alerts(self, stopped: dict[str, float], *before: str) -> list[tuple]:
+        """Each alert, whether it is critical, and its first minute."""
+        target = {"job": "e2d", "instance": "a1"}
+        running = {series(name, target): 1 for name in ("up", *before)}
+        stopped = {series(name, target): value for name, value in stopped.items()}
+        alerts = Scrapes([running] * 3 + [stopped] * 75).alerts()
+        return [(alert.name, alert.is_critical, alert.first) for alert in alerts]
+
+    def test_stopped(self) -> None:
+        """It is a warning, and critical after an hour."""
+        self.assertEqual(
+            self.alerts({"up": 0}, "e2d_backups_current"),
+            [("E2dNodeDown", False, 13), ("E2dAllNodesDown", True, 65)],
+        )
+
+    def test_vanished(self) -> None:
+        """The same holds if service discovery drops it."""
+        self.assertEqual(
+            self.alerts({}, "e2d_backups_current"),
+            [("E2dBackupsAtRisk", False, 13), ("E2dAllNodesDown", True, 65)],
+        )
+
+    def test_taken_over(self) -> None:
+        """Nodes that have lately replaced the agents of their job get no hour."""
+        self.assertEqual(
+            self.alerts({"up": 0}, "e2d_backups_current", "e2d_etcd_ready"),
+            [("E2dAllNodesDown", True, 5)],
+        )

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import shutil
 import signal
 
@@ -37,6 +38,9 @@ class NoSpaceCase(FullTestCase):
         logs = "".join(each.log() for each in nodes)
         self.assertGreaterEqual(logs.count("defragmenting this"), 2)
         self.assertNotIn("all history", logs)
+        metrics = "".join(each.get("/metrics")[1] for each in nodes)
+        counts = re.findall(r"\ne2d_database_full_total (.*)", metrics)
+        self.assertGreaterEqual(sum(map(float, counts)), 2)
         cluster.check_logs("E2D-W12")
 
     def write(self, count) -> None:

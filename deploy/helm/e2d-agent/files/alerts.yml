@@ -3,13 +3,17 @@
 # "runbook_url" links to that page. It is empty until a recording rule "e2d:manual" has the
 # address of your copy of the manual in its label "url": see the page "Monitoring".
 # Each rule keeps the label "namespace", by which Alertmanager routes in Kubernetes.
+# "for" begins again after the shortest recovery, so "resets" counts how often a fault has returned.
 groups:
   - name: e2d-critical
     rules:
       - alert: E2dNoQuorum
         # With one or two voters, nobody serves during a defragmentation. It gets ten minutes.
         expr: >-
-          max by (job, namespace) (e2d_etcd_ready) == 0
+          (
+            max by (job, namespace) (e2d_etcd_ready) == 0
+            or resets((max by (job, namespace) (e2d_etcd_ready))[15m:15s]) >= 5
+          )
           unless on (job, namespace) (
             e2d_defrag_running == 1
             and min_over_time(e2d_defrag_running[10m]) == 0
@@ -18,7 +22,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node of {{ $labels.job }} serves with quorum."
+          summary: "{{ $labels.job }} has no quorum, or loses it again and again."
           description: >-
             Run e2d status on each node of {{ $labels.job }} that is up. It names the cause. Do not
             run e2d recover unless the status advises it.
@@ -26,9 +30,15 @@ groups:
           runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/disasters/quorum-lost.html{{ end }}'
       - alert: E2dAllNodesDown
         # Targets that have vanished from service discovery count as down for an hour.
+        # Without agents etcd still serves, so they get an hour, as a broken store does.
         expr: >-
-          group by (job, namespace) (max_over_time(up{job=~"e2d.*"}[1h]))
-          unless on (job, namespace) up{job=~"e2d.*"} == 1
+          group by (job, namespace) (
+            max_over_time(up{job=~"e2d.*"}[1h]) or max_over_time(e2d_backups_current[90m])
+          )
+          unless on (job, namespace) up == 1
+          unless on (job, namespace) (
+            max_over_time(e2d_backups_current[1h]) unless on (job, namespace) max_over_time(e2d_etcd_ready[1h])
+          )
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -98,14 +108,33 @@ groups:
             Run e2d status on a node of {{ $labels.job }}. It says why e2d has not freed space.
           manual: disasters/full
           runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/disasters/full.html{{ end }}'
+      - alert: E2dDatabaseKeepsFilling
+        # It was full in four periods of five minutes within the hour, and lately.
+        # A scrape may miss each of those alarms.
+        expr: >-
+          count_over_time(
+            group by (job, namespace) (e2d_database_full_total > e2d_database_full_total offset 5m)[1h:5m]
+          ) >= 4
+          and on (job, namespace) increase(e2d_database_full_total[20m]) > 0
+          unless on (job, namespace) ALERTS{alertname="E2dDatabaseFull", alertstate="firing"}
+        labels: {severity: critical, code: E2D-W12}
+        annotations:
+          summary: "{{ $labels.job }} often refuses writes: its database fills up after each repair."
+          description: >-
+            Run e2d keys top on a node of {{ $labels.job }} to see which keys are written most.
+          manual: disasters/full
+          runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/disasters/full.html{{ end }}'
+      - record: e2d:disk_nearly_full
+        # etcd stops if it cannot allocate the next 64 MB of its log. It frees as much now and then.
+        expr: >-
+          e2d_disk_free_bytes < 128 * 1024^2
+          or resets((e2d_disk_free_bytes >= bool 128 * 1024^2)[20m:30s]) >= 4
       - alert: E2dDiskNearlyFull
-        # etcd stops if it cannot allocate the next 64 MB of its log.
         # The members' disks fill together, so one is named. The node that has the alert keeps it.
         expr: >-
           topk by (job, namespace) (1,
-            1 + (e2d_disk_free_bytes < 128 * 1024^2)
-              and on (job, namespace, instance) ALERTS{alertname="E2dDiskNearlyFull"}
-            or 0 * (e2d_disk_free_bytes < 128 * 1024^2)
+            1 + e2d:disk_nearly_full and on (job, namespace, instance) ALERTS{alertname="E2dDiskNearlyFull"}
+            or 0 * e2d:disk_nearly_full
           )
           unless on (job, namespace) ALERTS{alertname="E2dNoQuorum", alertstate="firing"}
         for: 5m
@@ -134,13 +163,13 @@ groups:
       - alert: E2dNodeDown
         # During a pause, a machine may be down for its maintenance.
         expr: >-
-          up{job=~"e2d.*"} == 0
+          (up{job=~"e2d.*"} == 0 or resets(up{job=~"e2d.*"}[30m]) >= 5)
           unless on (job, namespace) e2d_paused == 1
           unless on (job, namespace) ALERTS{alertname="E2dAllNodesDown", alertstate="firing"}
         for: 10m
         labels: {severity: warning, code: E2D-W85}
         annotations:
-          summary: "e2d on {{ $labels.instance }} does not answer."
+          summary: "e2d on {{ $labels.instance }} does not answer, or often fails to."
           description: >-
             Check whether the machine {{ $labels.instance }} is up, and whether e2d runs there. Its
             etcd may still serve.
@@ -397,8 +426,11 @@ groups:
           manual: runbook/{{ $labels.code }}
           runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/runbook/{{ $labels.code }}.html{{ end }}'
       - alert: E2dBackupsAtRisk
-        # Only backup agents have this metric.
-        expr: max by (job, namespace) (e2d_backups_current) == 0
+        # Only backup agents have this metric. They may also have vanished from service discovery.
+        expr: >-
+          max by (job, namespace) (e2d_backups_current) == 0
+          or group by (job, namespace) (max_over_time(e2d_backups_current[1h]))
+            unless on (job, namespace) (e2d_backups_current or up)
         for: 10m
         labels: {severity: warning, code: E2D-W38}
         annotations:
@@ -419,9 +451,10 @@ groups:
           runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/disasters/agent-at-risk.html{{ end }}'
       - alert: E2dRestoreSlow
         # Set this to the time for which your service may be down. The estimate includes
-        # e2d's own waits, which are about 40 seconds for a single voter. New machines at
-        # other addresses wait as long, on top of the estimate.
-        expr: max by (job, namespace) (e2d_restore_estimate_seconds) > 900
+        # e2d's own waits: the longest for locks, and about 40 seconds for a single voter.
+        # New machines at other addresses wait as long, on top of the estimate.
+        # It falls with each hourly snapshot, so its peak counts.
+        expr: max by (job, namespace) (max_over_time(e2d_restore_estimate_seconds[70m])) > 900
         for: 6h
         labels: {severity: warning}
         annotations:
@@ -533,14 +566,18 @@ groups:
           unless on (job, namespace, code) label_replace(e2d_backups_current == 1, "code", "E2D-W90", "", "")
       - alert: E2dUnhealthy
         # Minutes are counted, since "for" would begin again after each gap, such as a restart.
-        # A rule above decides about its own code. For E2D-W05 that is E2dNoQuorum.
+        # A rule above decides about its own code, unless short recoveries keep it from firing.
+        # For E2D-W05 that is E2dNoQuorum.
         expr: >-
           group by (job, namespace, code) (
             count_over_time(e2d:fault{urgency="critical", code!="E2D-W05"}[7m:1m]) >= 5
             or count_over_time(e2d:fault{urgency="critical-after-1h"}[70m:1m]) >= 60
           )
-          unless on (job, namespace, code)
-            max_over_time(ALERTS{alertname!="E2dUnhealthy"}[15m])
+          unless on (job, namespace, code) (
+            max_over_time(ALERTS{alertname!="E2dUnhealthy", alertstate="firing"}[15m])
+            or max_over_time(ALERTS{alertname!="E2dUnhealthy"}[15m])
+              unless on (job, namespace, code) count_over_time(e2d:fault[25m:1m]) >= 20
+          )
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} is not healthy: {{ $labels.code }}."
