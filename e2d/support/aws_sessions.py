@@ -11,6 +11,7 @@ from pathlib import Path
 from subprocess import TimeoutExpired
 
 from botocore import credentials
+from botocore.configprovider import ConfiguredEndpointProvider
 from botocore.httpsession import get_cert_path
 from botocore.session import Session
 
@@ -38,6 +39,16 @@ def create_session(profile: str | None = None) -> Session:
     session.lazy_register_component("credential_provider", partial(_chain, session))
     _trust_host_cas(session)
     return session
+
+
+def configured_s3_endpoint(session: Session) -> str | None:
+    """The endpoint of S3 that the variables or the profile name, if any. Blocks."""
+    if session.get_config_variable("ignore_configured_endpoint_urls"):
+        return None
+    provider = ConfiguredEndpointProvider(
+        session.full_config, session.get_scoped_config(), "s3"
+    )
+    return provider.provide() or None
 
 
 class _LimitedProcess(BlockingProcess):

@@ -1,15 +1,19 @@
 """
-HTTP client connections with a limit on the bytes received, which Twisted's ``Agent``
-lacks, and texts for their errors.
+Client connections with what Twisted's lack: a limit on the bytes received, host names
+with an underscore, and texts for their errors.
 """
 
 from __future__ import annotations
 
+import re
+from contextlib import suppress
 from typing import cast
 
-from attrs import frozen
+from attrs import define, field, frozen
 
+from twisted.internet.address import IPv4Address, IPv6Address
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.endpoints import HostnameEndpoint
 from twisted.internet.error import (
     ConnectError,
     ConnectingCancelledError,
@@ -17,9 +21,12 @@ from twisted.internet.error import (
     DNSLookupError,
 )
 from twisted.internet.interfaces import (
+    IAddress,
+    IHostResolution,
     IOpenSSLClientConnectionCreator,
     IProtocol,
     IProtocolFactory,
+    IResolutionReceiver,
     IStreamClientEndpoint,
     ITCPTransport,
 )
@@ -27,6 +34,8 @@ from twisted.protocols.policies import ProtocolWrapper, WrappingFactory
 from twisted.web import client
 from twisted.web.http import PotentialDataLoss
 from zope.interface import implementer
+
+from e2d.interfaces import IDaemonReactor
 
 _NOT_SENT: type[Exception] = getattr(client, "RequestNotSent", client.ResponseFailed)
 """The error ``RequestNotSent``, which ``twisted.web.client`` does not export."""
@@ -47,6 +56,79 @@ REQUEST_ERRORS = (
 The errors with which an HTTP request can fail. ValueError is raised for an invalid host
 name.
 """
+
+
+def is_outside_idna(host: str) -> bool:
+    """
+    Whether Twisted may refuse a name that resolvers accept, such as ``shop_etcd``.
+
+    IDNA allows no underscore, and restricts hyphens: RFC 5891, section 4.2.
+    """
+    return host.isascii() and bool(re.search(r"_|--|-\.|\.-", host))
+
+
+def host_endpoint(
+    reactor: IDaemonReactor, host: str, port: int, seconds: float = 30.0
+) -> IStreamClientEndpoint:
+    """
+    Make a TCP endpoint for an IP address or any host name.
+
+    :param seconds: the time limit for each of the host's addresses.
+    """
+    kind = _ResolvingEndpoint if is_outside_idna(host) else HostnameEndpoint
+    return kind(reactor, host, port, seconds)
+
+
+@implementer(IStreamClientEndpoint)
+@frozen(eq=False, repr=False)
+class _ResolvingEndpoint:
+    """Resolves a name that ``HostnameEndpoint`` refuses, and tries each address."""
+
+    _reactor: IDaemonReactor
+    _host: str
+    _port: int
+    _seconds: float
+
+    def connect(self, protocolFactory: IProtocolFactory) -> Deferred[IProtocol]:
+        """Connect to the first address that accepts, or fail as the last one does."""
+        return Deferred.fromCoroutine(self._connect(protocolFactory))
+
+    async def _connect(self, factory: IProtocolFactory) -> IProtocol:
+        self._host.encode("idna")  # the resolver never answers for an empty label
+        lookup = _Lookup()
+        self._reactor.nameResolver.resolveHostName(lookup, self._host)
+        await lookup.done
+        if not lookup.hosts:
+            raise DNSLookupError(f"no results for hostname lookup: {self._host}")
+        *first, last = (
+            HostnameEndpoint(self._reactor, host, self._port, self._seconds)
+            for host in lookup.hosts
+        )
+        for endpoint in first:
+            with suppress(ConnectError):
+                return await endpoint.connect(factory)
+        return await last.connect(factory)
+
+
+@implementer(IResolutionReceiver)
+@define(eq=False, repr=False)
+class _Lookup:
+    """Collects the IP addresses of a name."""
+
+    hosts: list[str] = field(factory=list)
+    done: Deferred[None] = field(factory=Deferred)
+
+    def resolutionBegan(self, resolutionInProgress: IHostResolution) -> None:
+        """Do nothing, as a lookup cannot be cancelled."""
+
+    def addressResolved(self, address: IAddress) -> None:
+        """Collect an address."""
+        if isinstance(address, IPv4Address | IPv6Address):
+            self.hosts.append(address.host)
+
+    def resolutionComplete(self) -> None:
+        """Fire ``done``."""
+        self.done.callback(None)
 
 
 class LimitedConnection(ProtocolWrapper):

@@ -13,6 +13,7 @@ import os
 import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from hashlib import sha224
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -23,7 +24,6 @@ from OpenSSL.crypto import Error as BadCertificate
 import treq
 from treq.client import HTTPClient
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.endpoints import HostnameEndpoint
 from twisted.internet.interfaces import (
     IOpenSSLClientConnectionCreator,
     IProtocol,
@@ -32,7 +32,9 @@ from twisted.internet.interfaces import (
 )
 from twisted.internet.ssl import (
     Certificate,
+    CertificateOptions,
     optionsForClientTLS,
+    platformTrust,
     trustRootFromCertificates,
 )
 from twisted.web.client import URI, Agent, GzipDecoder, HTTPConnectionPool
@@ -48,10 +50,13 @@ from e2d.support.connections import (
     TLSEndpoint,
     connect_limited,
     error_text,
+    host_endpoint,
     is_cancellation,
+    is_outside_idna,
 )
 from e2d.support.files import RunInPool
 from e2d.support.machine.host_cas import host_cas
+from e2d.support.machine.verification import GoVerification
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
 """
@@ -133,7 +138,7 @@ class Servers:
                 " permissions"
             ) from None
         roots = [Certificate(X509.from_cryptography(ca)) for ca in cas]
-        return optionsForClientTLS(host, trustRoot=trustRootFromCertificates(roots))
+        return _trusting(host, roots)
 
 
 def _trusting_host_cas(host: str) -> IOpenSSLClientConnectionCreator:
@@ -147,7 +152,14 @@ def _trusting_host_cas(host: str) -> IOpenSSLClientConnectionCreator:
         for pem in host_cas({}):
             with suppress(BadCertificate):
                 roots.append(Certificate.loadPEM(pem.encode()))
-    trusted = trustRootFromCertificates(roots) if roots else None
+    return _trusting(host, roots)
+
+
+def _trusting(host: str, roots: list[Certificate]) -> IOpenSSLClientConnectionCreator:
+    """TLS settings for connecting to ``host`` that trust these CAs, or OpenSSL's."""
+    trusted = trustRootFromCertificates(roots) if roots else platformTrust()
+    if is_outside_idna(host):
+        return GoVerification(CertificateOptions(trustRoot=trusted).getContext(), host)
     return optionsForClientTLS(host, trustRoot=trusted)
 
 
@@ -161,6 +173,7 @@ class _Endpoint:
     """
 
     _servers: Servers
+    _host: str
     _uri: URI
     _connections: list[LimitedConnection]
 
@@ -169,10 +182,8 @@ class _Endpoint:
         return Deferred.fromCoroutine(self._connect(protocolFactory))
 
     async def _connect(self, factory: IProtocolFactory) -> IProtocol:
-        host = self._uri.host.decode("ascii").strip("[]")
-        endpoint: IStreamClientEndpoint = HostnameEndpoint(
-            self._servers.reactor, host, self._uri.port
-        )
+        host = self._host
+        endpoint = host_endpoint(self._servers.reactor, host, self._uri.port)
         if self._uri.scheme == b"https":
             endpoint = TLSEndpoint(await self._servers.tls_options(host), endpoint)
         connection = await connect_limited(endpoint, factory, _MAX_CONNECTION_BYTES)
@@ -187,6 +198,7 @@ class Connections:
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
         self._connections: list[LimitedConnection] = []
+        self._real_hosts: dict[str, str] = {}
         self._pool = HTTPConnectionPool(servers.reactor)
         self._client = HTTPClient(
             Agent.usingEndpointFactory(servers.reactor, self, self._pool)
@@ -194,7 +206,24 @@ class Connections:
 
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         """The endpoint through which Twisted's ``Agent`` connects to a URI."""
-        return _Endpoint(self._servers, uri, self._connections)
+        host = uri.host.decode("ascii").strip("[]")
+        host = self._real_hosts.get(host, host)
+        return _Endpoint(self._servers, host, uri, self._connections)
+
+    def _for_treq(self, url: str) -> tuple[str, dict[str, str]]:
+        """
+        A URL that treq accepts, and the headers that it needs.
+
+        A host such as ``shop_chat`` gets an alias, which `endpointForURI` takes back.
+        """
+        parts = urlsplit(url)
+        if not (parts.hostname and is_outside_idna(parts.hostname)):
+            return url, {}
+        alias = f"{sha224(parts.hostname.encode()).hexdigest()}.invalid"
+        self._real_hosts[alias] = parts.hostname
+        netloc = f"{alias}:{parts.port}" if parts.port else alias
+        host = parts.netloc.rpartition("@")[2]
+        return parts._replace(netloc=netloc).geturl(), {"Host": host}
 
     def close(self) -> None:
         """End all connections of this HTTP session."""
@@ -222,10 +251,11 @@ class Connections:
         try:
             if urlsplit(url).scheme not in {"http", "https"}:
                 raise RequestFailed("the URL must begin with https:// or http://")
+            url, host = self._for_treq(url)
             response = await self._client.request(
                 method,
                 url,
-                headers=request_headers,
+                headers=request_headers | host,
                 data=body,
                 allow_redirects=False,
                 unbuffered=True,

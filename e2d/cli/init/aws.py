@@ -9,13 +9,13 @@ from __future__ import annotations
 import os
 
 from botocore.config import Config
-from botocore.configprovider import ConfiguredEndpointProvider
 from botocore.session import Session
 
 from e2d.config.sections.snapshot import Snapshots
 from e2d.interfaces import StoreError
 from e2d.snapshots.stores.s3.errors import as_store_error
 from e2d.snapshots.stores.s3.session import open_session, shared_loader
+from e2d.support.aws_sessions import configured_s3_endpoint
 
 _PATH_STYLES = {"path": True, "virtual": False}
 
@@ -38,10 +38,7 @@ def s3_settings(url: str) -> dict[str, object]:
         if isinstance(core.get_scoped_config().get("s3"), str):  # botocore would crash
             raise StoreError("in your AWS profile, indent the settings below `s3 =`")
         if url.startswith("s3://"):  # any other URL names its server
-            if not setting("ignore_configured_endpoint_urls"):
-                keys["endpoint"] = ConfiguredEndpointProvider(
-                    core.full_config, core.get_scoped_config(), "s3"
-                ).provide()
+            keys["endpoint"] = configured_s3_endpoint(core)
             keys["region"] = os.environ.get("AWS_REGION") or setting("region")
         style = (setting("s3") or {}).get("addressing_style", "auto")
         keys["pathStyle"] = _PATH_STYLES.get(style)

@@ -2,34 +2,26 @@
 
 from __future__ import annotations
 
-from attrs import frozen
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
-from cryptography.x509.oid import NameOID
 from OpenSSL.crypto import X509, X509StoreFlags
 from OpenSSL.SSL import (
     TLS1_2_VERSION,
     TLS_CLIENT_METHOD,
-    VERIFY_FAIL_IF_NO_PEER_CERT,
-    VERIFY_PEER,
-    Connection,
     Context,
 )
 from OpenSSL.SSL import Error as SSLError
 
-from twisted.internet.abstract import isIPAddress, isIPv6Address
-from twisted.internet.endpoints import HostnameEndpoint
 from twisted.internet.interfaces import (
     IOpenSSLClientConnectionCreator,
     IStreamClientEndpoint,
 )
-from twisted.protocols.tls import TLSMemoryBIOProtocol
-from zope.interface import implementer
 
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import IDaemonReactor
 from e2d.model import Address
-from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_host, names_of
-from e2d.support.connections import TLSEndpoint, error_text
+from e2d.pki.certificates import certificates_in
+from e2d.support.connections import TLSEndpoint, error_text, host_endpoint
+from e2d.support.machine.verification import GoVerification
 
 _CIPHERS = b"HIGH:!aNULL:@SECLEVEL=1"
 """
@@ -78,7 +70,7 @@ def tls_options(
             raise ValueError(f"{key}: {error}") from error
         except SSLError as error:
             raise ValueError(f"{cert} and {key}: {error_text(error)}") from error
-    return _GoVerification(context, tls.expected_name(host))
+    return GoVerification(context, tls.expected_name(host))
 
 
 def endpoint_of(
@@ -91,54 +83,8 @@ def endpoint_of(
 
     :param options: from `tls_options`; None for plain text.
     """
-    endpoint = HostnameEndpoint(reactor, address.host, address.port)
+    endpoint = host_endpoint(reactor, address.host, address.port)
     return endpoint if options is None else TLSEndpoint(options, endpoint)
-
-
-@implementer(IOpenSSLClientConnectionCreator)
-@frozen
-class _GoVerification:
-    """
-    Verifies a server's certificate as Go does, and so as etcd's other clients do.
-
-    Go also trusts an intermediate CA without its root. And Go accepts names like
-    ``*.internal`` and ``etcd_1``, which Twisted does not.
-
-    :param name: the name that the certificate must have.
-    """
-
-    _context: Context
-    _name: str
-
-    def clientConnectionForTLS(self, tlsProtocol: TLSMemoryBIOProtocol) -> Connection:
-        """Make an OpenSSL client connection that will verify etcd's certificate."""
-        connection = Connection(self._context)
-        connection.set_app_data(tlsProtocol)
-        if not (isIPAddress(self._name) or isIPv6Address(self._name)):
-            connection.set_tlsext_host_name(self._name.encode())
-        mode = VERIFY_PEER | VERIFY_FAIL_IF_NO_PEER_CERT
-        connection.set_verify(mode, self._accepts)
-        return connection
-
-    def _accepts(
-        self, _: Connection, certificate: X509, _error: int, depth: int, trusted: int
-    ) -> bool:
-        """
-        OpenSSL's verification callback: whether to accept one certificate of a server's
-        chain. The server's own certificate, at depth 0, must also name the expected
-        host.
-        """
-        if depth > 0 or not trusted:
-            return bool(trusted)
-        try:
-            names = names_of(certificate.to_cryptography())
-        except EXTENSION_ERRORS:
-            return False
-        if not names:  # gRPC then accepts the common name, so such a member is in use
-            subject = certificate.to_cryptography().subject
-            common = subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-            names = tuple(str(attribute.value) for attribute in common)
-        return names_host(names, self._name)
 
 
 def _read(path: str) -> bytes:

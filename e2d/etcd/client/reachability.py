@@ -55,11 +55,11 @@ class _HangUp(Protocol):
 
 async def connect(reactor: IDaemonReactor, address: Address) -> None:
     """Open a TCP connection, and close it."""
-    from twisted.internet.endpoints import HostnameEndpoint  # noqa: PLC0415 - slow
+    from e2d.support.connections import host_endpoint  # noqa: PLC0415 - slow
 
     factory = Factory.forProtocol(_HangUp)
     factory.noisy = False
-    endpoint = HostnameEndpoint(reactor, address.host, address.port, CONNECT_SECONDS)
+    endpoint = host_endpoint(reactor, address.host, address.port, CONNECT_SECONDS)
     await endpoint.connect(factory)
 
 

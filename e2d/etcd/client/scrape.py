@@ -24,7 +24,7 @@ from attrs import define, field
 
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint
+from twisted.internet.endpoints import TCP4ClientEndpoint
 from twisted.internet.interfaces import (
     IProtocol,
     IProtocolFactory,
@@ -46,6 +46,7 @@ from e2d.support.connections import (
     LimitedConnection,
     connect_limited,
     error_text,
+    host_endpoint,
     is_cancellation,
 )
 
@@ -71,7 +72,7 @@ def endpoint_for(
     if isIPAddress(address.host) or isIPv6Address(address.host):
         # This one takes both kinds of address, and needs no thread of the resolver.
         return TCP4ClientEndpoint(reactor, address.host, address.port)
-    return HostnameEndpoint(reactor, address.host, address.port)
+    return host_endpoint(reactor, address.host, address.port)
 
 
 @implementer(IAgentEndpointFactory, IStreamClientEndpoint)

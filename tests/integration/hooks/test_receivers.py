@@ -26,6 +26,7 @@ from simulation.certificates import TestAuthority
 from tests.docs.pages import blocks
 from tests.etcd.on_disk import at_once
 from tests.harness.cases import TestCase
+from tests.harness.machines.names import resolve
 from tests.harness.monitoring.hooks import SECRET, Webhook, appending_to, events_in
 from tests.harness.waiting import eventually
 from tests.harness.watching import is_running
@@ -199,6 +200,31 @@ class UrlTests(ReceiverCase):
         path.write_text(f"{self.chat.url}\r\n")
         await self.send(hook)
         self.assertEqual(len(self.chat.requests), 1)
+
+    async def test_underscore(self) -> None:
+        """Each address of such a name is tried, and its certificate must have it."""
+        directory = Path(self.mktemp()).absolute()
+        directory.mkdir()
+        authority = TestAuthority.make(directory, datetime.now(UTC))  # noqa: TID251
+        leaf = authority.issue("chat", names=["shop_chat"])
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(leaf.cert, leaf.key)
+        chat = Webhook(tls)
+        self.addCleanup(chat.close)
+        resolve(self, "shop_chat", "127.0.0.2", "127.0.0.1")
+        resolve(self, "other_chat", "127.0.0.1")
+        resolve(self, "no_chat")
+        named, other, unknown = (
+            chat.url.replace("127.0.0.1", f"{name}_chat")
+            for name in ("shop", "other", "no")
+        )
+        trust = {"SSL_CERT_FILE": str(authority.ca)}
+        await self.send(named, **trust)
+        self.assertIn("TLS", (await self.failure(self.send(named))).reason)
+        self.assertIn("TLS", (await self.failure(self.send(other, **trust))).reason)
+        self.assertIn("resolve", (await self.failure(self.send(unknown))).reason)
+        ((_, headers, _),) = chat.requests
+        self.assertEqual(headers["Host"], f"shop_chat:{chat.server_port}")
 
     async def test_tls(self) -> None:
         """Only a server with a certificate of a trusted CA gets the event."""

@@ -11,10 +11,11 @@ from e2d.snapshots.stores.s3.client import S3Timeouts
 from e2d.support.machine.clock import wall_clock
 from simulation.certificates import TestAuthority
 from simulation.contracts.driving import driven
+from tests.harness.machines.names import resolve
 from tests.harness.stores.s3_cases import ProxiedTestCase, refusal
 from tests.harness.stores.s3_in_memory import BucketCase
 from tests.harness.stores.s3_proxy import answer, cut, forward, lose_answer, refuse
-from tests.harness.stores.s3_server import ROLE
+from tests.harness.stores.s3_server import REGION, ROLE
 from tests.snapshots.crowded import CrowdedStore
 
 ODD = "a b/+%2F~é&=?#"
@@ -51,6 +52,18 @@ class RequestTests(ProxiedTestCase):
         await self.use(store, f"{ODD}1")
         await self.use(store, f"{ODD}2", b"")
         self.assertFalse(await exists(store, "missing"))
+
+    @driven
+    async def test_underscore(self) -> None:
+        """A host name with an underscore is signed, and ``no_proxy`` may name it."""
+        resolve(self, "shop_s3", "127.0.0.1")
+        os.environ.update(http_proxy=self.proxy.endpoint, no_proxy="shop_s3")
+        endpoint = self.server.endpoint.replace("127.0.0.1", "shop_s3")
+        await self.use(self.open("/", endpoint=endpoint))
+        os.environ["AWS_ENDPOINT_URL_S3"] = endpoint
+        self.patch(type(self.server), "keys", lambda _: {"region": REGION})
+        await self.use(self.open("/"), "b")
+        self.assertEqual(self.proxy.seen, [])
 
     @driven
     async def test_one_connection(self) -> None:

@@ -8,14 +8,17 @@ import posixpath
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from io import BytesIO
 from typing import Any, Protocol, TypeAlias, TypeVar
+from urllib.parse import urlsplit
 
 from attrs import define, evolve, field, frozen
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.loaders import Loader
-from botocore.utils import determine_content_length
+from botocore.session import Session
+from botocore.utils import determine_content_length, get_environ_proxies
 
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
@@ -26,6 +29,7 @@ from e2d.snapshots.stores.s3 import google
 from e2d.snapshots.stores.s3.retries import OutageRetries
 from e2d.snapshots.stores.s3.session import open_session
 from e2d.snapshots.stores.stalls import OUTAGE_SECONDS
+from e2d.support.aws_sessions import configured_s3_endpoint
 
 Client: TypeAlias = Any
 """An S3 client. It is untyped, because botocore makes its classes at run time."""
@@ -136,6 +140,10 @@ The addressing style of botocore for each value of ``snapshot.s3.pathStyle``.
 """
 
 
+_NO_HOST = "host.invalid"
+"""A name that never resolves: RFC 6761, section 6.4."""
+
+
 def connect(
     url: str,
     place: S3Location,
@@ -159,15 +167,40 @@ def connect(
         response_checksum_validation="when_required",
     )
     session, region = open_session(url, place.region, options, config, models)
-    client = session.client(
-        "s3", endpoint_url=place.endpoint, region_name=region, config=config
+    make = partial(session.client, "s3", region_name=region)
+    server = place.endpoint or configured_s3_endpoint(
+        Session(profile=options.s3.profile)
     )
+    if server and "_" in (urlsplit(server).hostname or ""):
+        client = _with_underscore(make, server, config)
+    else:
+        client = make(endpoint_url=place.endpoint, config=config)
     _request_encryption(client, options.s3)
     events = client.meta.events
     events.register("needs-retry.s3", OutageRetries(timeouts.outage).pause)
     events.register("before-sign.s3.PutObject", _send_at_once)
     events.register("before-sign.s3.DeleteObjects", _check_by_md5)
     events.register("before-parse.s3.ListObjectVersions", google.translate_versions)
+    return client
+
+
+def _with_underscore(make: Callable[..., Client], url: str, config: Config) -> Client:
+    """
+    Create a client for a host such as ``shop_s3``, which botocore would refuse.
+
+    The client is given another name, and each request gets the real one before it is
+    signed.
+    """
+    parts = urlsplit(url)
+
+    def rename(request: AWSRequest, **_: object) -> None:
+        request.url = request.url.replace(_NO_HOST, parts.netloc, 1)
+
+    client = make(
+        endpoint_url=parts._replace(netloc=_NO_HOST).geturl(),
+        config=config.merge(Config(proxies=get_environ_proxies(url))),
+    )
+    client.meta.events.register("before-sign.s3", rename)
     return client
 
 
