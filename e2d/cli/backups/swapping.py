@@ -32,6 +32,7 @@ from e2d.cli.terminal import Failed, print_note
 from e2d.etcd.certs.pem_files import read_pem
 from e2d.model.etcd import MinorVersion, line_text, parse_line
 from e2d.status.sentences import RESTART_CACHES
+from e2d.support.files import database_in
 
 _PARKED = KUBEADM.root
 _MANIFESTS = f"{_PARKED}/manifests"
@@ -286,14 +287,28 @@ class SetupFinder(EtcdProcesses):
                 for flag in flags.keys() & _DIRECTORIES:
                     path = self.path_here(etcd.pid, flags[flag])
                     flags[flag] = os.path.realpath(path) if path else ""
+                self._require_used(etcd.pid, etcd.title, flags)
                 process = os.stat(f"{self._proc}/{etcd.pid}")
                 owner = f"{process.st_uid}:{process.st_gid}"
                 yield EtcdSetup(source=etcd.title, flags=flags, owner=owner)
 
+    def _require_used(self, pid: int, title: str, flags: Mapping[str, str]) -> None:
+        """Refuse settings that name other directories than those that etcd has open."""
+        data = flags["data-dir"]
+        named = {data and database_in(data), flags.get("wal-dir", f"{data}/member/wal")}
+        expected = {os.path.realpath(path) for path in named if path}
+        for path in self.data_paths(pid):
+            here = self.path_here(pid, path)  # None if it is only in etcd's container
+            if here and os.path.realpath(here) not in expected:
+                raise Failed(
+                    f"{title} uses {path}, but its settings now name another directory:"
+                    " correct them, or restart etcd if they are right"
+                )
+
     def _given(self) -> EtcdSetup | None:
         if os.environ.keys().isdisjoint({"ETCD_DATA_DIR", "ETCD_CONFIG_FILE"}):
             return None
-        flags = self._settings(os.getpid(), {})
+        flags, _ = self._settings(os.getpid(), {})
         for flag in flags.keys() & _DIRECTORIES:
             path = flags[flag]  # etcd's working directory is not known
             flags[flag] = os.path.realpath(path) if os.path.isabs(path) else ""
@@ -332,6 +347,7 @@ def _static_pod(directory: str) -> EtcdSetup | None:
             for entry in etcd.get("env") or ()
             if entry["name"].startswith("ETCD_") and (value := entry.get("value"))
         } | flags_in([*etcd["command"], *etcd.get("args", ())])
+        flags = _known_flags(flags)
         hosts = {volume["name"]: volume.get("hostPath") for volume in pod["volumes"]}
         mounts = {Path(mount["mountPath"]): mount for mount in etcd["volumeMounts"]}
         for flag in {"data-dir"} | (flags.keys() & _DIRECTORIES):
@@ -352,3 +368,15 @@ def _static_pod(directory: str) -> EtcdSetup | None:
         )
     print_note(f"{path} {file.problem or 'is not understood'}, so it is not used")
     return None
+
+
+def _known_flags(flags: dict[str, str]) -> dict[str, str]:
+    """
+    A pod's flags, without those that the kubelet fills in from a ``$(VARIABLE)``.
+
+    :raises LookupError: they do not say where etcd keeps its data.
+    """
+    unknown = {flag for flag, value in flags.items() if "$(" in value}
+    if "config-file" in flags or not unknown.isdisjoint(_DIRECTORIES):
+        raise LookupError  # with a file, etcd ignores all other flags
+    return {flag: value for flag, value in flags.items() if flag not in unknown}

@@ -24,7 +24,7 @@ import os
 import re
 import secrets
 from collections.abc import AsyncIterator, Collection, Iterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from functools import partial
 from glob import glob
@@ -47,6 +47,7 @@ from e2d.cli.backups.logins import read_users
 from e2d.cli.backups.restore_by_hand import fetch_given
 from e2d.cli.backups.swapping import EtcdSetup, SetupFinder
 from e2d.cli.init.distributions import Distribution
+from e2d.cli.init.etcd_processes import is_on, number_in
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note
 from e2d.cluster.quota import DEFAULT_QUOTA_BYTES, why_too_large
 from e2d.config.configuration import Configuration
@@ -331,8 +332,8 @@ class RestoreToDirectory:
         """The member's quota in bytes: negative for none, None if it is not known."""
         is_known = setup.owner or setup.is_pod
         quota = 0 if is_known else self._configuration.etcd.quota_backend_bytes
-        with suppress(KeyError, ValueError):
-            quota = int(setup.flags["quota-backend-bytes"], 0)
+        if "quota-backend-bytes" in setup.flags:
+            quota = number_in(setup.flags["quota-backend-bytes"])
         return DEFAULT_QUOTA_BYTES if quota == 0 else quota
 
     def _require_fit(self, size_bytes: int, setup: EtcdSetup) -> None:
@@ -462,7 +463,7 @@ def _own_member(cluster: str, name: str | None, setup: EtcdSetup) -> FirstMember
         problem = f"{name} is no voter" if name else "cannot tell this machine's member"
         remedy = f"choose one of {', '.join(urls)} with --member, or {_LIST_MEMBERS}"
         raise WrongUsage(printable(f"{problem}: {remedy}"))
-    if setup.flags.get("force-new-cluster", "false").lower() not in {"false", "0"}:
+    if is_on(setup.flags, "force-new-cluster"):
         raise Failed(f"{setup.source} has --force-new-cluster: remove that flag first")
     print_note(
         f"etcd's flags are from {setup.source}"

@@ -14,7 +14,8 @@ from __future__ import annotations
 import os
 import pwd
 import re
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import pairwise
 
@@ -26,11 +27,14 @@ from e2d.etcd.certs.pem_files import read_pem
 from e2d.etcd.process.command_line import LAUNCH_VARIABLE
 from e2d.etcd.process.procfs import Processes, stat_in_root
 from e2d.support.files import database_in
+from e2d.support.machine.clock import wall_clock
 from e2d.text_files import text_of
 
 _ETCD = re.compile(r"etcd([-_.]?v?\d.*)?")
 _PROXIES = {"gateway", "grpc-proxy"}
 _DATABASE = database_in("/")
+_WAL = re.compile(r"/[0-9a-f]{16}-[0-9a-f]{16}\.wal$")
+_FLAG = re.compile(r"-(?!\d)")
 _MAX_BYTES = 256 * 1024
 
 _DEFAULTS = {"listen-client-urls": "http://localhost:2379"}
@@ -39,6 +43,8 @@ _SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"
 The sections of etcd's configuration file, each with the prefix of the matching flags:
 see ``embed/config.go``.
 """
+
+_FOR_TLS = re.compile(r".*(-file|auto-tls|client-cert-auth)")
 
 
 @frozen(kw_only=True)
@@ -49,6 +55,7 @@ class LocalEtcd:
     :param title: tells the operator which one it is, and whose.
     :param flags: its settings by the names of etcd's flags, wherever they were given.
     :param obstacle: why its settings are not used; empty if they are.
+    :param has_newer_file: whether its configuration file has changed since its start.
     """
 
     title: str
@@ -56,6 +63,7 @@ class LocalEtcd:
     flags: Mapping[str, str] = field(factory=dict)
     obstacle: str = ""
     is_run_by_e2d: bool = False
+    has_newer_file: bool = False
 
     def __str__(self) -> str:
         """The etcd process's title, with its client URLs or why it cannot be used."""
@@ -93,6 +101,16 @@ class EtcdProcesses(Processes):
                 return ours
         return None
 
+    def data_paths(self, pid: int) -> list[str]:
+        """
+        The database and the WAL's directory that an etcd has open, as it sees them.
+
+        Deleted files are left out.
+        """
+        files = self._files_of(pid)
+        databases = {path for path in files if path.endswith(_DATABASE)}
+        return sorted(databases | set(map(os.path.dirname, filter(_WAL.search, files))))
+
     def _member(self, pid: int) -> LocalEtcd | None:
         program = self._link(f"{pid}/exe") or self.describe(pid).name
         name = os.path.basename(program).removesuffix(" (deleted)")
@@ -111,9 +129,18 @@ class EtcdProcesses(Processes):
         if int(owner[1]) not in {0, os.geteuid()} and user != "etcd":
             return evolve(member, obstacle="is another user's, so it is not trusted")
         try:
-            return evolve(member, flags=_DEFAULTS | self._settings(pid, flags))
+            settings, written_at = self._settings(pid, flags)
         except OSError as error:
             return evolve(member, obstacle=f"cannot be examined: {error}")
+        # K3s writes its file after it has started.
+        is_newer = bool(_ETCD.fullmatch(name)) and written_at > self._started_at(pid)
+        return evolve(member, flags=_DEFAULTS | settings, has_newer_file=is_newer)
+
+    def _started_at(self, pid: int) -> float:
+        """When a process started, in seconds since 1970, rounded up."""
+        since_boot = ((self.start_time(pid) or 0) + 1) / os.sysconf("SC_CLK_TCK")
+        age = time.clock_gettime(time.CLOCK_BOOTTIME) - since_boot
+        return wall_clock().timestamp() - age
 
     def _flags_of(self, pid: int, name: str) -> dict[str, str] | None:
         """The etcd flags of a process if it is an etcd member; otherwise None."""
@@ -127,9 +154,12 @@ class EtcdProcesses(Processes):
                 return {"config-file": f"{path.removesuffix(_DATABASE)}/config"}
         return None
 
-    def _settings(self, pid: int, flags: dict[str, str]) -> dict[str, str]:
+    def _settings(
+        self, pid: int, flags: dict[str, str]
+    ) -> tuple[dict[str, str], float]:
         """
-        The effective settings of an etcd process, by the names of its flags.
+        The settings of an etcd process by the names of its flags, and when its file was
+        last written, in seconds since 1970. Without a file, that is 0.
 
         A configuration file replaces flags and variables: see etcd's
         ``etcdmain/config.go``.
@@ -140,9 +170,11 @@ class EtcdProcesses(Processes):
         pairs = re.findall(
             r"\0ETCD_([A-Z_]+)=([^\0]+)", f"\0{os.fsdecode(environment)}"
         )
-        flags = {name.lower().replace("_", "-"): text for name, text in pairs} | flags
+        # Of two variables with one name, Go takes the first.
+        given = {name.lower().replace("_", "-"): text for name, text in reversed(pairs)}
+        flags = given | flags
         if not (path := flags.get("config-file")):
-            return flags
+            return flags, 0.0
         root = self._root_of(pid)
         directory = self._cwd_of(pid)
         inside = f"{root}/{os.path.join(directory, path)}"
@@ -153,7 +185,7 @@ class EtcdProcesses(Processes):
             raise OSError(f"its file {path} is a link in a container")
         if (document := parse(text_of(file.content), Findings(path))) is None:
             raise OSError(f"its file {path} is not valid YAML")
-        return _flags_in_file(document, "")
+        return _flags_in_file(document), os.stat(inside).st_mtime
 
     def _files_of(self, pid: int) -> set[str]:
         with suppress(OSError):
@@ -170,23 +202,52 @@ class EtcdProcesses(Processes):
 def flags_in(arguments: Sequence[str]) -> dict[str, str]:
     """
     Parse etcd's Go-style flags. etcd has no positional arguments, so a word without a
-    dash is a flag's value.
+    dash is a flag's value. So is a negative number.
     """
     flags = {}
-    for word, following in pairwise([*arguments, "-"]):
-        if word.startswith("-"):
+    for word, following in pairwise([*arguments, "--end"]):
+        if _FLAG.match(word):
             name, equals, value = word.lstrip("-").partition("=")
             if not equals:
-                value = "true" if following.startswith("-") else following
+                value = "true" if _FLAG.match(following) else following
             flags[name] = value
     return {name: value for name, value in flags.items() if value}
 
 
-def _flags_in_file(section: MapNode, prefix: str) -> dict[str, str]:
-    flags: dict[str, str] = {}
-    for entry in section.entries:
-        if isinstance(entry.node, MapNode) and entry.key in _SECTIONS:
-            flags |= _flags_in_file(entry.node, _SECTIONS[entry.key])
-        elif isinstance(entry.node, Scalar) and entry.node.value:
-            flags[prefix + entry.key] = str(entry.node.whole_number or entry.node.text)
+def is_on(flags: Mapping[str, str], name: str) -> bool:
+    """Whether a Boolean flag is true, as Go's ``strconv.ParseBool`` reads it."""
+    return flags.get(name, "").lower() not in {"", "0", "f", "false"}
+
+
+def number_in(text: str) -> int | None:
+    """The value of a numeric flag, which is octal after a 0; None if it is invalid."""
+    with suppress(ValueError):
+        return int(text, 8 if re.fullmatch(r"[+-]?0[\d_]+", text) else 0)
+    return None
+
+
+def _flags_in_file(document: MapNode) -> dict[str, str]:
+    """
+    The settings that etcd takes from its file.
+
+    Go's JSON decoder matches keys in any case. It ignores unknown ones, such as a
+    setting for TLS outside its section.
+    """
+    flags = {
+        key: text for key, text in _scalars(document) if not _FOR_TLS.fullmatch(key)
+    }
+    for entry in document.entries:
+        prefix = _SECTIONS.get(entry.key.lower())
+        if prefix is not None and isinstance(entry.node, MapNode):
+            flags |= {
+                prefix + key: text
+                for key, text in _scalars(entry.node)
+                if _FOR_TLS.fullmatch(key)
+            }
     return flags
+
+
+def _scalars(section: MapNode) -> Iterator[tuple[str, str]]:
+    for entry in section.entries:
+        if isinstance(entry.node, Scalar) and entry.node.value:
+            yield entry.key.lower(), str(entry.node.whole_number or entry.node.text)

@@ -13,7 +13,7 @@ from contextlib import suppress
 from attrs import frozen
 
 from e2d.cli.init.distributions import KUBERNETES, why_no_etcd
-from e2d.cli.init.etcd_processes import EtcdProcesses, LocalEtcd
+from e2d.cli.init.etcd_processes import EtcdProcesses, LocalEtcd, is_on
 from e2d.cli.terminal import Failed
 from e2d.config.endpoints import CLIENT_PORT, is_loopback, is_unspecified, read_peer
 from e2d.etcd.certs.pem_files import CertificateError, read_certificates
@@ -76,9 +76,11 @@ def find_routes() -> tuple[LocalEtcd, list[Route]]:
     if member.is_run_by_e2d:
         raise Failed(f"{member}, which needs no agent; set snapshot.file for that e2d")
     if not urls:
+        why = "it may use a container's network or a Unix socket"
+        if member.has_newer_file:
+            why = "its file has changed since it started"
         problem = member.obstacle or (
-            "does not listen on this machine at the TCP address in its settings: it may"
-            " use a container's network or a Unix socket"
+            f"does not listen on this machine at the TCP address in its settings: {why}"
         )
         raise Failed(f"{member.title} {problem}. To use it, {SET_ADDRESS}; {SET_FILES}")
     routes = [
@@ -87,7 +89,7 @@ def find_routes() -> tuple[LocalEtcd, list[Route]]:
         for tls in (_credentials(member) if url.scheme == "https" else [None])
     ]
     if not routes:
-        if "auto-tls" in member.flags and "cert-file" not in member.flags:
+        if is_on(member.flags, "auto-tls") and "cert-file" not in member.flags:
             # Its key is also on the curve P-521, which gRPC's BoringSSL refuses.
             raise Failed(
                 f"{member.title} uses auto-tls, so an agent cannot verify it; give etcd"

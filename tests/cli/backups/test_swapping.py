@@ -91,6 +91,15 @@ class FindingTests(Case):
         self.manifest(env=[wal, {"name": "ETCD_OTHER", "valueFrom": {}}])
         self.assertEqual(self.find().flags.get("wal-dir"), "/host/log")
 
+    def test_flags_that_etcd_does_not_take(self) -> None:
+        """A file replaces the pod's flags, and only the kubelet knows a variable."""
+        for words in ("--config-file=/pod/etcd.yml", "--wal-dir=/pod/$(NODE)"):
+            self.manifest(args=[words])
+            self.assertEqual(self.find(), EtcdSetup())
+        self.manifest(args=["--name=$(NODE)", "--quota-backend-bytes", "-1"])
+        expected = {"data-dir": "/host", "quota-backend-bytes": "-1"}
+        self.assertEqual(self.find().flags, expected)
+
     def test_no_volume(self) -> None:
         """A half-edited manifest is refused."""
         self.manifest(data="/pod-from-backup")
@@ -232,7 +241,8 @@ class ContainerTests(Case):
         """With Bitnami's layout, etcd would not see data that is put there."""
         (self.root / "data/member/wal").mkdir(parents=True)
         os.environ["ETCD_DATA_DIR"] = str(self.root)
-        self.patch(SetupFinder, "_settings", lambda *_: {"data-dir": str(self.root)})
+        settings = {"data-dir": str(self.root)}, 0.0
+        self.patch(SetupFinder, "_settings", lambda *_: settings)
         self.patch(SetupFinder, "_running", lambda *_: ())
         error = self.assertRaises(Failed, SetupFinder().find, 0, None, {"n1"})
         self.assertIn(f"etcd's data is in {self.root}/data", error.message)

@@ -18,6 +18,11 @@ from e2d.cli.init.local_etcd import agent_settings
 from e2d.cli.terminal import run_with_reactor
 click.command()(lambda: print(json.dumps(run_with_reactor(agent_settings))))()
 """
+SETUP = """
+import click
+from e2d.cli.backups.swapping import SetupFinder
+click.command()(lambda: print(SetupFinder().find(2379, None, ()).flags["data-dir"]))()
+"""
 PLAIN = "http://127.0.0.1:2379"
 SECURE = "https://127.0.0.1:2379"
 TLS = "-trusted-ca-file pki/ca.crt -cert-file=pki/server.crt --key-file pki/server.key"
@@ -74,6 +79,34 @@ class Case(IsolatedTestCase):
     def refused(self, before, *words):
         """The refusal."""
         return self.find(before, 1, words)
+
+
+class EditedFileTests(Case):
+    """Etcd runs with what its file said at its start."""
+
+    def test_edited(self) -> None:
+        """No quota, address or directory of a later file is taken for etcd's."""
+        settings = {
+            "Data-Dir": "/srv/data",
+            "Wal-Dir": "/srv/log",
+            "listen-client-http-urls": "http://127.0.0.1:4001",  # so it has no metrics
+            "Quota-Backend-Bytes": 1 << 30,
+            "trusted-ca-file": "ignored outside its section",
+        }
+        file = self.machine.path("/etc/etcd.yml")
+        file.write_text(yaml.safe_dump(settings))
+        self.machine.start("etcd --config-file /etc/etcd.yml")
+        setup = f"{sys.executable} -c {shlex.quote(SETUP)}"
+        self.assertEqual(self.found()["etcd"], {"quotaBackendBytes": 1 << 30})
+        self.assertEqual(self.machine.sh(setup), "/srv/data\n")
+
+        self.machine.sh("mkdir new")
+        for key, used in (("Data-Dir", "/srv/data/member"), ("Wal-Dir", "/srv/log")):
+            file.write_text(yaml.safe_dump(settings | {key: "/srv/new"}))
+            self.assertIn(f"uses {used}", self.machine.run(setup).stdout)
+        self.assertNotIn("etcd", self.found("", "quota is not known"))
+        file.write_text("listen-client-urls: http://127.0.0.1:5001")
+        self.refused("", "has changed since it started")
 
 
 @long
