@@ -8,6 +8,7 @@ from functools import partial
 from attrs import define, evolve
 
 from e2d.agent.client import AgentClient
+from e2d.agent.coverage import CoverageCheck
 from e2d.agent.key_check import KeyCheck
 from e2d.cluster.diagnosis.unserved import NO_NEW_CLIENTS
 from e2d.config.configuration import Configuration
@@ -43,6 +44,7 @@ class Checks(Feature):
 
     _certificates: CertificateMonitor
     _keys: KeyCheck
+    coverage: CoverageCheck
     disk: AgentPerformance
     _filling: GrowthCause
     _roles: RoleCheck
@@ -53,6 +55,8 @@ class Checks(Feature):
         backups = report.snapshots
         assert backups is not None
         backups = evolve(backups, failure=backups.failure or self._keys.problem)
+        if doubt := self.coverage.doubt():
+            backups = evolve(backups, loss_seconds=None, no_promise=doubt)
         limits = (*report.limits, *self.disk.usage())
         report = evolve(report, samples=tuple(self.disk.samples), limits=limits)
         return evolve(
@@ -61,6 +65,7 @@ class Checks(Feature):
 
     def warnings(self) -> Iterator[StatusWarning]:
         """The warnings of all checks."""
+        yield from coded(Code.BACKUP, self.coverage.problem())
         yield from self.disk.warnings or ()
         yield from self._filling.warnings()
         yield from self._roles.warnings()
@@ -123,8 +128,10 @@ def make_checks(
         addresses=[own_etcd_address(configuration)],
         probe=client.ignores_new_connections,
     )
+    coverage = CoverageCheck(clock=reactor, loop=loop, client=client)
     return Checks(
         children={
+            "coverage": coverage,
             "keys": keys,
             "performance": watch,
             "growth": growth,
@@ -134,6 +141,7 @@ def make_checks(
         },
         certificates=files,
         keys=keys,
+        coverage=coverage,
         disk=disk,
         filling=filling,
         roles=roles,

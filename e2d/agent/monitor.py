@@ -15,6 +15,7 @@ from e2d.agent.address import AddressCheck
 from e2d.agent.client import AgentClient
 from e2d.agent.election import Election
 from e2d.agent.identity import Identity
+from e2d.agent.shared_address import SharedAddressCheck
 from e2d.cluster.backups.agents import Agent, OtherAgents
 from e2d.cluster.backups.cautious import encryption_wait
 from e2d.cluster.backups.change_log import backup_conditions, snapshot_interval
@@ -27,7 +28,7 @@ from e2d.cluster.policy import Policy
 from e2d.cluster.recovery.two_clusters import RESTING_SECONDS
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
-from e2d.interfaces import EtcdError
+from e2d.interfaces import EtcdError, Page
 from e2d.model import (
     Absent,
     ChangeLogState,
@@ -80,6 +81,7 @@ class EtcdMonitor(PeriodicService):
     _wall_clock: Callable[[], datetime]
     _client: AgentClient
     _address: AddressCheck
+    _shared: SharedAddressCheck
     _identity: Identity
     _election: Election
     _generations: GenerationCheck
@@ -164,7 +166,6 @@ class EtcdMonitor(PeriodicService):
         self, observation: Observation, status: EtcdStatus
     ) -> tuple[Observation, Wait | Halt | None]:
         client = self._client
-        store = observation.store
         page = await read_own_keys(client)  # that proves a quorum
         members = tuple(await client.members_serializable())
         await self._let_start(members, status)
@@ -179,6 +180,20 @@ class EtcdMonitor(PeriodicService):
         endpoint = client.endpoint
         if targets := await self._address.several_targets(endpoint, status, members):
             return observation, verdicts.several_members(endpoint, targets, members)
+        if halt := await self._several_etcds():
+            return observation, halt
+        return await self._recognize(observation, status, page)
+
+    async def _several_etcds(self) -> Halt | None:
+        if self._client.lineage is None:  # else a lookup must not delay the lease
+            await self._shared.check(is_known=bool(self._identity.known))
+        hosts = self._shared.hosts
+        return verdicts.several_etcds(self._client.endpoint, hosts) if hosts else None
+
+    async def _recognize(
+        self, observation: Observation, status: EtcdStatus, page: Page
+    ) -> tuple[Observation, Wait | Halt | None]:
+        store = observation.store
         is_read = store is not None and store.state is not StoreState.UNCLEAR
         if not is_read and not self._identity.known:
             return observation, verdicts.unread_store(store)
@@ -194,9 +209,12 @@ class EtcdMonitor(PeriodicService):
         if keys is None:
             consequence = "this etcd, which is another cluster, is not backed up"
             emptied = store and store_emptied(store, consequence)
-            return observation, emptied or verdicts.other_cluster(client.endpoint)
+            return observation, emptied or verdicts.other_cluster(self._client.endpoint)
+        if halt := await self._several_etcds():  # now the lineage tells them apart
+            return observation, halt
         own = self._own_record(status)
-        agents = await self._election.take_part(own, page.items, may_write=not alarms)
+        may_write = not observation.alarms
+        agents = await self._election.take_part(own, page.items, may_write=may_write)
         return evolve(observation, keys=keys, agents=agents), None
 
     async def _let_start(

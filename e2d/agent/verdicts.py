@@ -144,6 +144,22 @@ def several_members(
     )
 
 
+def several_etcds(endpoint: str, hosts: Sequence[str]) -> Halt:
+    """
+    Return the status that halts a backup agent whose client address leads to another
+    etcd too.
+
+    See `e2d.agent.shared_address`.
+    """
+    return Halt(
+        code=Code.SEVERAL_MEMBERS,
+        reason=f"{endpoint} leads to several etcds (at {', '.join(hosts)}), so backups"
+        " could have the data of the wrong one",
+        remedy="set clientAddr to a name that only one member has, such as that of its"
+        " container, and restart the agent",
+    )
+
+
 def other_cluster(endpoint: str) -> Halt:
     """
     Return the status that halts a backup agent whose etcd is not the cluster that has

@@ -32,6 +32,16 @@ def key_of(option: str, text: str) -> bytes:
         raise WrongUsage(f"{option}: {error}") from None
 
 
+def command_client(configuration: Configuration, pool: SnapshotThreads) -> EtcdClient:
+    """Create a client of the etcd of a node, or of an agent."""
+    from e2d.agent.client import CommandClient
+    from e2d.etcd.client.building import make_client
+
+    if configuration.is_agent:
+        return make_client(configuration, pool, CommandClient)
+    return make_client(configuration, pool)
+
+
 def with_etcd(
     configuration: Configuration,
     work: Callable[[SnapshotThreads, EtcdClient], Awaitable[_T]],
@@ -39,13 +49,12 @@ def with_etcd(
     """Run a coroutine with a client of the etcd that a configuration describes."""
 
     async def run(reactor: IDaemonReactor) -> _T:
-        from e2d.etcd.client.building import make_client
         from e2d.interfaces import EtcdDenied, EtcdError, EtcdUnavailable
         from e2d.support.machine.threads import SnapshotThreads
 
         pool = SnapshotThreads(reactor)
         pool.threads.start()
-        client = make_client(configuration, pool)
+        client = command_client(configuration, pool)
         try:
             return await work(pool, client)
         except EtcdUnavailable as error:

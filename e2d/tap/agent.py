@@ -16,6 +16,7 @@ from e2d.agent.election import Election
 from e2d.agent.identity import Identity
 from e2d.agent.monitor import EtcdMonitor
 from e2d.agent.reporter import AgentReporter
+from e2d.agent.shared_address import SharedAddressCheck
 from e2d.api.control_commands import (
     backup_wait_commands,
     refuse_as_agent,
@@ -27,6 +28,7 @@ from e2d.etcd.client.access import etcd_login, own_etcd_address, own_etcd_tls
 from e2d.interfaces import Command
 from e2d.model import NodeName
 from e2d.snapshots.feature import Backups
+from e2d.status.document import BackupGoal, WaitAnswer
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.support.services import ResourceService, released
@@ -48,12 +50,27 @@ def agent_tree(process: Process) -> Children:
         process.state,
         agent=AgentDuties(process.state),
     )
-    monitor = _monitor(process, pool, client, backups)
+    host = own_etcd_address(process.configuration).host
+    resolve = partial(pool.run, partial(_addresses_of, host))
+    shared = SharedAddressCheck(
+        clock=process.reactor,
+        client=client,
+        connect=partial(_connect, process, pool),
+        resolve=resolve,
+    )
+    address = AddressCheck(partial(_connect, process, pool), resolve)
+    monitor = _monitor(process, client, backups, address, shared)
     checks = make_checks(process.settings.current, process.state, pool, client, backups)
     view = _view(process, backups)
+
+    async def backed_up(goal: BackupGoal | None, waited: float) -> WaitAnswer:
+        if doubt := checks.coverage.doubt():
+            return WaitAnswer(doubt, goal)
+        return await backups.checks.backed_up(goal, waited)
+
     commands = {
         **snapshot_commands(backups.snapshots),
-        **backup_wait_commands(backups.checks.backed_up),
+        **backup_wait_commands(backed_up),
         "*": Command("control the cluster", refuse_as_agent),
     }
     threads = ResourceService(pool.threads.start, pool.stop)
@@ -61,7 +78,11 @@ def agent_tree(process: Process) -> Children:
         "process": process_service(process),
         "hooks": hooks_service(process, view.report, lambda: checks.disk.warnings),
         "etcd": _Etcd(
-            children={"threads": threads, "client": released(client.close)},
+            children={
+                "threads": threads,
+                "client": released(client.close),
+                "address": shared,
+            },
             client=client,
         ),
         # The monitor hands over to another agent only after the last writes are stored.
@@ -82,31 +103,37 @@ class _Etcd(Feature):
         self._client.log_in_as(etcd_login(configuration))
 
 
-def _connect(process: Process, pool: SnapshotThreads) -> AgentClient:
-    configuration = process.configuration
+def _connect(
+    process: Process, pool: SnapshotThreads, ip: str | None = None
+) -> AgentClient:
+    """Make a client for ``clientAddr``, or for one IP address of its host."""
+    address = own_etcd_address(process.configuration)
+    tls = own_etcd_tls(process.configuration)
     client = AgentClient(
         process.reactor,
         pool.threads,
-        own_etcd_address(configuration),
-        tls=own_etcd_tls(configuration),
+        evolve(address, host=ip or address.host),
+        tls=tls and evolve(tls, name=address.host),
     )
-    client.log_in_as(etcd_login(configuration))
+    client.log_in_as(etcd_login(process.settings.current()))
     return client
 
 
 def _monitor(
-    process: Process, pool: SnapshotThreads, client: AgentClient, backups: Backups
+    process: Process,
+    client: AgentClient,
+    backups: Backups,
+    address: AddressCheck,
+    shared: SharedAddressCheck,
 ) -> EtcdMonitor:
     configuration = process.configuration
-    resolve = partial(_addresses_of, own_etcd_address(configuration).host)
     settings = agent_settings(configuration)
     return EtcdMonitor(
         clock=process.reactor,
         wall_clock=wall_clock,
         client=client,
-        address=AddressCheck(
-            partial(_connect, process, pool), partial(pool.run, resolve)
-        ),
+        address=address,
+        shared=shared,
         identity=Identity(client, secrets.token_bytes),
         election=Election(client),
         generations=backups.taker.generations,
@@ -150,7 +177,7 @@ def _addresses_of(host: str) -> set[str]:
     """
     try:
         results = socket.getaddrinfo(host, None)
-    except OSError:
+    except (OSError, UnicodeError):
         return set()
     return {
         str(address[0]) for family, *_, address in results if family == results[0][0]

@@ -14,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice.problem import Problem
 from e2d.agent.election import Election
+from e2d.agent.shared_address import SharedAddressCheck
 from e2d.cluster.backups import agents
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.cluster.policy import Policy
@@ -41,6 +42,9 @@ TAKEOVER_SECONDS = 14
 class Client(FakeChangeSource):
     """It has room for the lineage."""
 
+    lineage = None
+    strangers = 0
+
 
 class Agent:
     """The real monitor. In place of backups, it only has duties."""
@@ -59,6 +63,12 @@ class Agent:
             client=client,
             address=parts["agent.address"].AddressCheck(
                 lambda: run.client(name), lambda: succeed(set())
+            ),
+            shared=SharedAddressCheck(
+                clock=run.clock,
+                client=client,
+                connect=run.client,
+                resolve=lambda: succeed(set()),
             ),
             identity=parts["agent.identity"].Identity(client, run.dice.randbytes),
             election=parts["agent.election"].Election(client),

@@ -48,7 +48,8 @@ configs:
     content: |
       apiVersion: e2d.crit.sh/v1beta1
       kind: BackupAgent
-      clientAddr: etcd:2379 # yours: one member
+      # Not the service's name, which other projects on the network may have too.
+      clientAddr: ${COMPOSE_PROJECT_NAME}-etcd-1:2379 # yours: one member's container
       dataDir: /var/lib/e2d
       snapshot:
         file: file:///var/backups/e2d/

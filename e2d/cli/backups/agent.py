@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 
 from e2d.advice import Command
+from e2d.agent.client import CommandClient
 from e2d.agent.identity import own_lineage
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder
@@ -57,6 +58,8 @@ async def recognize(client: EtcdClient, store: ISnapshotStore) -> ClusterFolder 
     """
     Find the latest folder in the store with backups of this etcd cluster.
 
+    From then on, a `CommandClient` refuses any other cluster.
+
     :return: None if the store has no backups.
     :raises Failed: the backups in the store are from another cluster.
     """
@@ -70,6 +73,8 @@ async def recognize(client: EtcdClient, store: ISnapshotStore) -> ClusterFolder 
             f"etcd at {client.endpoint} is not the cluster whose backups are in"
             f" {store.url}: it was wiped or replaced; see `e2d explain E2D-H27`"
         )
+    if isinstance(client, CommandClient):
+        client.lineage = lineage
     return latest[lineage] if lineage else None
 
 

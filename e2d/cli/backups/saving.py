@@ -67,14 +67,14 @@ def save(config: str | None, *, accept_loss: bool, as_json: bool) -> None:
 
     async def take(pool: SnapshotThreads, store: ISnapshotStore) -> TakenSnapshot:
         from e2d.cli.backups.agent import recognize
+        from e2d.cli.key_access import command_client
         from e2d.cluster.etcd_keys import same_stores
-        from e2d.etcd.client.building import make_client
         from e2d.snapshots.writing.taking import as_failure
         from e2d.tap.backups.building import make_taker
 
         if reason := await why_outdated(store):  # a new heartbeat would cancel the mark
             raise Failed(f"{reason}: correct snapshot.file")
-        client = make_client(configuration, pool)
+        client = command_client(configuration, pool)
         try:
             taker = make_taker(configuration, client, store, pool)
             if configuration.is_agent and (own := await recognize(client, store)):

@@ -10,8 +10,9 @@ from typing import TypeVar
 import yaml
 
 from e2d.agent.client import AgentClient
+from e2d.agent.coverage import v2_problem, version_problem
 from e2d.cli.backups.access import store_threads
-from e2d.cli.init.etcd_processes import LocalEtcd
+from e2d.cli.init.etcd_processes import LocalEtcd, number_in
 from e2d.cli.init.etcd_routes import SET_ADDRESS, SET_FILES, Refusal, Route, find_routes
 from e2d.cli.init.service_needs import HIDDEN_FROM_SERVICE
 from e2d.cli.terminal import Failed
@@ -97,7 +98,7 @@ async def _first_working(
         )
         using = f" with {route.tls.cert}" if route.tls and route.tls.cert else ""
         try:
-            state = await _check(client)
+            state = await _check(pool.reactor, client, notes)
             etcd = await _etcd_section(client, member, login, notes)
             roots = await served_roots(client, steps=_SEARCH_STEPS)
         except EtcdError as error:
@@ -116,12 +117,14 @@ async def _first_working(
     raise Refusal(f"cannot use {member.title}; {remedy}", *failures)
 
 
-async def _check(client: AgentClient) -> str:
+async def _check(reactor: IDaemonReactor, client: AgentClient, notes: list[str]) -> str:
     """
     Check that etcd has quorum and that the client may take snapshots, and describe the
-    member.
+    member. What the backups would lack is added to ``notes``.
     """
     status = await client.status()
+    if problem := version_problem(status.version):
+        raise Failed(str(problem))
     names = {member.member_id: member.name for member in await client.members()}
     if status.member_id not in names:
         raise Failed(f"{client.endpoint} is a proxy; {SET_ADDRESS}")
@@ -132,6 +135,8 @@ async def _check(client: AgentClient) -> str:
     except EtcdRefused as refusal:
         if "future revision" not in refusal.message:
             raise
+    if problem := await v2_problem(reactor, client, status.version):
+        notes.append(f"the agent will report its backups as at risk, since {problem}")
     name = f"member {names[status.member_id]} in a cluster of {len(names)}"
     return ", ".join(
         [f"version {status.version}", name, *map(str.strip, status.errors)]
@@ -151,10 +156,11 @@ async def _etcd_section(
         if not await client.auth_enabled():
             notes.append("the password was not checked: etcd's authentication is off")
     if await client.gauge(b"etcd_server_quota_backend_bytes") is None:
-        quota = member.flags.get("quota-backend-bytes", "0")
-        if quota.isdecimal() and not quota.startswith("0"):
-            keys["quotaBackendBytes"] = int(quota)
-        elif quota != "0" or member.pid is None or member.obstacle:
+        quota = number_in(member.flags.get("quota-backend-bytes", "0"))
+        is_known = member.pid and not (member.obstacle or member.has_newer_file)
+        if is_known and quota and quota > 0:
+            keys["quotaBackendBytes"] = quota
+        elif quota != 0 or not is_known:
             notes.append("etcd's quota is not known: set etcd.quotaBackendBytes")
     return {"etcd": keys} if keys else {}
 

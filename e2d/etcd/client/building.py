@@ -26,13 +26,17 @@ def peers_of(configuration: Configuration) -> partial[EtcdPeers]:
     )
 
 
-def make_client(configuration: Configuration, pool: SnapshotThreads) -> EtcdClient:
+def make_client(
+    configuration: Configuration,
+    pool: SnapshotThreads,
+    kind: type[EtcdClient] = EtcdClient,
+) -> EtcdClient:
     """Create a client of this node's etcd, for use by a command-line tool."""
     # A reply takes four times its size in memory. 12 MiB hold the largest value that
     # etcd recommends (``recommendedMaxRequestBytes`` in its ``server.go``).
     is_raised = "max-request-bytes" in dict(configuration.etcd.extra_args)
     is_raised |= configuration.is_agent  # it does not know etcd's flags
-    return EtcdClient(
+    return kind(
         pool.reactor,
         pool.threads,
         own_etcd_address(configuration),

@@ -25,6 +25,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
@@ -32,7 +33,7 @@ from attrs import define, field
 
 from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.rows import read_varint
-from e2d.etcd.client.connection import Connection
+from e2d.etcd.client.connection import Connection, Guard
 from e2d.etcd.client.errors import error_of
 from e2d.interfaces import EtcdRefused, EtcdUnavailable
 from e2d.model.changes import Change, Changes, TakeChanges
@@ -74,23 +75,30 @@ _revision = attrgetter("revision")
 
 
 async def read_changes(
-    connection: Connection, first: int, last: int, take: TakeChanges
+    connection: Connection,
+    first: int,
+    last: int,
+    take: TakeChanges,
+    guard: Guard | None = None,
 ) -> int:
     """
     Read the changes of all keys from revision ``first`` up to at most ``last``, pass
     them to ``take``, and return the last revision that was read.
 
     See `IChangeSource.changes`, and Note [A watch for each thousand revisions].
+
+    :param guard: see `Connection.open_http2`.
     """
     starts = range(first, last + 1, REVISIONS_A_WATCH)[:MAX_WATCHES]
     with ExitStack() as stack:
+        open_watches = partial(_open_watches, connection, guard, stack, starts)
         try:
-            watches = await _open_watches(connection, stack, starts, fragment=False)
+            watches = await open_watches(fragment=False)
         except (EtcdRefused, EtcdUnavailable) as error:
             if not any(text in str(error) for text in _TOO_LARGE):
                 raise
             stack.close()
-            watches = await _open_watches(connection, stack, starts, fragment=True)
+            watches = await open_watches(fragment=True)
         reached = first - 1
         for start, watch in zip(starts, watches, strict=False):
             if reached == start - 1:
@@ -101,13 +109,18 @@ async def read_changes(
 
 
 async def _open_watches(
-    connection: Connection, stack: ExitStack, starts: range, *, fragment: bool
+    connection: Connection,
+    guard: Guard | None,
+    stack: ExitStack,
+    starts: range,
+    *,
+    fragment: bool,
 ) -> list[_Watch]:
     """Open a watch at each start revision, and wait until each response begins."""
     watches = []
     for start in starts:
         stream = stack.enter_context(
-            closing(await connection.open_http2(methods.WATCH))
+            closing(await connection.open_http2(methods.WATCH, guard))
         )
         fields = {"key": b"\0", "range_end": b"\0", "start_revision": start}
         stream.send(_request(create_request={**fields, "fragment": fragment}))

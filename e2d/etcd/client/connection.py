@@ -59,7 +59,13 @@ from e2d.etcd.client.errors import error_of
 from e2d.etcd.client.session import ClusterSessions, Login, Session, first_accepted
 from e2d.etcd.client.streams import SnapshotStream
 from e2d.etcd.client.tls import ClientTLS
-from e2d.interfaces import EtcdDenied, EtcdRefused, EtcdUnavailable, IDaemonReactor
+from e2d.interfaces import (
+    EtcdDenied,
+    EtcdError,
+    EtcdRefused,
+    EtcdUnavailable,
+    IDaemonReactor,
+)
 from e2d.model import Address
 from e2d.rpc import methods
 from e2d.rpc.errors import (
@@ -102,6 +108,12 @@ Redirect = Callable[[], Address | None]
 A function that returns the temporary address of this node's etcd, or None if etcd
 listens at its usual address.
 """
+
+Call = Callable[[Method, Fields], Awaitable[Reply]]
+"""Calls a method of etcd's API on one connection."""
+
+Guard = Callable[[Call], Awaitable[None]]
+"""Raises `EtcdError` unless a connection leads to the expected etcd."""
 
 
 class NoCredentials(EtcdUnavailable):
@@ -175,6 +187,7 @@ class Connection:
     _channel_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _calls: Counter[GrpcChannel] = field(factory=Counter, init=False)
     _http2: Http2Channel | None = field(default=None, init=False)
+    _guarded: Http2Channel | None = field(default=None, init=False)
     _http2_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _session: Session | None = field(default=None, init=False)
     _cluster_id: int | None = field(default=None, init=False)
@@ -337,14 +350,32 @@ class Connection:
         self._snapshots.add(snapshot)
         return snapshot
 
-    async def open_http2(self, method: Method) -> Http2Stream:
+    async def open_http2(
+        self, method: Method, guard: Guard | None = None
+    ) -> Http2Stream:
         """
         Open a stream to etcd whose large messages can be read piece by piece.
 
         This does not log in: it uses the token of a call made just before.
+
+        :param guard: checks each connection once. One that fails is closed.
         """
         channel = await self.http2_channel()
+        if guard is not None and channel is not self._guarded:
+            try:
+                await guard(partial(self._call_http2, channel))
+            except EtcdError as error:
+                channel.abort(str(error))
+                raise
+            self._guarded = channel
         return channel.open(method, self._session.metadata if self._session else ())
+
+    async def _call_http2(
+        self, channel: Http2Channel, method: Method, fields: Fields
+    ) -> Reply:
+        metadata = self._session.metadata if self._session else ()
+        call = channel.call(method, fields, metadata)
+        return await self._within(self._timeouts.request, call)
 
     async def http2_channel(self) -> Http2Channel:
         """Return the connection for watches and metrics; connect if there is none."""

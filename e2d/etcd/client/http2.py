@@ -36,7 +36,8 @@ from e2d.interfaces import (
     IDaemonReactor,
 )
 from e2d.model import Address
-from e2d.rpc.methods import Metadata, Method
+from e2d.rpc.messages import message_class
+from e2d.rpc.methods import Fields, Metadata, Method, Reply
 from e2d.support.connections import REQUEST_ERRORS, error_text, is_cancellation
 from e2d.support.deadlines import TimedOut, calling_later, within
 
@@ -131,6 +132,21 @@ class Http2Channel(Protocol):
         """
         headers = ("content-type", "application/grpc"), ("te", "trailers"), *metadata
         return self._request("POST", method.path, headers, WINDOW_BYTES)
+
+    async def call(self, method: Method, fields: Fields, metadata: Metadata) -> Reply:
+        """
+        Call a gRPC method that has one request and one small reply.
+
+        :raises EtcdError: etcd failed, or refused.
+        """
+        with closing(self.open(method, metadata)) as stream:
+            stream.send(message_class(method.request)(**fields).SerializeToString())
+            with suppress(ProtocolError):  # etcd has refused already
+                self._state.end_stream(stream.number)
+            self._flush()
+            if not 0 < (size := await stream.next_message()) <= WINDOW_BYTES // 2:
+                raise EtcdUnavailable(str(self.address), f"a reply has {size} bytes")
+            return message_class(method.response).FromString(await stream.read(size))
 
     async def start_of_metrics(self, seconds: float) -> bytes:
         """Like `metrics`, but get only their first bytes; none if that fails."""

@@ -92,6 +92,11 @@ class Scrape:
         return self._connection is not None
 
     @property
+    def status(self) -> int | None:
+        """The HTTP status of the last reply; None before the first."""
+        return self._status
+
+    @property
     def was_rejected(self) -> bool:
         """Whether the server dropped the failed request, or has no ``/metrics``."""
         if self._status is None:
@@ -111,14 +116,18 @@ class Scrape:
         """
         await self._request(_METRICS, {}, _Body(on_data, has_all))
 
-    async def get(self, path: str, headers: Mapping[str, str]) -> bytes:
+    async def get(
+        self, path: str, headers: Mapping[str, str], until: bytes | None = None
+    ) -> bytes:
         """
         Request another path, and return the body of the reply, whatever its status.
 
+        :param until: the rest of the body is not needed once these bytes have arrived.
         :raises UnreadableMetrics: the answer is not complete.
         """
         content = bytearray()
-        await self._request(path, headers, _Body(content.extend, bool))
+        body = _Body(content.extend, lambda: until is not None and until in content)
+        await self._request(path, headers, body)
         return bytes(content)
 
     async def _request(

@@ -38,6 +38,7 @@ class ClientTLS:
         Note [Expected name in a certificate].
     :param advertised_host: for connections to other members: the host that this node's
         etcd advertises. None for connections to this node's own etcd.
+    :param name: the host name for which an IP address stands, if it does.
     """
 
     ca: str
@@ -47,6 +48,7 @@ class ClientTLS:
     is_optional: bool = False
     server_cert: str | None = None
     advertised_host: str | None = None
+    name: str | None = None
 
     def client_certificate(self) -> tuple[str | None, str | None]:
         """
@@ -61,6 +63,7 @@ class ClientTLS:
 
     def expected_name(self, host: str) -> str:
         """The name that the certificate of the etcd at a host must have. Blocks."""
+        host = self.name or host
         if self.server_cert is None:
             return host
         # Imported late: without TLS, the module that reads certificates is not needed.

@@ -35,9 +35,10 @@ class Tunnel:
         """Change where new connections go."""
         self._targets = cycle(targets)
 
-    def cut(self) -> None:
-        """Break the connections that it has."""
-        sockets, self._sockets = self._sockets, []
+    def cut(self, keep: int = 0) -> None:
+        """Break the connections that it has, except so many of the first."""
+        sockets = self._sockets[2 * keep :]
+        del self._sockets[2 * keep :]
         for each in sockets:
             _end(each)
 
