@@ -144,6 +144,19 @@ class AgentTests(ComposeTestCase):
         self.lose_volume_and_restore()
         self.assertEqual(self.orders(), 40)
 
+    def test_other_project(self) -> None:
+        """Another project's service ``etcd`` on the network is left alone."""
+        self.start_empty_etcd()
+        other = yaml.safe_load(OWN_FILE) | {"name": "blog"}
+        other["networks"] = {"default": {"name": "shop_default", "external": True}}
+        other["services"]["etcd"] |= {"networks": ["default"], "ports": [], "user": "0"}
+        (self.project / "other.yaml").write_text(yaml.safe_dump(other))
+        self.compose("-f other.yaml up --detach --wait")
+        self.type(*self.add)
+        self.assertIn("lineage", self.etcdctl("get --prefix /.e2d/"))
+        theirs = self.compose("-f other.yaml exec etcd etcdctl get --prefix /.e2d/")
+        self.assertEqual(theirs, "")
+
     def test_secrets(self) -> None:
         """With a password, the restored etcd has its users. Git sees no secret."""
         additions, settings = map(yaml.safe_load, blocks(PAGE, "yaml"))
