@@ -9,15 +9,16 @@ else. The program no longer has its old model, but the old schema describes each
 
 A value that the new type would misread has to be converted. A step has done so if it
 returned other JSON in the value's place, or an object such as a member. Whether the
-result is right can't be known.
+result is right can't be known. A step that only moves a value has not converted it.
 """
 
 from __future__ import annotations
 
 import re
-from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
+from itertools import chain
 from typing import NamedTuple, TypeAlias
 
 from attrs import define, field
@@ -32,6 +33,8 @@ _Key: TypeAlias = str | int
 
 _TOKEN = re.compile(r"""'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"|[][(){}?]|[^][(){}?,: ]+""")
 """A quoted text, a bracket, a question mark or a word in the description of a type."""
+
+_COLLECTIONS = (list, tuple, set, frozenset)
 
 _OBJECT = "object"
 _FIXED_TUPLE = "fixed tuple"
@@ -143,6 +146,14 @@ class _Risk(NamedTuple):
     is_converted: bool
 
 
+class _Leaf(NamedTuple):
+    """A value without parts, somewhere in a row."""
+
+    place: tuple[_Key, ...]
+    type: _Type
+    value: Value
+
+
 class SchemaChange:
     """
     Compares a table's rows before and after the steps of a migration; see Note [Values
@@ -198,19 +209,64 @@ def _risks(
         return
     if problem := _problem(old, new, before):
         yield _Risk(place, problem, _is_converted(old, before, after))
-    if not isinstance(before, list | dict):
+    if _has_parts(before) or _has_parts(after):
+        yield from _risks_in_parts(old, new, before, after, place)
+
+
+def _risks_in_parts(
+    old: _Type, new: _Type, before: Json, after: Value, place: tuple[_Key, ...]
+) -> Iterator[_Risk]:
+    """Compare each field or item with the stored ones that it may have come from."""
+    is_object = _OBJECT in (old.kind, new.kind)
+    stored, returned = map(_fields if is_object else _items, (before, after))
+    if not (stored and returned):  # the step has wrapped or unwrapped the value
+        yield from _moved(_leaves(old, before, ()), _leaves(new, after, place))
         return
-    if _OBJECT in (old.kind, new.kind):
-        stored, returned = _fields(before), _fields(after)
+    if is_object:
+        sources = _former_names(stored, returned)
     else:
-        stored, returned = _former_items(before, after), _items(after)
+        sources = _former_positions(stored, returned, isinstance(after, list | tuple))
+    added: list[_Leaf] = []
     for key, value in returned.items():
-        sources = [key] if key in stored else _former_names(value, stored, returned)
         readings = (
             list(_risks(old.part(at), new.part(key), stored[at], value, (*place, key)))
-            for at in sources
+            for at in sources[key]
         )
         yield from min(readings, key=len, default=[])
+        if not sources[key]:
+            added += _leaves(new.part(key), value, (*place, key))
+    gone = stored.keys() - chain.from_iterable(sources.values()) if added else ()
+    removed = (leaf for at in gone for leaf in _leaves(old.part(at), stored[at], ()))
+    yield from _moved(removed, added)
+
+
+def _moved(removed: Iterable[_Leaf], added: Iterable[_Leaf]) -> Iterator[_Risk]:
+    """Take a value in a new place for an equal one that has left its place."""
+    types = defaultdict(set)
+    for leaf in removed:
+        types[repr(leaf.value)].add(leaf.type)
+    for place, new, value in added:
+        data = to_json(value)
+        readings = (
+            list(_risks(old, new, data, value, place)) for old in types[repr(data)]
+        )
+        yield from min(readings, key=len, default=[])
+
+
+def _leaves(
+    declared: _Type | None, value: Value, place: tuple[_Key, ...]
+) -> Iterator[_Leaf]:
+    if declared is None:
+        return
+    if not _has_parts(value):
+        yield _Leaf(place, declared, value)
+    parts = _fields(value) if declared.kind == _OBJECT else _items(value)
+    for key, part in parts.items():
+        yield from _leaves(declared.part(key), part, (*place, key))
+
+
+def _has_parts(value: Value) -> bool:
+    return isinstance(value, (*_COLLECTIONS, Mapping)) or is_record(type(value))
 
 
 def _fields(value: Value) -> Mapping[_Key, Value]:
@@ -222,36 +278,44 @@ def _fields(value: Value) -> Mapping[_Key, Value]:
 def _items(value: Value) -> Mapping[_Key, Value]:
     if isinstance(value, Mapping):
         value = [list(pair) for pair in value.items()]
-    is_container = isinstance(value, list | tuple | set | frozenset)
-    return dict(enumerate(value)) if is_container else {}
+    return dict(enumerate(value)) if isinstance(value, _COLLECTIONS) else {}
 
 
-def _former_items(before: Json, after: Value) -> Mapping[_Key, Json]:
+def _former_positions(
+    stored: Mapping[_Key, Json], returned: Mapping[_Key, Value], has_order: bool
+) -> dict[_Key, list[_Key]]:
     """
-    For each position in a container that a step has returned, the stored item that it
-    came from, or None.
+    For each item of a container that a step has returned, where it was stored.
 
-    If items were added or removed, or have no order, an equal item is the best guess.
+    If items were added, removed or reordered, or have no order, an equal item is the
+    best guess.
     """
-    stored, returned = _items(before), _items(after)
-    if isinstance(after, list | tuple) and len(stored) == len(returned):
-        return stored
-    by_text = {repr(item): item for item in stored.values()}
+    before = {at: repr(item) for at, item in stored.items()}
+    after = {key: repr(to_json(item)) for key, item in returned.items()}
+    in_place: dict[_Key, list[_Key]] = {
+        key: [key] if len(before) == len(after) else [] for key in after
+    }
+    is_edited = sorted(before.values()) != sorted(after.values())
+    if has_order and len(before) == len(after) and is_edited:
+        return in_place
+    by_text = {text: [at] for at, text in before.items()}
     return {
-        key: by_text.get(repr(to_json(item)), stored.get(key))
-        for key, item in returned.items()
+        key: [key] if before.get(key) == text else by_text.get(text, in_place[key])
+        for key, text in after.items()
     }
 
 
 def _former_names(
-    value: Value, stored: Mapping[_Key, Json], returned: Mapping[_Key, Value]
-) -> list[_Key]:
-    """The fields that a step has removed, and that had a new field's value."""
-    return [
-        name
-        for name in stored
-        if name not in returned and stored[name] == to_json(value)
-    ]
+    stored: Mapping[_Key, Json], returned: Mapping[_Key, Value]
+) -> dict[_Key, list[_Key]]:
+    """For each field, its own name, or else the removed fields that had its value."""
+    removed = [name for name in stored if name not in returned]
+    return {
+        name: [name]
+        if name in stored
+        else [old for old in removed if stored[old] == to_json(value)]
+        for name, value in returned.items()
+    }
 
 
 def _is_converted(old: _Type, before: Json, after: Value) -> bool:

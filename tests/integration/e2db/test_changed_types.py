@@ -263,6 +263,44 @@ class NestedTests(ChangeTestCase):
         step = converting(lambda items: dict(sorted(items.items())))
         self.refuses(MEMBERS, dict[str, Moved], step)
 
+    def test_reordered_items(self) -> None:
+        """Nor has a step that sorts them, or that drops some and edits the others."""
+        self.store(list[Old], [Old.PAID, Old.NEW])
+        self.refuses(MEMBERS, list[Moved], converting(sorted))
+        old, new = record(a=str, b=Old), record(a=str, b=Moved)
+        self.store(list[old], [old("x", Old.NEW), old("y", Old.PAID)])
+        step = converting(lambda parts: [{**part, "a": "z"} for part in parts[1:]])
+        self.refuses(MEMBERS, list[new], step)
+        step = converting(lambda parts: [{"a": "z", "b": 3} for _ in parts[1:]])
+        self.assertEqual([new("z", Moved.PAID)], self.migrate(list[new], step))
+
+    def test_wrapped(self) -> None:
+        """Nor has one that puts a value into a container or an object."""
+        self.store(str, "abcd")
+        self.refuses("read as bytes", list[bytes], converting(lambda text: [text]))
+        self.store(Old, Old.PAID)
+        new = record(b=Moved)
+        self.refuses(MEMBERS, new, converting(lambda value: {"b": value}))
+
+        def nest(row):
+            return {"id": row["id"], "order": {"b": row["value"]}}
+
+        self.refuses("in Item.order.b", new, nest, field="order")
+        self.assertIs(Old.PAID, self.migrate(record(b=Old), nest, field="order").b)
+
+    def test_unwrapped(self) -> None:
+        """Nor has one that takes it out."""
+        old = record(b=Old)
+        self.store(old, old(Old.PAID))
+        self.refuses(MEMBERS, Moved, converting(lambda part: part["b"]))
+
+        def flatten(row):
+            return {"id": row["id"], **row["value"]}
+
+        self.refuses("in Item.b", Moved, flatten, field="b")
+        step = converting(lambda part: by_name(part["b"]))
+        self.assertIs(Moved.PAID, self.migrate(Moved, step))
+
     def test_objects(self) -> None:
         """A step that converts one field does not vouch for another."""
         old, new = record(a=str, b=Old), record(a=bytes, b=Moved)
