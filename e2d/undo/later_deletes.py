@@ -2,7 +2,8 @@
 Finds the keys that were missing in a restore's preview, and were deleted again since.
 
 No condition of a transaction tells such a key from one that was missing all along. Only
-etcd's history does.
+etcd's history does. An e2db row that was only put counts too: its own condition fails,
+but not those of its old index entries.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ class LaterDeletes:
     _note: Callable[[str], None]
     _keys: set[bytes] = field(factory=set, init=False)
     _noted: set[str] = field(factory=set, init=False)
+    _has_read: bool = field(default=False, init=False)
 
     def __contains__(self, key: object) -> bool:
         """Whether the history that was read has a delete of a missing key."""
@@ -73,6 +75,7 @@ class LaterDeletes:
         elif last > self._revision and not await self._read_up_to(last):
             problem = "etcd has compacted that history"
         self._revision = last
+        self._has_read = True
         return problem
 
     async def _read_up_to(self, last: int) -> bool:
@@ -96,10 +99,12 @@ class LaterDeletes:
 
     async def _take(self, batch: Changes) -> None:
         for revision, is_delete, row in batch.changes:
-            if is_delete and revision > self._revision:
-                key = key_in(row)
-                if self._comparison.difference(key).kind is Kind.DELETED:
-                    self._keys.add(key)
+            key = key_in(row)
+            # After the first reading, a put may be the restore's own.
+            counts = is_delete or (key.startswith(b"/e2db/") and not self._has_read)
+            is_new = counts and revision > self._revision
+            if is_new and self._comparison.difference(key).kind is Kind.DELETED:
+                self._keys.add(key)
 
     def _note_once(self, problem: str) -> None:
         if problem not in self._noted:

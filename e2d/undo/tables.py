@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 import sqlite3
+from collections import Counter
 from collections.abc import Iterator
 from enum import IntEnum, StrEnum, auto
 from itertools import groupby
@@ -28,6 +29,8 @@ from e2d.undo.temporary_files import UndoError, require_space, scratch_database
 _TABLE = re.compile(rb"/e2db/[^/]+/tables/[^/]+/")
 
 _SCHEMA = "CREATE TABLE keys (key BLOB PRIMARY KEY, revision INT, origin INT)"
+
+_NO_ENTRIES = "rows are selected without their index entries: select the whole table"
 
 
 class _Origin(IntEnum):
@@ -192,6 +195,17 @@ class _Table:
             yield Finding(self._prefix, Damage.INDEXES)
         if "unique" in flags:
             yield from self._duplicates(generation, field, flags)
+            if checksum and self._hides_duplicates(generation, field):
+                yield Finding(self._prefix, Damage.UNCHECKED, _NO_ENTRIES, forbids=True)
+
+    def _hides_duplicates(self, generation: str, field: str) -> bool:
+        """Whether rows come back without entries in an index that has new values."""
+        rows, entries = (
+            Counter(origin for _, _, origin in self._below(path))
+            for path in (f"rows/{generation}/", f"index/{generation}/{field}/")
+        )
+        may_collide = rows[_Origin.RESTORED] and entries[_Origin.LATER]
+        return bool(may_collide) and rows.total() > entries.total()
 
     def _duplicates(
         self, generation: str, field: str, flags: list[str]

@@ -146,6 +146,30 @@ class TableTests(UndoCase):
         self.assert_whole(self.users, self.rows[1:])
 
     @long
+    def test_inserted_while_asking(self, etcd) -> None:
+        """A row that has come back with other values gets no old index entries."""
+        self.begin_without_store(etcd)
+        self.fill()
+        self.users.delete(1)
+        self.rows[0] = User(1, "other", age=9)
+        words = ("restore", "--prefix=/e2db/", f"--revision={self.good}")
+        self.confirm_after(partial(self.users.insert, self.rows[0]), *words)
+        self.assert_whole(self.users, self.rows)
+
+    @long
+    def test_only_rows(self, etcd) -> None:
+        """Without their index entries, nothing shows whether a value is taken."""
+        self.begin_without_store(etcd)
+        self.fill()
+        self.users.delete(1)
+        self.users.insert(User(0, "u0"))
+        before = self.content(b"/e2db/")
+        words = ("--prefix=/e2db/app/tables/User/rows/", f"--revision={self.good}")
+        done = self.keys("restore", *words, "--yes", code=1)
+        self.assertIn("select the whole table", done.err)
+        self.assertEqual(self.content(b"/e2db/"), before)
+
+    @long
     def test_around_a_refusal(self, etcd) -> None:
         """Other tables come back without it, and that restore can be undone."""
         self.begin_without_store(etcd)
