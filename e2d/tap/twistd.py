@@ -59,10 +59,12 @@ class Twistd:
         """
         Check twistd's files, and see Note [The command waits for e2d].
 
-        :raises SystemExit: after a line on standard error, if a file can't be written.
+        :raises SystemExit: after a line on standard error, if a path can't be used.
         """
-        if self._options.get("pidfile") and not self._options.get("chroot"):
-            _require_writable(self._options["pidfile"], "--pidfile")
+        if not self._options.get("chroot"):
+            _require_directory(self._options.get("rundir", "."))
+            if self._options.get("pidfile"):
+                _require_writable(self._options["pidfile"], "--pidfile")
         if path := self._log_file:
             _require_writable(path, "--logfile")
             # The log quotes the output of hooks. twistd would create it with the
@@ -133,6 +135,15 @@ _LEVELS = log_levels(verbose=False)
 
 def _send(descriptor: int, code: object, message: str) -> None:
     os.write(descriptor, f"{json.dumps([code, message])}\n".encode())
+
+
+def _require_directory(path: str) -> None:
+    if not (os.path.isdir(path) and os.access(path, os.X_OK)):
+        raise exit_with(
+            f"cannot enter {path}; choose another directory with twistd's option"
+            " --rundir",
+            EXIT_FAILED,
+        )
 
 
 def _require_writable(path: str, option: str) -> None:

@@ -241,6 +241,13 @@ class TwistdTests(StartCase):
             outcome = self.ended(daemon, *_TWISTD, *mode, "--pidfile=no/pid", "e2d")
             self.assert_line(outcome, 1, "--pidfile")
 
+    def test_working_directory(self) -> None:
+        """A directory that twistd cannot enter is named."""
+        daemon = self.prepared("node", configured())
+        for mode in ((), ("-n",)):
+            outcome = self.ended(daemon, *_TWISTD, *mode, "--rundir=missing", "e2d")
+            self.assert_line(outcome, 1, "--rundir")
+
     def test_other_user(self) -> None:
         """The directory is tried as the user of ``--uid``; root's pid file goes."""
         if os.geteuid():
