@@ -30,14 +30,15 @@ groups:
           runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/disasters/quorum-lost.html{{ end }}'
       - alert: E2dAllNodesDown
         # Targets that have vanished from service discovery count as down for an hour.
-        # Without agents etcd still serves, so they get an hour, as a broken store does.
+        # Without agents etcd still serves, so they get an hour from their last current backups.
         expr: >-
           group by (job, namespace) (
             max_over_time(up{job=~"e2d.*"}[1h]) or max_over_time(e2d_backups_current[90m])
           )
           unless on (job, namespace) up == 1
           unless on (job, namespace) (
-            max_over_time(e2d_backups_current[1h]) unless on (job, namespace) max_over_time(e2d_etcd_ready[1h])
+            max_over_time(e2d_backups_current[1h]) == 1
+            unless on (job, namespace) max_over_time(e2d_etcd_ready[1h])
           )
         for: 2m
         labels: {severity: critical}

@@ -271,6 +271,19 @@ class StoppedAgentTests(SynchronousTestCase):
             [("E2dBackupsAtRisk", False, 13), ("E2dAllNodesDown", True, 65)],
         )
 
+    def test_crashing(self) -> None:
+        """Starts that never bring the backups up to date do not renew the hour."""
+        up, current = (
+            series(name, {"job": "e2d", "instance": "a1"})
+            for name in ("up", "e2d_backups_current")
+        )
+        crash = [{up: 0}] * 5 + [{up: 1, current: 0}]
+        alerts = Scrapes([{up: 1, current: 1}] * 3 + crash * 12).alerts()
+        self.assertEqual(
+            [(alert.name, alert.first) for alert in alerts if alert.is_critical],
+            [("E2dAllNodesDown", 65)],
+        )
+
     def test_taken_over(self) -> None:
         """Nodes that have lately replaced the agents of their job get no hour."""
         self.assertEqual(
