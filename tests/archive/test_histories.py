@@ -18,7 +18,7 @@ from e2d.interfaces import ObjectUnreadable
 from e2d.model import ClusterID
 from e2d.snapshots.reading.before_start import StoreSurvey
 from e2d.snapshots.reading.claims import restore_claim_name
-from e2d.snapshots.reading.contents import answer, contents_of
+from e2d.snapshots.reading.contents import answer, compared_catalogues, contents_of
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
 from simulation.backups.archived import ArchivingStore
 from simulation.snapshot_store import MemorySnapshotStore
@@ -100,6 +100,15 @@ class UnreadableTests(SynchronousTestCase):
         """Without its heartbeat, a later name in its log makes it a rival."""
         self.log_until(taken(25))
         self.assertEqual(self.rivals(), (1, 2))
+
+    def test_list(self) -> None:
+        """A list of the backups still finds the damage of a later manifest."""
+
+        async def damage() -> list[bool | None]:
+            pages = compared_catalogues(self.store)
+            return [one.is_damaged async for page in pages for one in page.snapshots]
+
+        self.assertEqual(result(damage()), [None, True])
 
     def test_newest_heartbeat(self) -> None:
         """The newest generation is never judged by names."""

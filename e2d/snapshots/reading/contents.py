@@ -231,10 +231,15 @@ async def compared_catalogues(store: ISnapshotStore) -> AsyncIterator[Catalogue]
     failure of the store.
     """
 
-    async def compare(stored: StoredSnapshot) -> StoredSnapshot:
+    async def compare(page: Catalogue, stored: StoredSnapshot) -> StoredSnapshot:
+        folder = stored.name.folder
         try:
             manifest = (await BackupStore(store).manifest_file(stored.name)).decode()
         except (ObjectMissing, LaterFormat):
+            return stored
+        except ObjectUnreadable:  # see Note [Unreadable generations]
+            if not page.has_later(folder.lineage, folder.generation):
+                raise
             return stored
         except ArchiveError:
             return evolve(stored, is_damaged=True)
@@ -247,7 +252,8 @@ async def compared_catalogues(store: ISnapshotStore) -> AsyncIterator[Catalogue]
         snapshots = list(page.snapshots)
         plan = [(stored, 0) for stored in snapshots[:remaining]]
         remaining -= len(plan)
-        with suppress(StoreError), closing(CallsAhead(compare, plan)) as calls:
+        calls = CallsAhead(partial(compare, page), plan)
+        with suppress(StoreError), closing(calls):
             for index in range(len(plan)):
                 snapshots[index] = await calls.result(snapshots[index])
         yield evolve(page, snapshots=tuple(snapshots))
