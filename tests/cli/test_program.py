@@ -227,6 +227,17 @@ class CandidatesTests(SynchronousTestCase):
         )
         self.assertIn("-c FILE or --socket", str(error))
 
+    def test_misspelt_beside_its_daemon(self) -> None:
+        """A daemon that has rejected the default file is still found by it."""
+        socket = self.directory / "e2d.sock"
+        socket.touch()
+        text = f"api: {{socket: {socket}}}\ncompactionIntervall: 10m"
+        (self.directory / "config.yaml").write_text(text)
+        self.addCleanup(os.chdir, os.getcwd())
+        os.chdir(self.directory)
+        first, *_ = socket_candidates(DaemonLocation(None, None))
+        self.assertEqual(first.path, str(socket))
+
     def test_missing_configuration(self) -> None:
         """A file that is named and missing is wrong usage."""
         where = DaemonLocation(str(self.file), None)

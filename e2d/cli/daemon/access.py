@@ -185,7 +185,8 @@ def _read_locations(config: str | None) -> tuple[str, str | None]:
 
     try:
         # The default file may belong to another program.
-        loaded = load(config, evolve(DAEMON, strict=config is None))
+        strict = config is None and not _default_file_has_daemon()
+        loaded = load(config, evolve(DAEMON, strict=strict))
     except ConfigurationError as error:
         first = error.problems[0]
         more = len(error.problems) - 1
@@ -202,6 +203,17 @@ def _read_locations(config: str | None) -> tuple[str, str | None]:
         raise WrongUsage(Advice(first, others, f"; {hint}")) from None
     configuration = loaded.configuration
     return os.path.abspath(configuration.data_dir), configuration.api.socket
+
+
+def _default_file_has_daemon() -> bool:
+    """Whether the default file leads to a socket, even if it has errors elsewhere."""
+    from e2d.cli.config import load_quietly
+    from e2d.config.needs import DAEMON
+
+    configuration = load_quietly(None, DAEMON).configuration
+    places = _default_candidates(os.path.abspath(configuration.data_dir))
+    given = configuration.api.socket
+    return any(map(os.path.exists, [given] if given else [one.path for one in places]))
 
 
 async def save_snapshot_first(daemon: DaemonClient, *, prune: bool = True) -> None:
