@@ -197,12 +197,12 @@ class V2Tests(StatusCase):
 
 @long
 class VersionTests(IsolatedTestCase):
-    """etcd 3.3, if ``E2D_OLD_ETCD`` names the directory that has it."""
+    """etcd 3.3, if ``UNSUPPORTED_ETCD`` names the directory that has it."""
 
     def test_too_old(self) -> None:
         """``init`` refuses it, and an agent that was set up by hand is at risk."""
-        if not (directory := os.environ.get("E2D_OLD_ETCD")):
-            raise SkipTest("no etcd 3.3: name its directory in E2D_OLD_ETCD")
+        if not (directory := os.environ.get("UNSUPPORTED_ETCD")):
+            raise SkipTest("no etcd 3.3: name its directory in UNSUPPORTED_ETCD")
         machine = self.boot(EtcdLine("3.3", Path(directory)))
         machine.start("etcd", "ready to serve")
         done = machine.run("e2d init --agent --store /mnt")
