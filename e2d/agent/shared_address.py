@@ -41,6 +41,8 @@ class SharedAddressCheck(InterruptibleService):
     Compares the etcd at each IP address of the agent's ``clientAddr`` with the agent's.
 
     It connects only when the addresses have changed, or a watch has met another etcd.
+    If no address leads to the agent's etcd, the name may have moved. That is checked
+    again at each lookup, since the agent follows the name once its connection ends.
 
     :param connect: makes another client, for one IP address.
     :param resolve: returns the IP addresses; none if the lookup fails.
@@ -52,9 +54,13 @@ class SharedAddressCheck(InterruptibleService):
     _resolve: Callable[[], Awaitable[set[str]]]
     hosts: list[str] = field(factory=list, init=False)
     _passed: object = field(default=None, init=False)
+    _failed: list[str] = field(factory=list, init=False)
+    _has_moved: bool = field(default=False, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
 
     async def _turn(self) -> float:
+        if self._has_moved:
+            self._failed = []
         if self._client.lineage is not None:  # else the monitor checks
             await self.check(is_known=True)
         return LOOKUP_SECONDS
@@ -69,15 +75,16 @@ class SharedAddressCheck(InterruptibleService):
         async with self._lock:
             hosts = sorted(await self._resolve())
             state = (hosts, is_known, self._client.strangers)
-            if not hosts or hosts == self.hosts or state == self._passed:
+            if not hosts or hosts == self._failed or state == self._passed:
                 return
             tried = hosts if len(hosts) > 1 else hosts * _CONNECTIONS
             answers = {await self._ask(host) for host in tried}
             # If all refuse the login, the password has changed.
             if _Answer.OTHER in answers or {_Answer.SAME, _Answer.DENIED} <= answers:
-                self.hosts = hosts
+                self.hosts = self._failed = hosts
+                self._has_moved = _Answer.SAME not in answers
             elif _Answer.SAME in answers:
-                self.hosts = []
+                self.hosts = self._failed = []
             self._passed = state if answers == {_Answer.SAME} else None
 
     async def _ask(self, host: str) -> _Answer:

@@ -108,6 +108,28 @@ class NameTests(IsolatedTestCase):
         found = self.machine.sh(f"{self.etcdctl} --endpoints {OTHER}:2379 get / z")
         self.assertEqual(found, "")
 
+    @long
+    def test_name_moves(self) -> None:
+        """The agent follows its name to a new member, once the old one is gone."""
+        new, ctl = "127.0.4.1", f"etcdctl --endpoints {OWN}:2379 member"
+        self.start(OWN)
+        self.assert_logs()
+        old = self.machine.sh(f"{ctl} list").split(",")[0]
+        self.machine.sh(f"{ctl} update {old} --peer-urls http://{OWN}:2380")
+        self.machine.sh(f"{ctl} add new --peer-urls http://{new}:2380")
+        self.machine.start(
+            f"etcd --name new --listen-peer-urls http://{new}:2380 --unsafe-no-fsync"
+            f" --initial-advertise-peer-urls http://{new}:2380"
+            f" --initial-cluster default=http://{OWN}:2380,new=http://{new}:2380"
+            f" --listen-client-urls http://{new}:2379 --initial-cluster-state existing"
+            f" --advertise-client-urls http://{new}:2379"
+        )
+        self.assert_logs()
+        self.resolve_to(new)
+        self.await_status("it halts", lambda s: s["plan"]["code"] == "E2D-H28")
+        self.machine.sh(f"etcdctl --endpoints {new}:2379 member remove {old}")
+        self.await_status("the backups are current", lambda s: s["ready"])
+
 
 class BalancerTests(StatusCase):
     """One IP address that leads to another etcd later."""
