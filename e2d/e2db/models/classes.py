@@ -199,7 +199,8 @@ def unaliased(hint: Hint) -> Hint:
     with _names_are_known():
         names = {variable.__name__: variable for variable in alias.__type_params__}
         value = _resolve(alias.__value__, alias.__module__, names)
-    if not names:
+    unbound = GenericAlias(tuple, (value,)).__parameters__
+    if not names or not (unbound or get_args(hint)):
         return unaliased(value)
     # The parameters come first, so that typing binds them in their declared order.
     template = GenericAlias(tuple, (*alias.__parameters__, value))

@@ -8,8 +8,9 @@ enum is a number. So a new type may read an old value without an error, as somet
 else. The program no longer has its old model, but the old schema describes each type.
 
 A value that the new type would misread has to be converted. A step has done so if it
-returned other JSON in the value's place, or an object such as a member. Whether the
-result is right can't be known. A step that only moves a value has not converted it.
+returned an object or other JSON in the value's place. For ``bytes``, a ``timedelta``
+or an enum, only an object of the new type counts: other JSON may be the old value,
+tidied. Whether the result is right can't be known. Moving a value does not convert it.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ import re
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
+from enum import Enum
 from itertools import chain
 from typing import NamedTuple, TypeAlias
 
@@ -39,7 +41,7 @@ _COLLECTIONS = (list, tuple, set, frozenset)
 _OBJECT = "object"
 _FIXED_TUPLE = "fixed tuple"
 
-_ENCODED = {"bytes", "timedelta"}
+_ENCODED = {"bytes": bytes, "timedelta": timedelta}
 """The types whose JSON, base64 or microseconds, means nothing to another type."""
 
 _TEXTUAL = {"str", "json"}
@@ -208,7 +210,7 @@ def _risks(
     if old is None or new is None or before is None:
         return
     if problem := _problem(old, new, before):
-        yield _Risk(place, problem, _is_converted(old, before, after))
+        yield _Risk(place, problem, _is_converted(old, new, before, after))
     if _has_parts(before) or _has_parts(after):
         yield from _risks_in_parts(old, new, before, after, place)
 
@@ -318,7 +320,14 @@ def _former_names(
     }
 
 
-def _is_converted(old: _Type, before: Json, after: Value) -> bool:
+def _is_converted(old: _Type, new: _Type, before: Json, after: Value) -> bool:
+    if after is None:
+        return True
+    if new.kind in _ENCODED:
+        return isinstance(after, _ENCODED[new.kind])
+    if new.members:
+        members = type(after).__members__ if isinstance(after, Enum) else {}
+        return {name: to_json(each) for name, each in members.items()} == new.members
     if isinstance(after, bytes | timedelta) and type(after).__name__ == old.kind:
         after = to_json(after)  # it was only decoded
     return type(after) is not type(before) or after != before
@@ -335,12 +344,13 @@ def _problem(old: _Type, new: _Type, value: Json) -> str | None:
     if not (is_empty or _are_compatible({kind, new.kind})):
         return (
             f"{{}} is stored as {kind}, and would be read as {new.kind}, so a migration"
-            " step must convert it to that type"
+            " step must return a value of that type"
         )
     if new.members and _is_other_member(old, new, value):
         return (
-            "the members of the enum in {} have changed, so a migration step must set"
-            " it to a member of the new enum"
+            "the members of the enum in {} have changed, so a migration step must find"
+            " the name that the stored value had, and return the new enum's member of"
+            " that name"
         )
     return None
 
@@ -348,7 +358,7 @@ def _problem(old: _Type, new: _Type, value: Json) -> str | None:
 def _are_compatible(kinds: set[str]) -> bool:
     if len(kinds) == 1 or any(kinds <= family for family in _FAMILIES):
         return True
-    return bool(kinds & _TEXTUAL) and not kinds & _ENCODED
+    return bool(kinds & _TEXTUAL) and kinds.isdisjoint(_ENCODED)
 
 
 def _is_other_member(old: _Type, new: _Type, value: Json) -> bool:

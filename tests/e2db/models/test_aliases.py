@@ -26,6 +26,7 @@ type Hidden[T] = Indexed[Secret[Maybe[T]]]
 type Name = Indexed[str]
 type Inverse[V, K] = dict[K, V]
 type Tagged[Unused, T] = T
+type Id[T] = int
 type Items[T = int] = list[T]
 type Numbered[*Ts] = tuple[int, *Ts]
 type Boxes[T] = list[Box[T]]
@@ -130,6 +131,11 @@ class AliasTests(SynchronousTestCase):
         self.assert_refused("Base.x would not be stored", "int", base("Name"))
         self.assert_refused("Base.x would not be stored", "int", base("Secret[Loop]"))
         self.assertNotIn("x", Model(self.model("int", base("Tree[int]"))).fields)
+
+    def test_unused_parameter(self) -> None:
+        """It needs no argument."""
+        self.assert_same("Id", "int")
+        self.assert_refused("Row.value has the wrong number", "Tagged")
 
     def test_refusals(self) -> None:
         """Each names the field."""

@@ -102,6 +102,14 @@ class EnumTests(ChangeTestCase):
         (key,) = self.etcd.items(self.table + b"index/")
         self.assertIn(b"/value/p01.3#", key)
 
+    def test_no_member_of_new_enum(self) -> None:
+        """Neither a member of the old enum nor another number is a conversion."""
+        self.store(Old, Old.PAID)
+        self.refuses("member of that name", Moved, converting(Old))
+        self.refuses(MEMBERS, Moved, converting(IntEnum("Moved", "NEW PAID")))
+        self.refuses(MEMBERS, Moved, converting(lambda value: value + 1))
+        self.assertIsNone(self.migrate(Moved | None, converting(lambda _: None)))
+
     def test_member_that_stays(self) -> None:
         """A step need not change it."""
         self.store(Old, Old.NEW)
@@ -143,6 +151,9 @@ class EnumTests(ChangeTestCase):
         old, new = Flag("Right", "READ WRITE"), Flag("Right", "READ WRITE ADMIN")
         self.check_refused(old, old(3), Flag("Right", "READ ADMIN WRITE"), MEMBERS)
         self.check_kept(old, old(3), new, new.READ | new.WRITE)
+        moved = Flag("Right", {"READ": 1, "ADMIN": 2, "WRITE": 4, "EDIT": 4, "ALL": 7})
+        self.store(old, old(3))
+        self.assertEqual(moved(5), self.migrate(moved, converting(lambda _: moved(5))))
 
     def test_plain_numbers(self) -> None:
         """They become members, and members become numbers. A bool does neither."""
@@ -178,6 +189,15 @@ class ScalarTests(ChangeTestCase):
         self.refuses("Item.value is stored as str, and would be read as bytes", bytes)
         self.refuses("would be read as bytes", bytes, converting(str.lower))
         self.assertEqual(b"abcd", self.migrate(bytes, converting(str.encode)))
+
+    def test_tidied(self) -> None:
+        """An edited text is no base64, and an edited number no microseconds."""
+        self.store(str, "DEADBEEF")
+        self.refuses("would be read as bytes", bytes, converting(str.lower))
+        self.store(int, -60)
+        self.refuses("would be read as timedelta", timedelta, converting(abs))
+        step = converting(lambda seconds: timedelta(seconds=seconds))
+        self.assertEqual(timedelta(minutes=-1), self.migrate(timedelta, step))
 
     def test_bytes_to_str(self) -> None:
         """Nor does base64 become the text, even if a step forgets to decode bytes."""
@@ -251,7 +271,7 @@ class NestedTests(ChangeTestCase):
         """A step may give one item the number that another had."""
         self.store(list[Old], [Old.NEW, Old.PAID])
         new = Enum("Status", "DRAFT NEW PAID")
-        step = converting(lambda items: [item + 1 for item in items])
+        step = converting(lambda items: [new(item + 1) for item in items])
         self.assertEqual([new.NEW, new.PAID], self.migrate(list[new], step))
 
     def test_shifted_items(self) -> None:
@@ -271,7 +291,7 @@ class NestedTests(ChangeTestCase):
         self.store(list[old], [old("x", Old.NEW), old("y", Old.PAID)])
         step = converting(lambda parts: [{**part, "a": "z"} for part in parts[1:]])
         self.refuses(MEMBERS, list[new], step)
-        step = converting(lambda parts: [{"a": "z", "b": 3} for _ in parts[1:]])
+        step = converting(lambda _: [{"a": "z", "b": Moved.PAID}])
         self.assertEqual([new("z", Moved.PAID)], self.migrate(list[new], step))
 
     def test_wrapped(self) -> None:

@@ -127,12 +127,13 @@ class MeaningTests(DatabaseTestCase):
         model = with_value(old)
         db.table(model).insert(model(old.USER, 5))
         for names in ("ADMIN USER", "GUEST USER ADMIN"):
-            model = with_value(Enum("Role", names))
+            new = Enum("Role", names)
+            model = with_value(new)
             for version in (1, 2):
                 self.assert_refused(
                     e2db.SchemaError, "migration step", db.table, model, version=version
                 )
-        steps = {2: lambda row: {**row, "value": row["value"] + 1}}
+        steps = {2: lambda row: {**row, "value": new[old(row["value"]).name]}}
         db.table(model, version=2, migrations=steps)
         appended = with_value(Enum("Role", "GUEST USER ADMIN OWNER"))
         self.assertEqual("USER", db.table(appended, version=3).get(5).value.name)
