@@ -11,13 +11,16 @@ from http import HTTPStatus
 from attrs import define, field
 
 from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
 
 from e2d.advice.problem import Problem
 from e2d.agent.client import AgentClient
 from e2d.etcd.client.errors import UnreadableMetrics
 from e2d.etcd.process.versions import LINES
 from e2d.interfaces import EtcdUnavailable, ILoop
+from e2d.model.codes import Code
 from e2d.model.etcd import line_text, parse_line
+from e2d.status.warnings import coded
 from e2d.support.deadlines import within
 from e2d.support.services import InterruptibleService
 
@@ -93,9 +96,12 @@ async def v2_problem(
 class CoverageCheck(InterruptibleService):
     """Knows why the backups would not bring etcd back, if they would not."""
 
+    _log = Logger()
+
     _loop: ILoop
     _client: AgentClient
     _v2: Problem | None = field(default=None, init=False)
+    _logged: Problem | None = field(default=None, init=False)
     _has_checked: bool = field(default=False, init=False)
 
     def problem(self) -> Problem | None:
@@ -119,6 +125,14 @@ class CoverageCheck(InterruptibleService):
         return "etcd's v2 API has not been checked for keys yet" if is_pending else None
 
     async def _turn(self) -> float:
+        seconds = await self._check()
+        if (problem := self.problem()) != self._logged:
+            for warning in coded(Code.BACKUP, problem):
+                self._log.warn("{warning}", warning=str(warning))
+        self._logged = problem
+        return seconds
+
+    async def _check(self) -> float:
         last = self._loop.last_situation()
         if last is None or (status := last.observation.status) is None:
             return _RETRY_SECONDS

@@ -170,7 +170,8 @@ def other_cluster(endpoint: str) -> Halt:
     return Halt(
         code=Code.OTHER_CLUSTER,
         reason=f"etcd at {endpoint} is not the cluster whose backups are in the"
-        " snapshot store: it was wiped or replaced. Nothing is written or pruned there",
+        " snapshot store: it was wiped or replaced, or clientAddr leads to another"
+        " etcd. Nothing is written or pruned there",
         remedy=Advice(
             "to get the old data back, run the commands that ",
             restore_command(),

@@ -71,7 +71,8 @@ async def recognize(client: EtcdClient, store: ISnapshotStore) -> ClusterFolder 
     if latest and lineage is None:
         raise Failed(
             f"etcd at {client.endpoint} is not the cluster whose backups are in"
-            f" {store.url}: it was wiped or replaced; see `e2d explain E2D-H27`"
+            f" {store.url}: it was wiped or replaced, or clientAddr leads to another"
+            " etcd; see `e2d explain E2D-H27`"
         )
     if isinstance(client, CommandClient):
         client.lineage = lineage

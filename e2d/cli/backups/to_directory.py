@@ -55,6 +55,7 @@ from e2d.etcd.client.access import own_etcd_address
 from e2d.etcd.data.database import read_applied_index, read_stored_line
 from e2d.etcd.data.first_index import choose_first_index
 from e2d.etcd.data.layout import require_plain_tree
+from e2d.etcd.data.membership import read_v2_content
 from e2d.etcd.process.versions import LINES, RELEASES_URL
 from e2d.interfaces import (
     SCRATCH_MEMBER,
@@ -86,6 +87,11 @@ from e2d.support.thread_calls import ThreadCalls
 from e2d.tap.backups.tools import make_tools
 
 _LIST_MEMBERS = "list all new members with --initial-cluster NAME=PEER_URL,..."
+
+_V2_KEYS = (
+    "WARNING: this etcd may have keys in its v2 API. No backup contains those, so they"
+    " will be missing after the steps below. Only the old data will have them: keep it."
+)
 
 _LABEL_DIGITS = 10
 _REVOKES = "s"
@@ -233,6 +239,7 @@ class RestoreToDirectory:
         steps = [
             *_summary(directory, line, data),
             f"Authentication is {auth}, as in the snapshot. TLS is not affected.",
+            *([_V2_KEYS] if await self._pool.run(partial(may_use_v2, setup)) else []),
             *(() if attempt else self._for_others(own, data)),
             *setup.steps(directory, label, line, *then),
         ]
@@ -396,6 +403,16 @@ def _summary(path: str, line: MinorVersion, data: RestoredData) -> list[str]:
             f" {data.revoked_leases:,}. Each lock's key stays for one more TTL."
         )
     return lines + lock_advice(data.long_locks, "env NO_PROXY=* etcdctl")
+
+
+def may_use_v2(setup: EtcdSetup) -> bool:
+    """Whether the member serves the v2 API, or its data has traces of it. Blocks."""
+    if is_on(setup.flags, "enable-v2"):
+        return True
+    if not (data_dir := setup.flags.get("data-dir")):
+        return False
+    found = read_v2_content(f"{data_dir}/member/wal", read_log=True)
+    return found.keys or found.client_requests
 
 
 def _make_snapshot(database: str) -> None:

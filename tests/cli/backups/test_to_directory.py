@@ -78,6 +78,13 @@ class ToDirectoryTests(StoreCase):
         self.assertNotIn("keeps all leases", self.restore())
         self.assertTrue(self.built[0].member.ends_sessions)
 
+    def test_v2_keys(self) -> None:
+        """Only the steps for an etcd with the v2 API warn about its keys."""
+        self.assertNotIn("v2 API", self.restore())
+        setup = EtcdSetup(flags={"enable-v2": "true"})
+        self.patch(SetupFinder, "find", lambda *_: setup)
+        self.assertRegex(self.restore(), r"(?s)keys in its v2 API.*\bmv ")
+
     def test_second_member(self) -> None:
         """With the printed ``--attempt``, another member is restored alike."""
         attempt = re.search(r"--attempt (\S+)", self.restore())[1]

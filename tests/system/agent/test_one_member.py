@@ -101,7 +101,7 @@ class OthersTests(StoreCase):
         for _ in range(40):
             self.put("other", "x")
         agent.send(signal.SIGCONT)
-        agent.await_code("E2D-H27")
+        self.assertIn("clientAddr", agent.await_code("E2D-H27")["reason"])
         self.assertEqual(self.fetched(agent), BOTH)
         before = self.files()
 

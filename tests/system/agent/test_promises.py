@@ -7,6 +7,8 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
+from e2d.cli.backups.swapping import EtcdSetup
+from e2d.cli.backups.to_directory import may_use_v2
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import line_at_hand
 from tests.harness.machines.isolated import IsolatedTestCase
@@ -200,11 +202,26 @@ class V2Tests(StatusCase):
         self.assertNotIn("would cost", text)
         waited = agent.e2d("wait", "--for", "backed-up", "--timeout", "1s")
         self.assertIn("v2 API", waited.err)
+        self.assertEqual(agent.log().count("E2D-W38: etcd has keys in its v2 API"), 1)
 
         self.v2(member, "DELETE", "keys/service/db/leader")  # its directories stay
         agent.kill()
         agent.start()
         self.assertIn("would cost", self.says(agent, "", current=True))
+
+    @long
+    def test_restore(self) -> None:
+        """The steps follow a warning. The old data alone would cause it too."""
+        (member,) = self.plain(line_at_hand("3.4"), enable_v2="true")
+        self.v2(member, "PUT", "keys/service/db/leader", "value=a")
+        (agent,) = self.guarded(member)
+        restore = ("snapshot", "restore", "--to-dir")
+        warned = r"(?s)may have keys in its v2 API.*\bmv "
+        self.assertRegex(agent.e2d(*restore, "one").out, warned)
+        member.kill()
+        old = str(member.directory / member.name)
+        self.assertTrue(may_use_v2(EtcdSetup(flags={"data-dir": old})))
+        self.assertFalse(may_use_v2(EtcdSetup(flags={"data-dir": f"{agent.root}/one"})))
 
     @long
     def test_closed(self) -> None:
