@@ -1,5 +1,5 @@
 """
-What e2d costs, beside 1.3.0 in the same run.
+What e2d costs, beside the last release in the same run.
 
 Nodes have the configuration that ``e2d init`` writes for S3, with TLS and encryption.
 S3 is SeaweedFS: run ``scripts/fetch seaweedfs`` first. These parts are measured after a

@@ -1,5 +1,5 @@
 """
-How long the commands take that restore a backup, beside a script and release 1.3.0.
+How long the commands that restore a backup take, beside a script and the last release.
 
 The backup is in a directory, compressed and encrypted: a snapshot, and a change log of
 210 later writes. The script has the same state in one file. It runs ``openssl enc -d |

@@ -26,13 +26,12 @@ from e2d.cli.init import files, settings
 from tests.harness.etcd.etcds import EtcdLine, Etcds
 from tests.harness.nodes.agents import Agent
 from tests.harness.nodes.daemon import Daemon
-from tests.harness.nodes.releases import old_source
+from tests.harness.nodes.releases import PREVIOUS, PREVIOUS_VERSION, old_source
 from tests.harness.ports import free_ports
 from tests.harness.stores.s3_server import CREDENTIALS, S3Server, shared_s3
 from tests.harness.watching import until
 
-OLD, NEW = SIDES = ("1.3.0", "this e2d")
-OLD_COMMIT = "a3f33ebb"
+OLD, NEW = SIDES = (PREVIOUS_VERSION, "this e2d")
 PATIENCE = 180.0
 CLIENT = "keep/client"
 """Where a node's root has a client's certificates."""
@@ -52,7 +51,7 @@ def surviving(what: str) -> Iterator[None]:
 @cache
 def program(side: str) -> tuple[str, ...]:
     """A side's command ``e2d``, with bytecode as after an installation."""
-    source = old_source(OLD_COMMIT) if side == OLD else ROOT
+    source = old_source(PREVIOUS) if side == OLD else ROOT
     compileall.compile_dir(source / "e2d", quiet=2)
     python = ("env", f"PYTHONPATH={source}", E2D[0], "-P")
     where = [*python, "-c", "import e2d; print(*e2d.__path__)"]

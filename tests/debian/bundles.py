@@ -108,9 +108,7 @@ class BundleTestCase(DebianTestCase):
         host.sh(f"{BIN}/etcdctl put kept yes; systemctl reload e2d")
         host.wait("journalctl -t e2d | grep Reloaded")
 
-    def replace(
-        self, host: Host, command: str, directory: str, *, upgraded_from: str = ""
-    ) -> str:
+    def replace(self, host: Host, command: str, directory: str) -> str:
         """After a command the daemon runs from a directory, and no pid has changed."""
         kept = f"cat {CONFIG}; systemctl is-enabled e2d"
         before = (processes(host), host.sh(kept))
@@ -119,5 +117,5 @@ class BundleTestCase(DebianTestCase):
         host.wait_serving()
         self.assertEqual((processes(host), host.sh(kept)), before)
         self.assertIn(directory, program(host, host.unit("MainPID")))
-        self.assert_no_traceback(host, upgraded_from=upgraded_from)
+        self.assert_no_traceback(host)
         return said

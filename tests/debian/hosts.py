@@ -18,7 +18,6 @@ from twisted.trial.unittest import SkipTest
 
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.machines.network import Machine, Network
-from tests.harness.nodes.releases import without_late_imports
 from tests.harness.packaging.environments import (
     Outcome,
     must,
@@ -252,15 +251,9 @@ class DebianTestCase(SynchronousTestCase):
         must(run(ROOT / "scripts/make-debian-root", str(release), seconds=scaled(900)))
         return self.host(number, ROOT / f"build/debian-{release}/root")
 
-    def assert_no_traceback(self, host: Host, *, upgraded_from: str = "") -> None:
-        """
-        The service has logged no traceback.
-
-        :param upgraded_from: a release whose errors from late imports, if any, are
-            allowed until this version runs.
-        """
-        log = without_late_imports(host.journal(), upgraded_from)
-        self.assertNotIn("Traceback", log)
+    def assert_no_traceback(self, host: Host) -> None:
+        """The service has logged no traceback."""
+        self.assertNotIn("Traceback", host.journal())
 
     def installed(self, number: int = 1, deb: str | None = None) -> Host:
         """Boot a host with the package, and without Debian's etcd.service."""

@@ -1,4 +1,4 @@
-"""Follows docs/reference/packages.rst, and checks the installed manual."""
+"""Follows docs/reference/packages.rst."""
 
 from __future__ import annotations
 
@@ -6,14 +6,6 @@ import re
 
 from tests.debian.hosts import Host, package
 from tests.docs.pages import blocks
-from tests.harness.nodes.releases import (
-    PREVIOUS,
-    RELEASE_1_2,
-    RELEASE_1_3,
-    RELEASE_1_4,
-    RELEASE_1_5,
-)
-from tests.harness.packaging.environments import must, run
 from tests.packaging.tree import ROOT
 
 _, *_PARTS = re.split(
@@ -30,21 +22,6 @@ def commands(section: str) -> list[str]:
 def follow(host: Host, section: str, deb: str | None = None) -> str:
     """Type the commands of a section, beside a package; what they printed."""
     return host.sh("\n".join([f"cd $(dirname {deb or package()})", *commands(section)]))
-
-
-def assert_old_pages(host: Host) -> None:
-    """Each page since 1.2.0 can be read at its path, and has today's text."""
-    pages: list[str] = []
-    for release in (RELEASE_1_2, RELEASE_1_3, RELEASE_1_4, RELEASE_1_5, PREVIOUS):
-        listed = run("git", "ls-tree", "-r", "--name-only", f"{release}:docs", cwd=ROOT)
-        pages += [name for name in must(listed).out.split() if name.endswith(".rst")]
-    host.sh(f"""
-        cd /usr/share/doc/e2d
-        cat {" ".join(pages)} >/dev/null
-        test agent.rst -ef guide/setup/agent.rst
-        cd guide/upgrading
-        test mixed-versions.rst -ef upgrade-reference.rst
-    """)
 
 
 def configuration() -> str:

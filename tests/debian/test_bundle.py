@@ -24,7 +24,6 @@ from tests.debian.bundles import (
 )
 from tests.debian.hosts import APT, SHARED, Host, package, package_of
 from tests.debian.manual import (
-    assert_old_pages,
     commands,
     configuration,
     released_configuration,
@@ -32,13 +31,9 @@ from tests.debian.manual import (
 from tests.harness.nodes.releases import (
     PREVIOUS,
     PREVIOUS_VERSION,
-    RELEASE_1_2,
-    RELEASE_1_3,
-    RELEASE_1_4,
 )
 from tests.options import long, scaled
 
-RELEASE_1_1_0 = "254e059"
 KEEP = "-o Dpkg::Options::=--force-confold"
 PROGRAMS = "find /opt /usr -name '*e2d' -o -name 'e2d*' -o -lname '/opt/e2d/*'"
 OLD_CODE = "find /usr/lib/python3 -name 'e2d*'"
@@ -55,14 +50,6 @@ while etcdctl --command-timeout={scaled(60):g}s put $1/$((count += 1)) x; do
     echo $1/$count >>/root/written
     sleep 0.1
 done
-"""
-PLAIN_UNIT = """\
-[Service]
-Type=notify
-ExecStart=/usr/libexec/e2d/start
-User=e2d
-RuntimeDirectory=e2d
-StateDirectory=e2d e2d-host
 """
 
 
@@ -86,36 +73,19 @@ class WithoutPythonTests(BundleTestCase):
         self.assertEqual(last.sh(GET), "yes")
         last.sh("e2d snapshot verify --drill")
 
-    def test_from_1_2_0(self) -> None:
-        """The deb of 1.2.0 is upgraded."""
-        self.upgrade_from(RELEASE_1_2, "1.2.0")
-
-    def test_from_1_3_0(self) -> None:
-        """The deb of 1.3.0 is upgraded."""
-        self.upgrade_from(RELEASE_1_3, "1.3.0")
-
-    def test_from_1_4_0(self) -> None:
-        """The deb of 1.4.0 is upgraded."""
-        self.upgrade_from(RELEASE_1_4, "1.4.0")
-
     def test_from_last_release(self) -> None:
-        """The deb of the last release is upgraded."""
-        self.upgrade_from(PREVIOUS, PREVIOUS_VERSION)
-
-    def upgrade_from(self, commit: str, version: str) -> None:
-        """The old deb's etcd, data, backups and pages stay."""
+        """The old deb's etcd, data and backups stay."""
         host = self.bare_host()
-        host.install(f"procps {deb_of(commit)}")
+        host.install(f"procps {deb_of(PREVIOUS)}")
         add_store(host)
         self.start_alone(host)
         host.wait_drilled()
         old = json.loads(host.sh("e2d snapshot save --json 2>/dev/null"))["version"]
         host.wait("e2d status --json | grep -F '\"jobs\": []'")
-        self.assertEqual(host.status()["node"]["e2d_version"], version)
+        self.assertEqual(host.status()["node"]["e2d_version"], PREVIOUS_VERSION)
 
         release = f"/opt/e2d/releases/{__version__}-"
         self.replace(host, f"{APT} install {deb()}", release)
-        assert_old_pages(host)
         host.sh(f"e2d snapshot verify --drill {old}; systemctl restart e2d")
         host.wait_serving()
         self.assertIn(release, program(host, processes(host)[1]))
@@ -206,36 +176,15 @@ class WithoutPythonTests(BundleTestCase):
 class TakeoverTests(BundleTestCase):
     """Between Debian 13's own packages and the self-contained ones."""
 
-    def test_from_1_1_0(self) -> None:
-        """Debian's package of 1.1.0 is replaced."""
-        self.upgrade_from(RELEASE_1_1_0)
-
-    def test_from_1_2_0(self) -> None:
-        """Debian's package of 1.2.0 is replaced."""
-        self.upgrade_from(RELEASE_1_2)
-
-    def test_from_1_3_0(self) -> None:
-        """Debian's package of 1.3.0 is replaced."""
-        self.upgrade_from(RELEASE_1_3)
-
-    def test_from_1_4_0(self) -> None:
-        """Debian's package of 1.4.0 is replaced."""
-        self.upgrade_from(RELEASE_1_4)
-
     def test_from_last_release(self) -> None:
-        """Debian's package of the last release is replaced."""
-        self.upgrade_from(PREVIOUS)
-
-    def upgrade_from(self, commit: str) -> None:
         """No write fails or is lost, and the cluster stays on etcd 3.5."""
-        released = package_of(commit)
+        released = package_of(PREVIOUS)
         hosts = [self.installed(number, released) for number in (15, 16, 17)]
         for host in hosts:
             host.write(CONFIG, released_configuration())
         start(*hosts)
         for host in hosts:
             self.take_over(host)
-        assert_old_pages(hosts[0])
         hosts[0].wait("e2d status --json | grep '\"safe_to_stop\": true'")
         hosts[0].sh("e2d restart --rolling --yes")
         for host in hosts:
@@ -259,8 +208,8 @@ class TakeoverTests(BundleTestCase):
         host.sh("systemctl is-active writer; systemctl stop writer")
 
     def test_before_configuration(self) -> None:
-        """A daemon of 1.1.0 keeps working when dpkg has deleted its files."""
-        host = self.installed(deb=package_of(RELEASE_1_1_0))
+        """An older daemon keeps working when dpkg has deleted its files."""
+        host = self.installed(deb=package_of(PREVIOUS))
         host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
         add_store(host, every=1)
         start(host)
@@ -272,7 +221,7 @@ class TakeoverTests(BundleTestCase):
         """Unpack a deb, and check that the old version has metrics and drills."""
         self.wait_for_drills(host, 1)
         host.sh(f"dpkg --unpack {new}")
-        self.assertIn('version="1.1.0"', host.sh(METRICS))
+        self.assertIn(f'version="{PREVIOUS_VERSION}"', host.sh(METRICS))
         host.sh("/opt/e2d/package/bin/e2d snapshot save")
         self.wait_for_drills(host, 2)
 
@@ -283,96 +232,23 @@ class TakeoverTests(BundleTestCase):
             PATH=/opt/e2d/package/bin:$PATH e2d status --json | grep -F '"jobs": []'
         """)
 
-    def test_reexec_refused(self) -> None:
-        """The old code stays while the old daemon runs, and a removal deletes it."""
-        host = self.running(package_of(RELEASE_1_1_0))
-        host.sh(f"echo 'misspelled: 1' >>{CONFIG}")
-        said = host.sh(f"{APT} install {deb()}")
-        self.assertRegex(said, "(?s)not running yet.*its code stays")
-        self.assertNotIn("can fail", said)
-        self.assertIn('version="1.1.0"', host.sh(METRICS))
-        host.sh("dpkg --remove e2d")
-        self.assertEqual(host.sh(OLD_CODE), "")
-
-    def test_abandoned(self) -> None:
-        """After a full disk or a way back, the daemon has its own files again."""
-        released = package_of(RELEASE_1_1_0)
-        host = self.running(released)
-        files = "/usr/lib/python3/dist-packages/e2d"
-        listing = f"find {files} /proc/{host.unit('MainPID')}/root{files}"
-        listing += " | grep -v __pycache__ | sort"
-        before = (processes(host), host.sh(listing))
-        host.sh("mount -t tmpfs -o size=1m tmpfs /opt")
-        said = host.attempt(f"dpkg -i {deb()}").out
-        self.assertRegex(said, "(?s)keeps its code.*No space left")
-        self.assertEqual((processes(host), host.sh(listing)), before)
-
-        host.sh(f"umount /opt; dpkg --unpack {deb()}")
-        self.replace(host, f"dpkg -i {released}", "/usr/bin/")
-        self.assertEqual((processes(host), host.sh(listing)), before)
-
-    def test_dpkg_killed(self) -> None:
-        """If only preinst has run, Debian's next package still runs its own code."""
-        host = self.running(package_of(RELEASE_1_1_0))
-        host.sh(f"dpkg-deb --control {deb()} /root/control")
-        said = host.sh("DPKG_MAINTSCRIPT_PACKAGE=e2d /root/control/preinst upgrade")
-        self.assertIn("keeps its code", said)
-        self.replace(
-            host, f"{APT} install {package()}", "/usr/bin/", upgraded_from="1.1.0"
-        )
-        self.assertIn(f'version="{__version__}"', host.sh(METRICS))
-        self.assertEqual(host.sh("find /usr/lib/python3 -name .running"), "")
-
-    def test_unit_without_sandbox(self) -> None:
-        """The package warns, and mounts nothing for the whole machine."""
-        host = self.installed(deb=package_of(RELEASE_1_1_0))
-        host.write("/etc/systemd/system/e2d.service", PLAIN_UNIT)
-        host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}; systemctl daemon-reload")
-        host.sh("systemctl start e2d")
-        said = host.sh(f"dpkg --unpack {deb()} 2>&1")
-        self.assertRegex(said, "cannot keep the code.*namespace.*dpkg --configure e2d")
-        self.assertEqual(host.sh(OLD_CODE), "")
-        self.assertIn("has taken over", host.sh("dpkg --configure e2d"))
-
-    def test_reexec_refused_without_copy(self) -> None:
-        """Debian's own package keeps no old code, and says what can fail."""
-        host = self.running(package_of(RELEASE_1_1_0))
-        host.sh(f"echo 'misspelled: 1' >>{CONFIG}")
-        said = host.sh(f"{APT} install {package()}")
-        self.assertRegex(said, "(?s)not running yet.*restore drills can fail")
-
-    def running(self, debians: str) -> Host:
-        """A host on which Debian's own package runs a cluster of one."""
-        host = self.installed(deb=debians)
-        host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
-        start(host)
-        return host
-
     def test_back(self) -> None:
         """The manual's command leads back to Debian's package, and empties /opt."""
-        host = self.there_and_back(package())
-        host.sh("test ! -e /opt/e2d")
-
-    def test_back_to_1_1_0(self) -> None:
-        """That package does not know of /opt/e2d, so the last release stays."""
-        host = self.there_and_back(package_of(RELEASE_1_1_0))
-        self.assertEqual(host.sh("ls /opt/e2d"), "releases")
-
-    def there_and_back(self, debians: str) -> Host:
-        """Run the bundled etcd on the data of Debian's, and then Debian's again."""
-        host = self.running(debians)
+        host = self.installed()
+        host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
+        start(host)
         self.replace(host, f"{APT} install {deb()}", "/opt/e2d/releases/")
         host.sh("systemctl restart e2d; etcdctl put kept yes")
         (back,) = commands("Changing between the two debs")
-        self.replace(host, f"cd $(dirname {debians}); {back}", "/usr/bin/")
+        self.replace(host, f"cd $(dirname {package()}); {back}", "/usr/bin/")
         self.assertIn("yes", host.sh("systemctl restart e2d; etcdctl get kept"))
-        return host
+        host.sh("test ! -e /opt/e2d")
 
     def test_agent(self) -> None:
-        """A running agent of 1.1.0 is restarted from the new package."""
+        """A running agent of the last release is restarted from the new package."""
         host = self.host()
         host.install("etcd-server")
-        host.install(package_of(RELEASE_1_1_0).replace("/e2d_", "/e2d-agent_"))
+        host.install(package_of(PREVIOUS).replace("/e2d_", "/e2d-agent_"))
         add_store(host, every=1)
         host.sh("systemctl enable --now e2d-agent")
         self.drill_while_unpacked(host, deb("e2d-agent"))

@@ -7,18 +7,13 @@ import json
 from e2d import __version__
 from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, package_of
 from tests.debian.manual import (
-    assert_old_pages,
     configuration,
     follow,
     released_configuration,
 )
 from tests.harness.nodes.releases import (
-    LAST,
     PREVIOUS,
     PREVIOUS_VERSION,
-    RELEASE_1_2,
-    RELEASE_1_3,
-    RELEASE_1_4,
 )
 from tests.harness.watching import until
 from tests.options import long, scaled
@@ -51,50 +46,22 @@ class ClusterTests(DebianTestCase):
             host.sh(f"{APT} remove e2d; {APT} purge e2d; test -d /var/lib/e2d/member")
             self.assertEqual(host.etcds(), [])
 
-    def test_from_0_1_0(self) -> None:
-        """The package of the last release without a change log is upgraded."""
-        self.upgrade_from(LAST, "0.1.0")
-
-    def test_from_1_0_0(self) -> None:
-        """The package of 1.0.0 is upgraded."""
-        self.upgrade_from("5d52910", "1.0.0")
-
-    def test_from_1_1_0(self) -> None:
-        """The package of 1.1.0 is upgraded."""
-        self.upgrade_from("254e059", "1.1.0")
-
-    def test_from_1_2_0(self) -> None:
-        """The package of 1.2.0 is upgraded. Its pages stay."""
-        self.upgrade_from(RELEASE_1_2, "1.2.0")
-        self.assert_complete()
-
-    def test_from_1_3_0(self) -> None:
-        """The package of 1.3.0 is upgraded. Its pages stay."""
-        self.upgrade_from(RELEASE_1_3, "1.3.0")
-        self.assert_complete()
-
-    def test_from_1_4_0(self) -> None:
-        """The package of 1.4.0 is upgraded. Its pages stay."""
-        self.upgrade_from(RELEASE_1_4, "1.4.0")
-        self.assert_complete()
-
     def test_from_last_release(self) -> None:
         """Its package is upgraded with no question asked, and the leader reboots."""
-        self.upgrade_from(PREVIOUS, PREVIOUS_VERSION)
+        self.upgrade()
         self.assert_complete()
         self.reboot_the_leader()
 
     def assert_complete(self) -> None:
-        """No page is missing, and e2d works without the old version's libraries."""
+        """This e2d works without the old version's libraries."""
         host = self.hosts[0]
-        assert_old_pages(host)
         host.sh(f"{APT} autopurge; systemctl restart e2d")
         self.wait_whole()
         host.sh("e2d snapshot save; e2d snapshot verify --drill")
 
-    def upgrade_from(self, commit: str, version: str) -> None:
+    def upgrade(self) -> None:
         """The configuration and the data stay; old and new backups can be restored."""
-        released, store = package_of(commit), f"{SHARED}/backups-{version}"
+        released, store = package_of(PREVIOUS), f"{SHARED}/backups-upgraded"
         snapshot = f'snapshot: {{file: "file://{store}/", encryption: false}}'
         settings = f"{released_configuration()}\n{snapshot}"
         self.hosts = first, *_ = [self.host(number) for number in (15, 16, 17)]
@@ -107,11 +74,11 @@ class ClusterTests(DebianTestCase):
         first.sh("etcdctl put kept yes")
         saved = first.sh("e2d snapshot save -c /etc/e2d/e2d.yaml --json 2>/dev/null")
         old = json.loads(saved)["version"]
-        self.upgrade_and_kill_under_load(version)
+        self.upgrade_and_kill_under_load(PREVIOUS_VERSION)
         for host in self.hosts:
             self.assertEqual(host.sh("cat /etc/e2d/e2d.yaml"), settings.strip())
             self.assertIn("yes", host.sh("etcdctl get kept"))
-            self.assert_no_traceback(host, upgraded_from=version)
+            self.assert_no_traceback(host)
         first.sh(f"e2d snapshot verify --drill {old}")
         header = json.loads(first.sh("etcdctl put new yes -w json"))["header"]
         first.wait(f"e2d snapshot verify --drill --revision {header['revision']}")

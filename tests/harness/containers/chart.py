@@ -17,7 +17,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from tests.harness.containers.podman import IMAGE, Podman
 from tests.harness.etcd.bare import BareEtcd
 from tests.harness.kubernetes.control_plane import Kubernetes
-from tests.harness.nodes.releases import old_source
+from tests.harness.nodes.releases import PREVIOUS, old_source
 from tests.harness.packaging.environments import Outcome, must, run
 from tests.packaging.tree import ROOT
 from tests.tarballs import extract
@@ -30,8 +30,6 @@ PASSWORDS = "config.certs.clientAuth=password"
 SECURE = "--set=tls.secret=etcd-tls,auth.secret=etcd-root,store.claim=backups"
 TRIAL = "--set=insecure=true,store.url=none"
 IN_THE_CLEAR = "config.snapshot.encryption=false"
-RELEASE_1_6 = "01071891"
-"""The last release whose charts have a ConfigMap, and ask for no choices."""
 
 _FETCHED = f"{ROOT}/build/helm/bin:{ROOT}/build/kubernetes/bin"
 _HELM = shutil.which("helm", path=f"{_FETCHED}:{os.environ['PATH']}")
@@ -105,21 +103,21 @@ def files_in(secret: dict[str, Any]) -> dict[str, str]:
 
 
 def chart_of_1_6(directory: Path, name: str = "e2d") -> str:
-    """Unpack a chart of that release below a directory."""
+    """Unpack a chart of the last release below a directory."""
     archive, chart = directory / "1.6.tar", directory / f"{name}-1.6"
-    tree = f"{RELEASE_1_6}:deploy/helm/{name}"
+    tree = f"{PREVIOUS}:deploy/helm/{name}"
     if run("git", "archive", "-o", archive, tree, cwd=ROOT).code != 0:
-        raise SkipTest(f"needs a clone with the commit {RELEASE_1_6}")
+        raise SkipTest(f"needs a clone with the commit {PREVIOUS}")
     extract(archive, chart)
     return str(chart)
 
 
 def image_of_1_6(podman: Podman) -> str:
-    """Make a copy of the image with that release's e2d, and return its value."""
+    """Make a copy of the image with the last release's e2d, and return its value."""
     (file := podman.directory / "Containerfile").write_text(_IMAGE_OF_1_6)
     podman(
         "build", "--isolation=chroot", "--network=host", "--format=docker",
-        f"--file={file}", "--tag=localhost/e2d:v1.6", old_source(RELEASE_1_6).resolve(),
+        f"--file={file}", "--tag=localhost/e2d:v1.6", old_source(PREVIOUS).resolve(),
     )  # fmt: skip
     return "image.tag=v1.6"
 

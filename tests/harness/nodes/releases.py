@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import subprocess
 import sys
 import tempfile
@@ -12,39 +11,28 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
-from e2d import __version__
 from tests.harness.nodes.daemon import Daemon
 from tests.packaging.tree import ROOT
 from tests.tarballs import extract
 
 __all__ = [
-    "FIRST",
     "LAST",
     "OLD_WATCH",
     "PREVIOUS",
     "PREVIOUS_VERSION",
-    "RELEASE_1_2",
     "RELEASE_1_3",
-    "RELEASE_1_4",
     "RELEASE_1_5",
     "install",
     "old_source",
-    "roll_back",
-    "upgrade",
-    "without_late_imports",
 ]
 
-FIRST = "91e9ebc"
-"""The first release. It takes no snapshots, and has no ``e2d reexec``."""
 
 LAST = "ba3a8d1"
 """The last release without a change log."""
 
-RELEASE_1_2 = "fb4ffc6"
 
 RELEASE_1_3 = "a3f33ebb"
 
-RELEASE_1_4 = "74afada0"
 
 RELEASE_1_5 = "c888eb71"
 
@@ -53,21 +41,6 @@ PREVIOUS, PREVIOUS_VERSION = "01071891", "1.6.0"
 
 OLD_WATCH = 3 * 60
 """Seconds that a restore waits if 1.0 or older wrote the last heartbeat."""
-
-_LATE_IMPORT_ERRORS = {
-    "1.0.0": [
-        "ImportError: cannot import name 'tls_options' from 'e2d.etcd.client.scrape'"
-    ],
-    "1.1.0": [
-        "TypeError: Scrape.__init__() missing",
-        "ImportError: cannot import name 'TLSEndpoint' from 'e2d.support.connections'",
-    ],
-}
-"""
-e2d 1.0 and 1.1 import a module when they first read metrics, and 1.1 another when it
-first watches. If the files were replaced before that, they log the error and go on.
-Later releases load their code at start.
-"""
 
 
 @cache
@@ -111,29 +84,3 @@ def install(node: Daemon, release: str | None = None) -> None:
     node.variables = {**node.variables, "PYTHONPATH": str(installed)}
     found = node.run(sys.executable, "-c", "import e2d; print(e2d.__file__)")
     assert found.out.startswith(str(installed)), found
-
-
-def without_late_imports(log: str, version: str) -> str:
-    """A log, less the `_LATE_IMPORT_ERRORS` of a version from before this e2d ran."""
-    before, start, after = log.partition(f": e2d {__version__} (pid")
-    for error in _LATE_IMPORT_ERRORS.get(version, ()):
-        heading = r"(.*A periodic task failed unexpectedly.*\n)?"
-        traceback = rf".*Traceback .*\n( .*\n)+builtins\.{re.escape(error)} .*"
-        before = re.sub(f"(?m)^{heading}{traceback}", "", before)
-    return before + start + after
-
-
-def roll_back(*nodes: Daemon) -> None:
-    """Their next start and their commands are of the last release."""
-    for node in nodes:
-        install(node, LAST)
-        snapshot = node.keys["snapshot"].items()
-        node.configure(snapshot={k: v for k, v in snapshot if k != "continuous"})
-
-
-def upgrade(*nodes: Daemon) -> None:
-    """Their next start and their commands are of this e2d, with the change log."""
-    for node in nodes:
-        install(node)
-        logged = {"continuous": {"enabled": True}}
-        node.configure(snapshot={**node.keys["snapshot"], **logged})

@@ -11,7 +11,7 @@ from typing import Any
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_newest_line
 from tests.harness.nodes.daemon import Daemon, DaemonTestCase, Outcome
-from tests.harness.nodes.releases import LAST, install
+from tests.harness.nodes.releases import PREVIOUS, install
 
 _MAIN = "from e2d.cli import main; main()"
 _PACKAGED = (
@@ -20,8 +20,6 @@ _PACKAGED = (
     # As for root, who does not see the links to the sockets of the user e2d.
     " import os; os.environ['XDG_RUNTIME_DIR'] += '/etc';"
 )
-_WITH_LOG = "5d52910"
-"""A release that has the change log."""
 
 
 def _without_file(node: Daemon, *words: str) -> Outcome:
@@ -83,7 +81,7 @@ class InputTests(DaemonTestCase):
         self.assertIn("big-endian machines are not supported", node.log())
 
     def test_released_fields(self, etcd: EtcdLine) -> None:
-        """``config show --json`` has each field of the releases, with its type."""
+        """``config show --json`` has each field of the last release, with its type."""
         node = self.daemon(
             etcd,
             requiredClusterSize=3,
@@ -101,4 +99,4 @@ class InputTests(DaemonTestCase):
 
         for version in ("v1alpha1", "v1beta1"):
             node.configure(apiVersion=f"e2d.crit.sh/{version}")
-            self.assertEqual((shown(LAST) | shown(_WITH_LOG)) - shown(None), set())
+            self.assertEqual(shown(PREVIOUS) - shown(None), set())

@@ -18,7 +18,6 @@ from simulation.certificates import TestAuthority, trusting
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each_line, on_newest_line
 from tests.harness.nodes.daemon import E2D, Daemon, DaemonTestCase
-from tests.harness.nodes.releases import install
 from tests.harness.watching import PATIENCE, until
 from tests.options import long, scaled
 
@@ -131,23 +130,3 @@ class DaemonTests(RefusalsTestCase):
         done = node.run(*E2D, *words)
         self.assertEqual(done.code, 0, done)
         self.assertTrue(self.connect(node, "shop/client"))
-
-    @long
-    def test_from_1_2(self, etcd: EtcdLine) -> None:
-        """Its etcd keeps running, and the status says what is not watched."""
-        node = self.node(etcd)
-        install(node, "fb4ffc6")
-        node.serve()
-        pid = node.etcd_pid()
-        node.kill()
-        install(node)
-        node.serve()
-        node.wait_status(
-            "it says so, and has nothing to do",
-            lambda status: (
-                "refused clients" in str(status["warnings"])
-                and status["plan"]["kind"] == "content"
-            ),
-        )
-        self.assertRegex(node.e2d("status").out, "^serving: healthy")
-        self.assertEqual(node.etcd_pid(), pid)

@@ -41,7 +41,7 @@ from tests.harness.clouds.opentofu import (
     make_subnets,
     publish_image,
 )
-from tests.harness.containers.chart import RELEASE_1_6
+from tests.harness.nodes.releases import PREVIOUS
 from tests.options import long, scaled
 
 ACCOUNT = "123456789012"
@@ -274,7 +274,7 @@ class ModuleTests(ModuleCase):
     def test_after_1_6(self):
         """The store of an existing cluster gets no permit."""
         with self.tofu.as_of(
-            RELEASE_1_6, "bucket.tf", "keys.tf", "main.tf", "../common/main.tf"
+            PREVIOUS, "bucket.tf", "keys.tf", "main.tf", "../common/main.tf"
         ):
             self.tofu.apply()
         self.tofu.apply()

@@ -14,7 +14,7 @@ from tests.harness.cases import SynchronousTestCase
 from tests.harness.clouds.digitalocean import VPC, Account
 from tests.harness.clouds.discovery_sources import TOKEN
 from tests.harness.clouds.opentofu import Tofu, TofuFailed
-from tests.harness.containers.chart import RELEASE_1_6
+from tests.harness.nodes.releases import PREVIOUS
 from tests.options import long
 
 STORE = f"e2d-orders-{VPC[:8]}-backups"
@@ -156,7 +156,7 @@ class ModuleTests(SynchronousTestCase):
     def test_after_1_6(self) -> None:
         """The store of an existing cluster gets no permit."""
         tofu = self.account.module(self.package)
-        with tofu.as_of(RELEASE_1_6, "buckets.tf", "main.tf"):
+        with tofu.as_of(PREVIOUS, "buckets.tf", "main.tf"):
             main = tofu.directory / "main.tf"  # the old provider lacks this argument
             main.write_text(main.read_text().replace("graceful_shutdown = true", ""))
             tofu.apply()

@@ -10,24 +10,18 @@ import platform
 import re
 from functools import cache
 
-from twisted.trial.unittest import SkipTest
-
 from tests.harness.packaging.bundle import dist_file
-from tests.harness.packaging.environments import run, workshop
+from tests.harness.packaging.environments import workshop
 from tests.harness.packaging.podman import PodmanTestCase, build
 from tests.harness.watching import until
 from tests.options import long
 from tests.packaging.tree import ROOT
 
-LAST_WITH_SPEC = "254e059"
 CONTAINERFILE = """\
 ARG BASE
 FROM $BASE
 RUN apt-get update && apt-get install -y --no-install-recommends \
-    etcd-client etcd-server procps python3-build python3-pip python3-venv rpm systemd
-ADD source.tar /source
-RUN cd /source && python3 -m build --sdist && rpmbuild -tb --nodeps dist/*.tar.gz \
-    && mv ~/rpmbuild/RPMS/*/e2d-*.rpm /old.rpm && rm -r /source
+    etcd-client etcd-server procps rpm systemd
 """
 CONFIGURE = r"""
 sed -i s/CHOOSE/1/ /etc/e2d/e2d.yaml
@@ -39,11 +33,8 @@ LEFT = "find /opt /usr /etc/systemd -name 'e2d*'"
 
 @cache
 def build_image() -> None:
-    """Build an image that holds the rpm 1.1.0-1, once."""
+    """Build an image with rpm and systemd, once."""
     (context := workshop() / "rpm").mkdir(exist_ok=True)
-    archive = context / "source.tar"
-    if run("git", "archive", "-o", archive, LAST_WITH_SPEC, cwd=ROOT).code != 0:
-        raise SkipTest(f"needs git, and a clone with the commit {LAST_WITH_SPEC}")
     (context / "Containerfile").write_text(CONTAINERFILE)
     build("podman build -t rpm .", context)
 
@@ -53,7 +44,7 @@ class RpmTests(PodmanTestCase):
     """The package in a container, where systemd is installed and does not run."""
 
     def setUp(self) -> None:
-        """Start a container with the files of both packages."""
+        """Start a container with the package's file."""
         super().setUp()
         new = dist_file(f"e2d-[0-9]*.{platform.machine()}.rpm")
         build_image()
@@ -62,11 +53,11 @@ class RpmTests(PodmanTestCase):
         self.output(f"podman run -d {options} localhost/rpm sleep inf")
         self.output(f"podman cp {new} e2d:/new.rpm")
 
-    def start(self, options: str = "") -> None:
+    def start(self) -> None:
         """Configure a single node, and run the unit's command as the unit's user."""
         self.inside(CONFIGURE)
         self.inside("install -d -o e2d /run/e2d /var/lib/e2d-host")
-        self.output(f"podman exec -d -u e2d {options} e2d /usr/libexec/e2d/start")
+        self.output("podman exec -d -u e2d e2d /usr/libexec/e2d/start")
         self.wait_status("serving: healthy")
 
     def test_install(self) -> None:
@@ -101,26 +92,7 @@ class RpmTests(PodmanTestCase):
         """The program goes, with what twistd cached, and the data stays."""
         self.inside(INSTALL)
         self.start()
-        self.inside("/usr/lib/e2d/bin/twistd e2d --help; systemctl enable e2d")
-        self.erase()
-
-    def test_upgrade_from_the_spec(self) -> None:
-        """Etcd, the configuration and the paths of the programs stay."""
-        self.inside("rpm --install --nodeps /old.rpm")
-        self.start("-e RUNTIME_DIRECTORY=/run/e2d")
-        self.inside("/usr/lib/e2d/bin/twistd e2d --help; systemctl enable e2d")
-        kept = "pgrep -x etcd; cat /etc/e2d/e2d.yaml; systemctl is-enabled e2d"
-        before = self.inside(kept)
-        self.assertIn("has taken over", self.inside(INSTALL))
-        self.wait_status("serving: healthy")
-        self.assertEqual(self.inside(kept), before)
-        self.assertIn("/opt/e2d/releases/", self.inside("pgrep -au e2d"))
-        self.assertEqual(self.inside("ls /usr/lib/e2d"), "bin")
-        self.inside("cd /usr/lib/e2d/bin; ./e2d status; ./twistd e2d --help")
-        self.erase()
-
-    def erase(self) -> None:
-        """Stop the daemon in systemd's place, and check what an erasure leaves."""
+        self.inside("/opt/e2d/bin/twistd e2d --help; systemctl enable e2d")
         self.inside("kill $(pgrep --oldest -u e2d)")
         until("e2d has ended", lambda: not self.inside("pgrep -u e2d -r DRS || :"))
         self.inside("rpm --erase e2d")

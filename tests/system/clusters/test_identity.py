@@ -10,7 +10,6 @@ from e2d.cluster.etcd_keys import encode_lineage
 from e2d.etcd.data.records import read_identity
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL
-from tests.harness.nodes.releases import install
 from tests.harness.snapshots.restores import (
     RestoreTestCase,
     await_code,
@@ -49,20 +48,16 @@ class IdentityTests(RestoreTestCase):
         self.assertTrue(newest["name"].startswith(f"{own}/"), newest)
 
     def test_deleted_and_overwritten(self) -> None:
-        """In generation 2, across restarts, and beside a node without the record."""
+        """The record is written again in generation 2, also across restarts."""
         cluster = self.backed_up()
         cluster.found()
-        first, _, old = nodes = cluster.running()
+        first, _, last = nodes = cluster.running()
         save(cluster, first)
         lose(*nodes)
         start(*nodes)
         self.assert_restored(cluster, *nodes)
         (own,) = {await_identity(each, 2) for each in nodes}
 
-        old.kill()
-        install(old, "5d52910")
-        old.start()
-        await_code(old, None)
         first.ctl("del", "--prefix", "/.e2d/")
         self.assertEqual(await_identity(first, 2), own)
 
@@ -73,7 +68,7 @@ class IdentityTests(RestoreTestCase):
         self.assertIn("overwritten", refused.err)
         start(*nodes[:2])
         self.assertEqual(await_identity(first, 2), own)
-        old.start()
+        last.start()
         for each in nodes:
             await_code(each, None)
         save(cluster, first)

@@ -11,7 +11,7 @@ from tests.harness.machines.network import Network, change_network, namespaces_m
 from tests.harness.nodes.certificates import give_ca, start
 from tests.harness.nodes.cluster_node import Places
 from tests.harness.nodes.clusters import FORMING, POLL, ClusterTestCase
-from tests.harness.nodes.releases import RELEASE_1_5, install
+from tests.harness.nodes.releases import PREVIOUS, install
 from tests.harness.snapshots.restores import await_code
 from tests.harness.watching import until
 from tests.options import long
@@ -109,9 +109,9 @@ class MoveTests(ClusterTestCase):
 
     @long
     def test_exchange_with_older_versions(self):
-        """The cluster runs etcd 3.4, and one of the two boots with e2d 1.5."""
+        """The cluster runs etcd 3.4, and one of the two boots with the last release."""
         nodes = self.found(3, line=line_at_hand("3.4"))
-        install(nodes[1], RELEASE_1_5)
+        install(nodes[1], PREVIOUS)
         self.exchange(nodes)
 
     @long

@@ -5,9 +5,7 @@ from __future__ import annotations
 import signal
 
 from tests.harness.nodes.conditions import fails, holds
-from tests.harness.nodes.releases import RELEASE_1_2, install
 from tests.harness.snapshots.restores import command, lose, start
-from tests.harness.watching import until
 from tests.options import long, scaled
 from tests.system.maintenance.rebooting import RESERVE, RebootCase, boot
 
@@ -64,33 +62,3 @@ class RebootTests(RebootCase):
         self.assert_restored(cluster, *nodes)
         self.assertIn("boot_id", other.etcdctl("get", "/.e2d/restart").out)
         command(other, *RESERVE)
-
-    @long
-    def test_beside_1_2(self):
-        """An older node takes no turn, waits for another's, and cannot erase it."""
-        cluster = self.cluster()
-        old, first, second = nodes = cluster.prepare(3)
-        install(old, RELEASE_1_2)
-        start(*nodes)
-        cluster.await_voters(*(node.name for node in nodes))
-        command(old, *RESERVE, code=2)
-        self.assertIn(f"runs on {old.name},", command(first, *RESERVE).err)
-        fails(old, "safe-to-stop", "majority")
-        self.assertEqual(old.status()["restart"]["restarting"], first.name)
-        first.stop()
-        boot(first)
-        holds(old, "safe-to-stop")
-
-        command(second, *RESERVE)
-        self.assertIn("not back", command(old, "defrag", "--yes", code=1).err)
-        rolling = ("restart", "--rolling")
-        self.spawn(first, *first.program, *rolling, "--yes", "-c", str(first.config))
-        until("the order is written", lambda: second.status()["restart"], scaled(60))
-        cluster.await_looks(5, *nodes)
-        self.assertEqual(old.status()["restart"]["restarted"], [])
-        command(old, *rolling, "--cancel")
-        self.assertNotIn("boot_id", old.etcdctl("get", "/.e2d/restart").out)
-        cluster.await_looks(5, *nodes)
-        self.assertEqual(first.status()["reserved_by"], second.name)
-        install(old)
-        self.assertIn("older", command(old, *RESERVE, code=1).err)

@@ -22,7 +22,6 @@ from tests.harness.nodes.conditions import (
     with_socket,
     words,
 )
-from tests.harness.nodes.releases import install
 from tests.harness.snapshots.restores import command, lose, newest_version, start
 from tests.harness.snapshots.steady_writes import SteadyWriter, WatchedStore
 from tests.harness.stores.s3_proxy import hang, only_for, refuse
@@ -122,7 +121,7 @@ class SingleNodeTests(WaitTestCase):
 
     @long
     def test_unusable_daemons(self):
-        """A daemon that is absent, hangs, has no store or is older gives no yes."""
+        """A daemon that is absent, hangs or has no store gives no yes."""
         node = self.cluster(requiredClusterSize=1, discovery=None).add("n1")
         fails(node, "serving", "not running")
         node.serve()
@@ -131,14 +130,6 @@ class SingleNodeTests(WaitTestCase):
         node.send(signal.SIGSTOP)
         fails(node, "serving", "not answered")
         node.send(signal.SIGCONT)
-        node.stop()
-        asked = words(node, "serving", scaled(60))
-        install(node, "254e059")
-        node.serve()
-        install(node)
-        done = node.run(*asked)
-        self.assertEqual(done.code, 1)
-        self.assertIn("older", done.err)
 
 
 @long

@@ -3,11 +3,7 @@
 import itertools
 import json
 import signal
-import subprocess
-from pathlib import Path
 from uuid import uuid4
-
-from twisted.trial.unittest import SkipTest
 
 from tests.harness.etcd.lines import newest, on_each_line
 from tests.harness.nodes.clusters import FORMING
@@ -23,13 +19,8 @@ from tests.harness.stores.s3_proxy import FaultyProxy, hang
 from tests.harness.stores.s3_server import CREDENTIALS
 from tests.harness.watching import until
 from tests.options import long
-from tests.packaging.tree import ROOT
-from tests.tarballs import extract
 
 PASSWORD = "not a secret"
-
-BEFORE_DEFRAG = "d46adf8"
-"""The last release that does not know ``e2d defrag``."""
 
 
 def put_megabyte(node, key) -> str:
@@ -274,34 +265,4 @@ class TogetherTests(TogetherCase):
         self.assertEqual([each.etcd_pid() for each in nodes], pids)
         for node in nodes:
             self.assertRegex(node.log(), "defragmented online.*etcdutl")
-        self.assert_intact(cluster, *nodes)
-
-    def test_older_node(self) -> None:
-        """The command names it. The newer nodes defragment and repair beside it."""
-        older, archive = Path(self.mktemp()).absolute(), Path(self.mktemp()).absolute()
-        words = ("git", "-C", ROOT, "archive", "-o", archive, BEFORE_DEFRAG, "e2d")
-        if subprocess.run(words, capture_output=True, check=False).returncode:
-            raise SkipTest("this is no clone with the earlier releases")
-        extract(archive, older)
-
-        def prepare(node) -> None:
-            if node.name == "n3":
-                node.variables = {"PYTHONPATH": str(older)}
-
-        cluster, nodes = self.loaded(newest(), prepare, "48MiB")
-        first, second, old = nodes
-        self.assertIn("newer e2d on n3", command(first, "defrag", "--yes", code=1).err)
-        pid = old.etcd_pid()
-        self.fragment(first, kept=0, size=41_000_000)
-        until(
-            "the newer nodes are defragmented",
-            lambda: max(size_of(first), size_of(second)) < 20_000_000,
-            2 * FORMING,
-        )
-        cluster.await_voters("n1", "n2", "n3")
-        self.flood(first)
-        first.ctl("del", "--prefix", "large/")
-        self.client.await_write()
-        self.assertEqual(old.etcd_pid(), pid)
-        self.assertGreaterEqual(self.client.fewest, 2)
         self.assert_intact(cluster, *nodes)

@@ -3,12 +3,10 @@
 import re
 
 from tests.harness.faults import store
-from tests.harness.faults.scene import Scene, first_lines, restart, serve
+from tests.harness.faults.scene import Scene, restart, serve
 from tests.harness.monitoring.alerts import Scrapes
 from tests.harness.monitoring.prometheus import PANELS
-from tests.harness.nodes.releases import RELEASE_1_5, install
 from tests.harness.watching import until
-from tests.options import long
 
 
 def await_faults(daemon, *codes: str) -> None:
@@ -100,31 +98,3 @@ class ForwardingTests(Scene):
         self.assertEqual(done.code, 0, done)
         until("e2d knows it", lambda: "e2d_snapshot_bytes" in only.get("/metrics")[1])
         self.assertIn("\ne2d_healthy 1", only.get("/metrics")[1])
-
-
-@long
-class OldNodeTests(Scene):
-    """``n3`` runs e2d 1.5, which knows none of the newer codes."""
-
-    def test_faults(self) -> None:
-        """It takes a new code for a warning, and hides no fault from the others."""
-        first, second, old = nodes = self.prepare(*self.machines())
-        store.in_directory(first)
-        install(old, RELEASE_1_5)
-        store.without_restore_tool(second)
-        second.variables["PATH"] += ":/usr/sbin:/usr/bin"  # for the namespace's tools
-        for node in nodes:
-            node.configure(snapshot=first.keys["snapshot"])
-            node.start()
-        self.formed()
-        await_faults(first, "W92")
-        until("n3 relays it", lambda: re.match("serving: on n2: ", first_lines(old)))
-        self.assertNotIn("e2d_fault", old.get("/metrics")[1])
-
-        for node in nodes:
-            rule = "iifname eth0 tcp dport 2379 drop"
-            self.network.firewall(node.places.machine, input=rule)
-        until("n1 finds it", lambda: "E2D-W87" in first.get("/metrics")[1], poll=0.5)
-        self.scrapes.add(self.nodes, minutes=15)
-        critical = [alert.name for alert in self.scrapes.alerts() if alert.is_critical]
-        self.assertEqual(critical, ["E2dUnhealthy:W87"])

@@ -8,7 +8,7 @@ from e2d.status.headline import headline
 from e2d.status.json_form import from_json
 from tests.harness.etcd.lines import newest
 from tests.harness.nodes.clusters import FORMING
-from tests.harness.nodes.releases import install
+from tests.harness.nodes.releases import PREVIOUS, install
 from tests.harness.snapshots.change_log import LOGGED, LogCase
 from tests.harness.snapshots.restores import command, start
 from tests.harness.watching import until
@@ -68,12 +68,12 @@ class WarningTests(LogCase):
             hooks=[{"command": ["/bin/false"]}],
         )
         old, new, other = nodes = cluster.prepare(3)
-        install(old, "5d52910")
+        install(old, PREVIOUS)
         start(*nodes)
         cluster.await_voters(*cluster.nodes)
         until("all hooks fail", lambda: len(warnings(new, "E2D-W48")) == 3, FORMING)
         heard = warnings(new, "E2D-W48")
-        self.assertIsNone(heard[old.name]["since"])
+        self.assertIsNotNone(heard[old.name]["since"])
         self.assertIsNotNone(heard[other.name]["since"])
         unfolded, _, folded = page(new).partition('id="more-warnings"')
         self.assertIn('id="E2D-W48"', unfolded)
@@ -85,7 +85,7 @@ class WarningTests(LogCase):
         self.assertRegex(new.e2d("status").out, "(?s)E2D-W48.*E2D-W33")
         install(old)
         self.assertRegex(old.e2d("status").out, "(?s)E2D-W48.*E2D-W33")
-        install(new, "5d52910")
+        install(new, PREVIOUS)
         self.assertIn("E2D-W48: hook 1", new.e2d("status").out)
 
 
@@ -128,5 +128,5 @@ class SteadyTests(LogCase):
         self.check(continuous={"enabled": False})
 
     def test_older_writer(self) -> None:
-        """Beside e2d 1.1.0."""
-        self.check("254e059", **LOGGED)
+        """Beside the last release."""
+        self.check(PREVIOUS, **LOGGED)

@@ -15,7 +15,7 @@ from tests.harness.nodes.cluster_node import Places
 from tests.harness.nodes.clusters import FORMING
 from tests.harness.nodes.copies import serve_unanswered
 from tests.harness.nodes.daemon import E2D
-from tests.harness.nodes.releases import OLD_WATCH, install
+from tests.harness.nodes.releases import PREVIOUS, install
 from tests.harness.snapshots.change_log import LOGGED, PASSWORD
 from tests.harness.snapshots.restores import await_code, command, lose, start
 from tests.harness.snapshots.undoing import numbered
@@ -350,7 +350,7 @@ class ReleaseTests(ChoiceCase):
         cluster = self.backed_up(newest(), snapshot={**self.directory(), **LOGGED})
         nodes = cluster.prepare(3)
         for each in nodes:
-            install(each, "5d52910")
+            install(each, PREVIOUS)
         start(*nodes)
         cluster.await_voters(*cluster.nodes)
         points = []
@@ -368,5 +368,4 @@ class ReleaseTests(ChoiceCase):
         self.assertEqual(span["generation"], 1)
         lose(*nodes)
         start(*nodes)
-        cluster.await_voters(*cluster.nodes, seconds=OLD_WATCH + FORMING)
         self.assert_restored(cluster, *nodes)

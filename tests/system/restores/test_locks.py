@@ -11,7 +11,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 from e2d.model.codes import Code
 from tests.harness.nodes.cluster_node import Node
-from tests.harness.nodes.releases import RELEASE_1_5, install
+from tests.harness.nodes.releases import PREVIOUS, install
 from tests.harness.snapshots.restores import (
     RestoreTestCase,
     await_code,
@@ -80,7 +80,7 @@ class ShortLockTests(RestoreTestCase):
         )
         new, *old = nodes = cluster.prepare(3)
         for node in old:
-            install(node, RELEASE_1_5)
+            install(node, PREVIOUS)
         start(*nodes)
         cluster.await_voters(*cluster.nodes)
         save(cluster, new)

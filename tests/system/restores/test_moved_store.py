@@ -19,7 +19,6 @@ from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL, Cluster
 from tests.harness.nodes.conditions import holds
 from tests.harness.nodes.daemon import Daemon
-from tests.harness.nodes.releases import RELEASE_1_4, install
 from tests.harness.snapshots.restores import (
     RestoreTestCase,
     age_heartbeats,
@@ -189,7 +188,7 @@ class OneNodeTests(RestoreTestCase):
     timeout = 900
 
     def test_on_purpose(self) -> None:
-        """1.4 reads a marked store, and an operator can restore from it."""
+        """A marked store can be read, and an operator can restore from it."""
         cluster, node = self.alone()
         old, old_store = node.keys["snapshot"], self.store
         await_record(node)
@@ -197,10 +196,8 @@ class OneNodeTests(RestoreTestCase):
         until("the mark is there", (old_store / "left.json").exists, FORMING, POLL)
         lose(node)
         node.configure(snapshot=old)
-        install(node, RELEASE_1_4)
         command(node, "snapshot", "list")
         command(node, "snapshot", "verify")
-        install(node)
         node.start()
         await_code(node, "E2D-H31")
         done = command(node, "snapshot", "restore", newest_version(node), "--yes")

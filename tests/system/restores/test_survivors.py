@@ -16,7 +16,7 @@ from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each, on_each_line, on_newest_line
 from tests.harness.nodes.clusters import FORMING, POLL
 from tests.harness.nodes.copies import serve_unanswered
-from tests.harness.nodes.releases import install
+from tests.harness.nodes.releases import PREVIOUS, install
 from tests.harness.ports import free_ports
 from tests.harness.snapshots.change_log import LOGGED, LogCase
 from tests.harness.snapshots.restores import (
@@ -110,7 +110,7 @@ class BehindTests(LogCase):
         lose(*dead)
         node.kill_etcd()
         await_no_quorum(node, *dead)
-        install(dead[0], "5d52910")  # it has to agree to the backup
+        install(dead[0], PREVIOUS)  # it has to agree to the backup
         dead[0].start()
         until("it is heard", lambda: "replaced" in node.e2d("recover", "--dry-run").out)
         done = command(node, "recover", "--now", "--yes")

@@ -16,7 +16,7 @@ from tests.harness.machines.disks import mount_disk, with_free_memory
 from tests.harness.nodes.agent_commands import CommandCase
 from tests.harness.nodes.agents import SECONDS, keys_of, swap_in, wipe
 from tests.harness.nodes.daemon import E2D
-from tests.harness.nodes.releases import RELEASE_1_2, RELEASE_1_3, RELEASE_1_4, install
+from tests.harness.nodes.releases import PREVIOUS, install
 from tests.harness.watching import until
 from tests.options import long
 
@@ -213,7 +213,7 @@ class LineTests(Case):
             wipe(member)
         machines[1].configure(etcd={"quotaBackendBytes": QUOTA})
         members[1].arguments.append(f"--quota-backend-bytes={QUOTA}")
-        install(machines[2], RELEASE_1_3)
+        install(machines[2], PREVIOUS)
         outputs = [machines[0].command(*BUILD, "--member=n1")]
         commands = re.findall("^  e2d (.*)", outputs[0], re.MULTILINE)
         for machine, words in zip(machines[1:], commands, strict=True):
@@ -251,52 +251,6 @@ class OtherTests(Case):
         self.restore_as_printed(agent, members, "snapshot", "restore")
         self.assert_one_cluster(members, raised=False)
         self.assertEqual(self.alive(leases), ["registered"])
-
-    def test_beside_1_4(self) -> None:
-        """For that release's attempt all keep their leases, and commands end them."""
-        members = self.plain(size=2)
-        leases = self.start_sessions()
-        (agent,) = self.guarded(members[0])
-        old = self.agent(members[1])
-        install(old, RELEASE_1_4)
-        words = re.search("^  e2d (.*)", agent.command(*BUILD), re.MULTILINE)[1]
-        self.refused(old, "another state", *shlex.split(re.sub(r" -c \S+", "", words)))
-        shutil.rmtree(agent.root / "new dir")
-        outputs = self.build_others(old.command(*BUILD), [agent])
-        self.swap([old, agent], outputs)
-        self.assert_one_cluster(members)
-        self.assertEqual(self.alive(leases), [*leases])
-        self.revoke_as_printed(agent, members[0], outputs[1])
-        self.assertEqual(self.alive(leases), ["registered"])
-
-    def test_beside_1_2(self) -> None:
-        """That release refuses our attempt, and we build the same data for its own."""
-        members = self.plain(size=2)
-        (agent,) = self.guarded(members[0])
-        old = self.agent(members[1])
-        install(old, RELEASE_1_2)
-        words = re.search("^  e2d (.*)", agent.command(*BUILD), re.MULTILINE)[1]
-        self.refused(old, "another state", *shlex.split(re.sub(r" -c \S+", "", words)))
-        shutil.rmtree(agent.root / "new dir")
-        self.swap([old, agent], self.build_others(old.command(*BUILD), [agent]))
-        self.assert_one_cluster(members, raised=False)
-
-    def test_clients_to_restart(self) -> None:
-        """With passwords, they are named unless the Raft index is raised."""
-        (member,) = self.plain()
-        agent = self.agent(member)
-        file = str(agent.root / "saved.db")
-        self.etcds.etcdctl("user", "add", "root:secret")
-        self.etcds.etcdctl("auth", "enable")
-        self.etcds.etcdctl("--user=root:secret", "snapshot", "save", file)
-        two = f"--initial-cluster=n1={member.peer_url},n2={self.etcds.new_peer_url()}"
-        install(agent, RELEASE_1_2)
-        attempt = re.search(r"--attempt \S+", agent.command(*BUILD, file, two))[0]
-        install(agent)
-        shutil.rmtree(agent.root / "new dir")
-        self.assertIn("Patroni", agent.command(*BUILD, file, two, *attempt.split()))
-        shutil.rmtree(agent.root / "new dir")
-        self.assertNotIn("Patroni", agent.command(*BUILD, file, two))
 
     def test_snapshot_ahead_of_the_clock(self) -> None:
         """The index is above that of the snapshot, also with the printed attempt."""

@@ -7,7 +7,7 @@ import subprocess
 
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, POLL, ClusterTestCase
-from tests.harness.nodes.releases import RELEASE_1_3, install
+from tests.harness.nodes.releases import PREVIOUS, install
 from tests.harness.watching import until
 from tests.options import long
 
@@ -94,11 +94,11 @@ class ConfirmedKeysTests(ClusterTestCase):
         await_warning(leader, "is ignored", shown=False)
 
     @long
-    def test_beside_1_3(self) -> None:
+    def test_beside_last_release(self) -> None:
         """Old and new nodes form a cluster, and an old command outlasts the upgrade."""
         cluster = self.cluster()
         old, *new = cluster.prepare(3)
-        install(old, RELEASE_1_3)
+        install(old, PREVIOUS)
         for each in (old, *new):
             each.start()
         cluster.await_voters(*cluster.nodes)

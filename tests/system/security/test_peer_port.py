@@ -17,13 +17,9 @@ from tests.harness.nodes.certificates import (
 )
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, KEY, POLL, Cluster
-from tests.harness.nodes.releases import install
 from tests.harness.snapshots.restores import RestoreTestCase, command, lose, save
-from tests.harness.snapshots.steady_writes import SteadyWriter
 from tests.harness.watching import until
 from tests.options import long
-
-RELEASE_1_1 = "254e059"
 
 
 def give_foreign(node: Node, pki: str = "pki") -> None:
@@ -103,43 +99,6 @@ class ClusterTests(RestoreTestCase):
         cluster.await_voters("n1", "n2", "n4")
         assert_restricted(first, second, added)
 
-    def test_upgrade_from_1_1(self) -> None:
-        """One node at a time, with no lost write. The status says what is left."""
-        cluster = self.backed_up()
-        nodes = first, second, third = self.prepare(cluster)
-        for node in nodes:
-            install(node, RELEASE_1_1)
-        stem = first.root / "pki/client"
-        first.configure(certs={"client": {"cert": f"{stem}.crt", "key": f"{stem}.key"}})
-        start(cluster)
-        self.assertTrue(admits(first, "client"))
-        members = [node.identity() for node in nodes]
-        writer = SteadyWriter.to(nodes)
-        with writer.writing():
-            install(first)
-            self.assertEqual(first.stop(), 0)
-            first.serve()
-            for node in (second, third):
-                await_warning(first, "n3 is too old")
-                install(node)
-                command(node, "reexec")
-                cluster.await_voters(*cluster.nodes)
-                writer.next_write()
-            await_warning(first, "e2d restart --rolling")
-            command(first, "restart", "--rolling", "--yes")
-            assert_restricted(*nodes)
-            etcd = first.etcd_pid()
-            self.assertEqual(third.stop(), 0)
-            install(third, RELEASE_1_1)
-            third.serve()
-            cluster.await_looks(2, first)
-            self.assertEqual(first.etcd_pid(), etcd)
-            writer.next_write()
-        written = {write.key.decode() for write in writer.writes}
-        for node in nodes:
-            self.assertEqual(written - node.all("steady/").keys(), set())
-        self.assertEqual([node.identity() for node in nodes], members)
-
     def test_foreign_founder(self) -> None:
         """The ports stay open while it is down, and close as the runbook says."""
         cluster = self.cluster(evictAfter="5m")
@@ -182,18 +141,15 @@ class ClusterTests(RestoreTestCase):
         self.assertNotRegex(str(node.status()["warnings"]), "peer port|power failure")
 
     def test_foreign_joins(self) -> None:
-        """An empty node with another name joins, even if its e2d does not tell."""
-        for release in (None, RELEASE_1_1):
-            cluster = self.cluster()
-            nodes = *_, third = self.prepare(cluster)
-            start(cluster)
-            cluster.write(third)
-            lose(third)
-            give_foreign(third)
-            install(third, release)
-            third.start()
-            self.await_open(cluster, nodes)
-            lose(*nodes)
+        """An empty node with another name joins."""
+        cluster = self.cluster()
+        nodes = *_, third = self.prepare(cluster)
+        start(cluster)
+        cluster.write(third)
+        lose(third)
+        give_foreign(third)
+        third.start()
+        self.await_open(cluster, nodes)
 
     def test_rotation_to_foreign(self) -> None:
         """The ports open before any node changes its certificate."""

@@ -11,7 +11,7 @@ from e2d.snapshots.writing.leaving import WATCH_SECONDS
 from tests.harness.manual.advice import change
 from tests.harness.nodes.agents import SECONDS, AgentTestCase
 from tests.harness.nodes.clusters import FORMING, POLL
-from tests.harness.nodes.releases import RELEASE_1_5, install
+from tests.harness.nodes.releases import PREVIOUS, install
 from tests.harness.snapshots.restores import RestoreTestCase, command, save, start
 from tests.harness.stores.s3_proxy import FaultyProxy, forward, refuse
 from tests.harness.stores.s3_server import CREDENTIALS, s3_missing, shared_s3
@@ -96,9 +96,9 @@ class NodeTests(RestoreTestCase):
 
     @long
     def test_upgrade(self) -> None:
-        """It needs no preparation, and 1.5 accepts the new heartbeat."""
+        """It needs no preparation, and the last release accepts the new heartbeat."""
         first, second = gateway(self), gateway(self)
-        *most, third = nodes = self.form(first, first, second, release=RELEASE_1_5)
+        *most, third = nodes = self.form(first, first, second, release=PREVIOUS)
         for node in nodes:
             if node is third:
                 command(third, "snapshot", "verify")
