@@ -33,7 +33,7 @@ KEYS = 500_000
 AIM = 2.0
 ENDPOINT = f"127.0.0.1:{FIRST.client}"
 
-Span = tuple[float, float]
+type Span = tuple[float, float]
 
 
 def timed(directory: Path, command: list[str], expected: str) -> Span:

@@ -34,7 +34,7 @@ from undo import FIRST, OPERATIONS, connect, transaction
 AIM_GROWTH = 64
 AIM_COMMAND = 200
 
-Figures = dict[str, float]
+type Figures = dict[str, float]
 
 
 def put_values(count: int) -> None:

@@ -84,7 +84,7 @@ VALUE_BYTES = 1000
 PREFIX = "/registry/pods/default/0"
 RCLONE = shutil.which("rclone") or str(ROOT / "build/rclone/bin/rclone")
 
-Figures = dict[str, float]
+type Figures = dict[str, float]
 
 
 @cache

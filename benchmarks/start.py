@@ -28,7 +28,6 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from statistics import median
-from typing import TypeVar
 
 import e2d
 
@@ -65,10 +64,10 @@ import twisted.application.service, twisted.internet.reactor, twisted.web.server
 FLOOR = (sys.executable, "-c", FIRST_IMPORTS + "os.execv(sys.argv[1], sys.argv[1:])")
 """Put before a command, it executes that once it has loaded them."""
 
-N = TypeVar("N", int, float)
 
-
-def argument(about: str | None, name: str, default: N, meaning: str) -> N:
+def argument[N: (int, float)](
+    about: str | None, name: str, default: N, meaning: str
+) -> N:
     """
     Read the command line of a benchmark that takes one number, above 0.
 

@@ -13,11 +13,9 @@ import re
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
-_T = TypeVar("_T")
-_U = TypeVar("_U")
-_Check = Callable[[object], _T]
+type _Check[T] = Callable[[object], T]
 
 
 class InvalidDocument(ValueError):
@@ -44,7 +42,7 @@ class Fields:
             raise Mismatch("a JSON object")
         self.document: Mapping[str, object] = document
 
-    def required(self, key: str, check: _Check[_T]) -> _T:
+    def required[T](self, key: str, check: _Check[T]) -> T:
         """Read and validate a field that the JSON object must have."""
         if key not in self.document:
             raise InvalidDocument(f"the field {key!r} is missing")
@@ -53,21 +51,21 @@ class Fields:
         except Mismatch as error:
             raise InvalidDocument(f"{key!r} must be {error.expected}") from None
 
-    def get(self, key: str, check: _Check[_T], default: _U) -> _T | _U:
+    def get[T, U](self, key: str, check: _Check[T], default: U) -> T | U:
         """
         Read and validate a field of the JSON object, or return the default if it is
         missing.
         """
         return self.required(key, check) if key in self.document else default
 
-    def optional(self, key: str, check: _Check[_T]) -> _T | None:
+    def optional[T](self, key: str, check: _Check[T]) -> T | None:
         """
         Read and validate a field of the JSON object, or return None if it is missing or
         null.
         """
         return None if self.document.get(key) is None else self.required(key, check)
 
-    def if_valid(self, key: str, check: _Check[_T]) -> _T | None:
+    def if_valid[T](self, key: str, check: _Check[T]) -> T | None:
         """
         Read a field of the JSON object, or return None if it is missing, null or
         invalid.
@@ -92,12 +90,12 @@ def parse_json(content: bytes, max_bytes: int) -> object:
         raise InvalidDocument(f"it is not JSON: {error}") from None
 
 
-def typed(
-    kind: type[_T], expected: str, holds: Callable[[_T], object] = lambda _: True
-) -> _Check[_T]:
+def typed[T](
+    kind: type[T], expected: str, holds: Callable[[T], object] = lambda _: True
+) -> _Check[T]:
     """Make a check that a JSON value has exactly this type, and satisfies ``holds``."""
 
-    def check(value: object) -> _T:
+    def check(value: object) -> T:
         # Not isinstance: True would count as an int.
         if type(value) is not kind or not holds(value):
             raise Mismatch(expected)
@@ -106,9 +104,9 @@ def typed(
     return check
 
 
-def converted(
-    first: _Check[_T], expected: str, convert: Callable[[_T], _U]
-) -> _Check[_U]:
+def converted[T, U](
+    first: _Check[T], expected: str, convert: Callable[[T], U]
+) -> _Check[U]:
     """
     Make a validator that checks a JSON value with ``first``, and passes the result
     through ``convert``.
@@ -118,7 +116,7 @@ def converted(
     :param expected: describes a valid value, for that error.
     """
 
-    def check(value: object) -> _U:
+    def check(value: object) -> U:
         try:
             return convert(first(value))
         except (ValueError, OverflowError):
@@ -127,20 +125,20 @@ def converted(
     return check
 
 
-def nullable(check: _Check[_T]) -> _Check[_T | None]:
+def nullable[T](check: _Check[T]) -> _Check[T | None]:
     """Extend a check of a JSON value so that it also accepts null."""
     return lambda value: None if value is None else check(value)
 
 
-def list_of(
-    entry: _Check[_T], most: int | None = None, fewest: int = 0
-) -> _Check[tuple[_T, ...]]:
+def list_of[T](
+    entry: _Check[T], most: int | None = None, fewest: int = 0
+) -> _Check[tuple[T, ...]]:
     """
     Make a check for a JSON list and its entries. Without ``most``, only the size of the
     document limits its length.
     """
 
-    def check(value: object) -> tuple[_T, ...]:
+    def check(value: object) -> tuple[T, ...]:
         entries = _list(value)
         if most is not None and not fewest <= len(entries) <= most:
             count = f"{fewest} to {most}" if fewest else f"at most {most}"

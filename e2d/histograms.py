@@ -7,7 +7,7 @@ from math import inf
 
 from attrs import frozen
 
-Metrics = Mapping[str, float]
+type Metrics = Mapping[str, float]
 """The values of one scrape of etcd's metrics, by metric name with labels."""
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from io import BytesIO
-from typing import TypeVar
 
 from attrs import define, field
 
@@ -23,8 +22,6 @@ from e2d.interfaces import (
 )
 
 __all__ = ["MemorySnapshotStore"]
-
-_T = TypeVar("_T")
 
 
 @implementer(ISnapshotStore)
@@ -66,7 +63,7 @@ class MemorySnapshotStore:
         await self.answering("original")
         return None
 
-    async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
+    async def read[T](self, name: str, consume: Callable[[BlockingReader], T]) -> T:
         """See `ISnapshotStore.read`."""
         await self.answering("read")
         if name not in self.content:

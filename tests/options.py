@@ -7,7 +7,6 @@ import os
 import sys
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 __all__ = [
     "CORES",
@@ -21,7 +20,6 @@ __all__ = [
     "thorough",
 ]
 
-T = TypeVar("T")
 
 _WORDS = {"": 0, "no": 0, "false": 0, "off": 0, "yes": 1, "true": 1, "on": 1}
 
@@ -97,21 +95,21 @@ def examples(count: int) -> int:
     return math.ceil(count / 10) if QUICK else count
 
 
-def long(test: T) -> T:
+def long[T](test: T) -> T:
     """Leave a test or a class to the long run."""
     if not LONG:
         test.skip = "a long test: set E2D_LONG=1"  # type: ignore[attr-defined]
     return test
 
 
-def slow(test: T) -> T:
+def slow[T](test: T) -> T:
     """Leave a test or a class out of the quick run, unless CI asks for it."""
     if QUICK and not _SLOW:
         test.skip = "a slow test: set SLOW_TESTS=1, as CI does"  # type: ignore[attr-defined]
     return test
 
 
-def thorough(test: T) -> T:
+def thorough[T](test: T) -> T:
     """Leave a test or a class that computes for seconds out of the quick run."""
     if QUICK:
         test.skip = "computes for seconds: run `make test-full`"  # type: ignore[attr-defined]

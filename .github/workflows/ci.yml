@@ -41,7 +41,7 @@ jobs:
           "test-long-large", "test-long-maintenance", "test-long-monitoring",
           "test-long-package", "test-long-recoveries", "test-long-restores",
           "test-long-security", "test-long-simulations", "test-long-snapshots",
-          "test-long-upgrades", "test-full PYTHON=python3.11"]'
+          "test-long-upgrades", "test-full PYTHON=python3.13"]'
           || github.event.schedule && '["test-full PYTHON=python3.15"]'
           || '[""]') }}
     runs-on: ubuntu-24.04
@@ -87,10 +87,11 @@ jobs:
         run: |
           create() { micromamba create -y -q -c conda-forge --override-channels -p "$@"; }
           create /opt/tools "python=$(cat .python-version)" pip nodejs=26
+          create /opt/oldest python=3.13 pip
           create /opt/newest python=3.15 pip
           # Not a whole bin/, which would hide Debian's openssl and others.
           ln -s /opt/tools/bin/python3 /opt/tools/bin/node /opt/tools/bin/npm \
-            /opt/newest/bin/python3.15 /usr/local/bin/
+            /opt/oldest/bin/python3.13 /opt/newest/bin/python3.15 /usr/local/bin/
       - name: Name the week
         run: date +WEEK=%G-%V >>"$GITHUB_ENV"
       - name: Keep programs and wheels

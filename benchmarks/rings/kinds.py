@@ -32,8 +32,8 @@ ROOT = Path(__file__).resolve().parents[2]
 PROFILE = "lan"
 GO_LINES = ("0.7", "0.2")
 
-Command = Sequence[str | Path]
-Place = Callable[[Command], Command]
+type Command = Sequence[str | Path]
+type Place = Callable[[Command], Command]
 """Where a command runs: a network of its own, or this one."""
 
 _given: set[int] = set()

@@ -44,7 +44,7 @@ from e2d.model import (
 )
 from e2d.support.machine.clock import RunningTimeClock, boottime
 
-Options = dict[str, Any]
+type Options = dict[str, Any]
 
 OTHER_STATUS = {
     NodeStatus.RUNNING: NodeStatus.PENDING,

@@ -36,7 +36,7 @@ PATIENCE = 180.0
 CLIENT = "keep/client"
 """Where a node's root has a client's certificates."""
 
-Keys = Mapping[str, object]
+type Keys = Mapping[str, object]
 
 
 @contextmanager

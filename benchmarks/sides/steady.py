@@ -172,9 +172,9 @@ def _copy(stack: ExitStack, seconds: int) -> Scene:
     return Scene(init_cluster(stack, 1, store | EARLY_DRILL), 30, proxies)
 
 
-_Builder = Callable[[ExitStack, int], Scene]
-_Turn = list[tuple[_Builder, str]]
-_Scenes = dict[tuple[_Builder, str], Scene]
+type _Builder = Callable[[ExitStack, int], Scene]
+type _Turn = list[tuple[_Builder, str]]
+type _Scenes = dict[tuple[_Builder, str], Scene]
 
 PARTS: dict[str, tuple[_Builder, Callable[[Scene], float]]] = {
     "quiet": (_cluster, Scene.quiet_percent),

@@ -18,7 +18,7 @@ import socket
 import struct
 from http import HTTPStatus
 from io import BytesIO
-from typing import Any
+from typing import Any, override
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IAddress, IReactorTime
@@ -133,7 +133,8 @@ class BoundedChannel(HTTPChannel):
         if not self._refused:
             super().lineReceived(line)
 
-    def lineLengthExceeded(self, line: bytes) -> None:  # noqa: ARG002 - as Twisted
+    @override
+    def lineLengthExceeded(self, line: bytes) -> None:
         """Refuse an overlong line with 400. Twisted would close without a response."""
         self.refuse(HTTPStatus.BAD_REQUEST, MALFORMED)
 

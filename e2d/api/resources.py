@@ -53,10 +53,10 @@ from e2d.status.report import Report
 if TYPE_CHECKING:
     from e2d.api.page.serving import StatusPage
 
-ReadHandler = Callable[[str], Answer]
+type ReadHandler = Callable[[str], Answer]
 """A function that answers a GET request, given its ``Accept`` header."""
 
-Refresh = Callable[[], Awaitable[None]]
+type Refresh = Callable[[], Awaitable[None]]
 """Updates the figure of what is not backed up. It ends soon, and never fails."""
 
 _SHOW_LOSS = ("/status", "/metrics")

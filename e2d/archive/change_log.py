@@ -88,7 +88,7 @@ class LogObject:
         return self.stored_bytes * later // whole
 
 
-Span = Sequence[LogObject]
+type Span = Sequence[LogObject]
 """
 Change log objects in order, with no revision missing between them.
 

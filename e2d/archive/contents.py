@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import frozen
 
@@ -25,11 +25,8 @@ from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.segments import Mark, SeenTerm
 from e2d.model import RestoreProposal
 
-_K = TypeVar("_K")
-_V = TypeVar("_V")
 
-
-class Table(dict[_K, _V]):
+class Table[K, V](dict[K, V]):
     """
     A cache of one kind of data from the backup store.
 
@@ -37,10 +34,10 @@ class Table(dict[_K, _V]):
     the cache's ``read`` function, add it, and try again.
     """
 
-    def __init__(self, read: Callable[[_K], Awaitable[_V]]) -> None:
+    def __init__(self, read: Callable[[K], Awaitable[V]]) -> None:
         self.read = read
 
-    def __missing__(self, key: _K) -> _V:
+    def __missing__(self, key: K) -> V:
         raise Unread(self, key)
 
 

@@ -21,7 +21,6 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
-from typing import TypeVar
 
 from attrs import define, field
 from zstandard import ZstdDecompressor
@@ -38,8 +37,6 @@ from e2d.archive.rows import (
 )
 from e2d.archive.segments import Header, Records, Segment, fingerprint
 from e2d.model.changes import Change, has_hole
-
-_T = TypeVar("_T")
 
 GONE_LEASE_SECONDS = 61
 """
@@ -269,7 +266,7 @@ def _between(changes: Sequence[Change], after: int, last: int) -> Sequence[Chang
     return changes[start : bisect_right(changes, last, key=_revision_of)]
 
 
-def _parse(parser: Callable[[bytes], _T], row: bytes) -> _T:
+def _parse[T](parser: Callable[[bytes], T], row: bytes) -> T:
     """
     Parse a ``KeyValue`` from the change log, and blame any damage on the change log.
 

@@ -44,7 +44,7 @@ _TOMBSTONE_BYTES = 18
 _MAX_META_KEYS = 100
 _COMPACTIONS = (b"scheduledCompactRev", b"finishedCompactRev")
 
-KeyedRow = tuple[bytes, bytes, bytes]
+type KeyedRow = tuple[bytes, bytes, bytes]
 """A change in the history: etcd's key, its `REVISION_KEY`, and the ``KeyValue``."""
 
 

@@ -109,7 +109,7 @@ _COUNTER_BYTES = 11
 _MAX_HEADER_BYTES = 64 * 1024
 """The maximum size of an encryption header; ample for dozens of recipients."""
 
-WrappedKey = Mapping[str, object]
+type WrappedKey = Mapping[str, object]
 """A backup's data key, encrypted for one recipient; see `e2d.archive.recipients`."""
 
 

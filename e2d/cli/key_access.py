@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from e2d.advice import Advice, Command, quoted
 from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
@@ -15,8 +15,6 @@ if TYPE_CHECKING:
     from e2d.etcd.client.etcd_client import EtcdClient
     from e2d.interfaces import IDaemonReactor
     from e2d.support.machine.threads import SnapshotThreads
-
-_T = TypeVar("_T")
 
 
 def word(key: bytes) -> str:
@@ -42,13 +40,13 @@ def command_client(configuration: Configuration, pool: SnapshotThreads) -> EtcdC
     return make_client(configuration, pool)
 
 
-def with_etcd(
+def with_etcd[T](
     configuration: Configuration,
-    work: Callable[[SnapshotThreads, EtcdClient], Awaitable[_T]],
-) -> _T:
+    work: Callable[[SnapshotThreads, EtcdClient], Awaitable[T]],
+) -> T:
     """Run a coroutine with a client of the etcd that a configuration describes."""
 
-    async def run(reactor: IDaemonReactor) -> _T:
+    async def run(reactor: IDaemonReactor) -> T:
         from e2d.interfaces import EtcdDenied, EtcdError, EtcdUnavailable
         from e2d.support.machine.threads import SnapshotThreads
 

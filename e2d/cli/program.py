@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from copy import copy
 from importlib import import_module
+from typing import override
 
 import click
 
@@ -60,11 +61,13 @@ command's name.
 class LazyGroup(click.Group):
     """A group that imports each of `COMMANDS` when it is called."""
 
-    def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
+    @override
+    def list_commands(self, ctx: click.Context) -> list[str]:
         """List the names of the commands, without importing anything."""
         return list(COMMANDS)
 
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
+    @override
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """
         Import the module of the named ``e2d`` subcommand, and return the command; None
         if there is no such command.

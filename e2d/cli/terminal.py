@@ -9,7 +9,7 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 from attrs import evolve
@@ -24,8 +24,6 @@ from e2d.status.text import printable
 if TYPE_CHECKING:
     from e2d.interfaces import IDaemonReactor
 
-
-T = TypeVar("T")
 
 INTERRUPT_TIMEOUT_SECONDS = 5.0
 """
@@ -152,7 +150,7 @@ class NotUnderstood(click.ClickException):
         )
 
 
-def understood(kind: type[T], answer: object) -> T:
+def understood[T](kind: type[T], answer: object) -> T:
     """
     Convert a JSON answer of the daemon, or a part of one, to the type ``kind``.
 
@@ -252,7 +250,7 @@ def print_lines(lines: Sequence[Line], *, err: bool = False) -> None:
     click.echo("".join(output), nl=False, err=err)
 
 
-def run_with_reactor(work: Callable[[IDaemonReactor], Awaitable[T]]) -> T:
+def run_with_reactor[T](work: Callable[[IDaemonReactor], Awaitable[T]]) -> T:
     """
     Run a coroutine on Twisted's reactor until it ends.
 
@@ -293,7 +291,7 @@ def run_with_reactor(work: Callable[[IDaemonReactor], Awaitable[T]]) -> T:
     raise click.Abort
 
 
-async def _interruptible(
+async def _interruptible[T](
     reactor: IDaemonReactor, work: Callable[[IDaemonReactor], Awaitable[T]]
 ) -> T:
     """Run a coroutine. An interrupt cancels it; it gets some time to clean up."""

@@ -106,7 +106,7 @@ from e2d.cluster.trust.client_auth import restart_spare, stop_unguarded
 from e2d.cluster.trust.reloading import reload_without_lock
 from e2d.model import Absent, ChildFailed, ChildState, Serving, Starting, Stopping
 
-Rule = Callable[[Situation], Step | Plan | None]
+type Rule = Callable[[Situation], Step | Plan | None]
 """
 A function that proposes a node's next step, or returns None to pass to the next rule.
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable
 from itertools import count
-from typing import TypeVar, cast
+from typing import cast
 
 from attrs import evolve, frozen
 
@@ -50,8 +50,6 @@ from e2d.config.sections.snapshot import (
 )
 from e2d.config.settings import Settings
 from e2d.model import Address
-
-T = TypeVar("T")
 
 _LOOPBACK = "127.0.0.1"
 _DEFAULT_NAME = "e2d"
@@ -275,7 +273,7 @@ class _Builder:
             api=self.api(),
         )
 
-    def section(self, section: type[T], **derived: object) -> T:
+    def section[T](self, section: type[T], **derived: object) -> T:
         """
         Build a configuration section and its subsections from the file's values.
 

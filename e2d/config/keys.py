@@ -33,16 +33,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from enum import Enum
-from typing import Any, Generic, ParamSpec, TypeVar, get_args, get_type_hints
+from typing import Any, get_args, get_type_hints
 
 from attrs import evolve, field, fields, frozen, has
 
 from e2d.config.kinds import Kind
 from e2d.model.summary import Cautious
-
-P = ParamSpec("P")
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 
 API_GROUP = "e2d.crit.sh"
 ALPHA = f"{API_GROUP}/v1alpha1"
@@ -97,7 +93,7 @@ class Shared(Enum):
 
 
 @frozen
-class Key(Generic[T_co]):
+class Key[T]:
     """
     The declaration of one configuration key: its path, type, default and help.
 
@@ -122,14 +118,14 @@ class Key(Generic[T_co]):
     """
 
     path: str
-    kind: Kind[T_co]
-    default: T_co
+    kind: Kind[T]
+    default: T
     about: str
     since: str = BETA
-    old: T_co | Same = Same.AS_BETA
+    old: T | Same = Same.AS_BETA
     default_words: str = ""
     old_words: str = ""
-    old_kind: Kind[T_co] | None = None
+    old_kind: Kind[T] | None = None
     alias: str = ""
     none_word: str = ""
     zero_is_default: bool = False
@@ -138,13 +134,13 @@ class Key(Generic[T_co]):
     cautious: Cautious | None = None
     derived: bool = False
 
-    def default_for(self, version: str) -> T_co:
+    def default_for(self, version: str) -> T:
         """This configuration key's default in files of the given ``apiVersion``."""
         if version == ALPHA and not isinstance(self.old, Same):
             return self.old
         return self.default
 
-    def kind_for(self, version: str) -> Kind[T_co]:
+    def kind_for(self, version: str) -> Kind[T]:
         """This configuration key's value type in files of the given ``apiVersion``."""
         if version == ALPHA:
             return self.old_kind or self.kind
@@ -166,7 +162,7 @@ class Key(Generic[T_co]):
 _METADATA = "key"
 
 
-def _as_written(make: Callable[P, Key[T]]) -> Callable[P, T]:
+def _as_written[**P, T](make: Callable[P, Key[T]]) -> Callable[P, T]:
     def attribute(*args: P.args, **kwargs: P.kwargs) -> T:
         declared = make(*args, **kwargs)
         return field(default=declared.default, metadata={_METADATA: declared})
@@ -174,7 +170,7 @@ def _as_written(make: Callable[P, Key[T]]) -> Callable[P, T]:
     return attribute
 
 
-def _derived(make: Callable[P, Key[T]]) -> Callable[P, Any]:
+def _derived[**P, T](make: Callable[P, Key[T]]) -> Callable[P, Any]:
     def attribute(*args: P.args, **kwargs: P.kwargs) -> object:
         return field(metadata={_METADATA: evolve(make(*args, **kwargs), derived=True)})
 

@@ -10,7 +10,6 @@ import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
-from typing import Generic, TypeVar
 
 from attrs import frozen
 
@@ -19,16 +18,14 @@ from e2d.config.document import ListNode, MapNode, Node, Scalar
 from e2d.config.problems import Findings, Refusal, nearest, quoted, suggestion_for
 from e2d.config.secret import Secret
 
-T_co = TypeVar("T_co", covariant=True)
-
 Written = str | int | bool | Secret | list["Written"] | dict[str, "Written"]
 """A configuration value in the form in which it is written to a file."""
 
 
-class Kind(ABC, Generic[T_co]):
+class Kind[T](ABC):
     """A type of configuration value, which parses, writes and describes its values."""
 
-    def read(self, node: Node, key: str, findings: Findings) -> T_co | None:
+    def read(self, node: Node, key: str, findings: Findings) -> T | None:
         """
         Convert a YAML node to a configuration value of this type, or report why the
         node is invalid.
@@ -43,7 +40,7 @@ class Kind(ABC, Generic[T_co]):
             return None
 
     @abstractmethod
-    def parse(self, node: Node, key: str, findings: Findings, /) -> T_co | None:
+    def parse(self, node: Node, key: str, findings: Findings, /) -> T | None:
         """
         Convert a YAML node to a configuration value; None after an error was added to
         ``findings``.
@@ -51,7 +48,7 @@ class Kind(ABC, Generic[T_co]):
         Unlike `read`, this may also report an invalid node by raising `Refusal`.
         """
 
-    def closest(self, node: Node) -> T_co | None:  # noqa: ARG002 - for subclasses
+    def closest(self, node: Node) -> T | None:  # noqa: ARG002 - for subclasses
         """
         The valid configuration value that is closest to an invalid one. This is for
         files written for Go e2d, which validated little.
@@ -125,8 +122,6 @@ def placeholder_refusal(key: str) -> Refusal:
         "write the secret itself",
     )
 
-
-E = TypeVar("E", bound=Enum)
 
 _MAXIMUM_TEXT = 4096
 """The character limit of a text value: more than any path, name or URL has."""
@@ -290,7 +285,7 @@ class Integer(Kind[int]):
 
 
 @frozen(kw_only=True)
-class Choice(Kind[E]):
+class Choice[E: Enum](Kind[E]):
     """
     The type of a configuration value that is one of the values of an enum.
 
@@ -377,7 +372,7 @@ _MAXIMUM_ITEMS = 1000
 
 
 @frozen(kw_only=True)
-class ListOf(Kind[tuple[T_co, ...]], Generic[T_co]):
+class ListOf[T](Kind[tuple[T, ...]]):
     """
     The type of a configuration value that is a list of items of one type.
 
@@ -385,14 +380,12 @@ class ListOf(Kind[tuple[T_co, ...]], Generic[T_co]):
     :param single: whether a value alone may stand for a list of one.
     """
 
-    item: Kind[T_co]
+    item: Kind[T]
     what: str
     single: bool = False
     maximum: int = _MAXIMUM_ITEMS
 
-    def parse(
-        self, node: Node, key: str, findings: Findings
-    ) -> tuple[T_co, ...] | None:
+    def parse(self, node: Node, key: str, findings: Findings) -> tuple[T, ...] | None:
         """Parse a list, and report each invalid item."""
         if self.single and isinstance(node, Scalar):
             node = ListNode(place=node.place, items=(node,))

@@ -24,7 +24,7 @@ ALIASES = {
 _HEAD = ("apiVersion", "kind")
 
 
-Given = Mapping[str, Node]
+type Given = Mapping[str, Node]
 """
 The values from flags and environment variables, by the path of their configuration key.
 

@@ -16,7 +16,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
-from typing import TypeVar
 
 from attrs import define, evolve, field, frozen
 
@@ -60,8 +59,6 @@ from e2d.model.etcd import LongLock
 from e2d.model.recovery import MIN_RESTORED_INDEX
 from e2d.rpc.errors import is_leader_change
 from e2d.support.deadlines import TimedOut, within
-
-_T = TypeVar("_T")
 
 STATUS_SECONDS = 2.0
 """The seconds to wait for another member's answer: one exchange on the same network."""
@@ -369,7 +366,7 @@ class EtcdQueries:
             return None  # another member listens there
         return answer
 
-    async def _within_limit(self, call: Awaitable[_T]) -> _T | EtcdError | None:
+    async def _within_limit[T](self, call: Awaitable[T]) -> T | EtcdError | None:
         """Await a call to etcd, and return its result or error; None on a timeout."""
         try:
             return await within(self._clock, STATUS_SECONDS, _answer(call))
@@ -384,7 +381,7 @@ async def _cluster_and_members(
     return status.cluster_id, await client.members()
 
 
-async def _answer(call: Awaitable[_T]) -> _T | EtcdError:
+async def _answer[T](call: Awaitable[T]) -> T | EtcdError:
     try:
         return await call
     except EtcdError as error:

@@ -28,7 +28,6 @@ log, it comes before all later writes, the next lock included.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 from attrs import define, field
 
@@ -90,14 +89,12 @@ from e2d.model import (
 )
 from e2d.operations.first_write import lineage_puts
 
-_T = TypeVar("_T")
-
 
 class StepRefused(Exception):
     """A planned step was not carried out, because its preconditions no longer hold."""
 
 
-def accepted(answer: _T | Refusal) -> _T:
+def accepted[T](answer: T | Refusal) -> T:
     """
     Return the answer to an operator's request, unless it is a refusal.
 
@@ -108,7 +105,7 @@ def accepted(answer: _T | Refusal) -> _T:
     return answer
 
 
-async def or_refuse(call: Awaitable[_T]) -> _T:
+async def or_refuse[T](call: Awaitable[T]) -> T:
     """
     Await a call to etcd on behalf of an operator's command.
 

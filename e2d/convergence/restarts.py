@@ -82,7 +82,7 @@ coordinates rolling restarts.
 Each restart writes the record twice, with seconds in between.
 """
 
-TrialReload = Callable[[], AbstractAsyncContextManager[Sequence[str]]]
+type TrialReload = Callable[[], AbstractAsyncContextManager[Sequence[str]]]
 """
 A function whose context manager reloads the configuration, subject to rollback.
 

@@ -29,7 +29,7 @@ import socket
 import struct
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, override
 
 from attrs import define, field
 
@@ -141,7 +141,8 @@ class _OverUDP(DatagramProtocol):
     _query: _Query
     noisy = False
 
-    def datagramReceived(self, datagram: bytes, addr: object) -> None:  # noqa: ARG002 - connected
+    @override
+    def datagramReceived(self, datagram: bytes, addr: object) -> None:
         """Pass a received datagram to the pending DNS query."""
         self._query.receive(datagram)
 
@@ -164,11 +165,13 @@ class _TCPFactory(ClientFactory):
     _query: _Query
     noisy = False
 
-    def buildProtocol(self, addr: object) -> _OverTCP:  # noqa: ARG002 - one server
+    @override
+    def buildProtocol(self, addr: object) -> _OverTCP:
         """Build the protocol that sends the DNS query over TCP."""
         return _OverTCP(self._query)
 
-    def clientConnectionFailed(self, connector: object, reason: object) -> None:  # noqa: ARG002 - one message for all
+    @override
+    def clientConnectionFailed(self, connector: object, reason: object) -> None:
         """Fail the pending DNS query, since no answer can arrive any more."""
         self._query.fail("no answer over TCP")
 

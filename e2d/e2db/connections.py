@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from random import Random
-from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, TypedDict, Unpack
 
 from attrs import fields_dict, frozen
 
@@ -19,8 +19,6 @@ from e2d.e2db.kv.threads import prepare_green_threads
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorFromThreads
-
-_R = TypeVar("_R")
 
 
 class Options(TypedDict, total=False):
@@ -130,8 +128,8 @@ class _Asyncio(Async):
         self._check_loop(coroutine)
         return Async.run(self, coroutine)
 
-    def run_with_undo(
-        self, coroutine: Coroutine[Any, Any, _R], undo: Callable[[_R], None]
+    def run_with_undo[R](
+        self, coroutine: Coroutine[Any, Any, R], undo: Callable[[R], None]
     ) -> object:
         self._check_loop(coroutine)
         task = _TaskWithUndo(coroutine, loop=self._loop)
@@ -148,7 +146,7 @@ class _Asyncio(Async):
             )
 
 
-class _TaskWithUndo(asyncio.Task[_R]):
+class _TaskWithUndo[R](asyncio.Task[R]):
     """
     A task that undoes its work if its waiter is cancelled before getting the result.
     The task then counts as cancelled.
@@ -157,10 +155,10 @@ class _TaskWithUndo(asyncio.Task[_R]):
     between cancels only the waiter. Twisted has no such gap.
     """
 
-    undo: Callable[[_R], None]
+    undo: Callable[[R], None]
     _is_undone = False
 
-    def __await__(self) -> Generator[Any, None, _R]:
+    def __await__(self) -> Generator[Any, None, R]:
         try:
             yield from super().__await__()
         except asyncio.CancelledError:
@@ -173,7 +171,7 @@ class _TaskWithUndo(asyncio.Task[_R]):
     def cancelled(self) -> bool:
         return self._is_undone or super().cancelled()
 
-    def result(self) -> _R:
+    def result(self) -> R:
         if self._is_undone:
             raise asyncio.CancelledError
         return super().result()

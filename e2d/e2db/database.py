@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import warnings
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, TypedDict, Unpack, overload
 
 from e2d.e2db.coordination.counters import Counter
 from e2d.e2db.coordination.leases import DEFAULT_TTL_SECONDS, Lease
@@ -28,8 +28,6 @@ from e2d.e2db.tables.migration import Migration, check_migrations, drop, migrate
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
-
-_R = TypeVar("_R")
 
 
 class TableOptions(TypedDict, total=False):
@@ -183,25 +181,25 @@ class Database(Block[Mode]):
         )
 
     @overload
-    def transact(
+    def transact[R](
         self: Database[Blocking],
-        function: Callable[[Transaction[Blocking]], _R],
+        function: Callable[[Transaction[Blocking]], R],
         *locks: Lock[Blocking],
-    ) -> _R: ...
+    ) -> R: ...
 
     @overload
-    def transact(
+    def transact[R](
         self: Database[Twisted],
-        function: Callable[[Transaction[Twisted]], Awaitable[_R]],
+        function: Callable[[Transaction[Twisted]], Awaitable[R]],
         *locks: Lock[Async],
-    ) -> Deferred[_R]: ...
+    ) -> Deferred[R]: ...
 
     @overload
-    def transact(
+    def transact[R](
         self: Database[Async],
-        function: Callable[[Transaction[Async]], Awaitable[_R]],
+        function: Callable[[Transaction[Async]], Awaitable[R]],
         *locks: Lock[Async],
-    ) -> Awaitable[_R]: ...
+    ) -> Awaitable[R]: ...
 
     def transact(
         self, function: Callable[[Transaction[Any]], object], *locks: Lock[Any]

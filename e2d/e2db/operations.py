@@ -23,14 +23,12 @@ from typing import (
     Any,
     Concatenate,
     Generic,
-    ParamSpec,
     Protocol,
     Self,
+    TypeVar,
     cast,
     overload,
 )
-
-from typing_extensions import TypeVar
 
 from e2d.e2db.errors import Error, UsageError
 from e2d.e2db.kv.client import Client
@@ -41,12 +39,11 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
 Row = TypeVar("Row")
-# Covariant, so that code which is written for Async also accepts Twisted.
+# Covariant, so that code which is written for Async also accepts Twisted. A type
+# parameter cannot declare that.
 Mode = TypeVar("Mode", bound=Runtime, default=Blocking, covariant=True)  # noqa: PLC0105
 
-_P = ParamSpec("_P")
-_R = TypeVar("_R")
-_Method = Callable[Concatenate[Any, _P], Coroutine[Any, Any, _R]]
+type _Method[**P, R] = Callable[Concatenate[Any, P], Coroutine[Any, Any, R]]
 
 
 class Connected(Generic[Mode]):
@@ -66,7 +63,7 @@ class Connected(Generic[Mode]):
             )
         return runtime
 
-    def _iterate(self, batches: AsyncIterator[Sequence[_R]]) -> Iterator[_R]:
+    def _iterate[R](self, batches: AsyncIterator[Sequence[R]]) -> Iterator[R]:
         runtime = self._blocking("for")
         while (batch := runtime.run(next_batch(batches))) is not None:
             yield from batch
@@ -88,7 +85,7 @@ class InScope(Connected[Mode]):
         return super()._run(coroutine)
 
 
-async def next_batch(batches: AsyncIterator[Sequence[_R]]) -> Sequence[_R] | None:
+async def next_batch[R](batches: AsyncIterator[Sequence[R]]) -> Sequence[R] | None:
     """Await the next batch of an asynchronous iterator; None after the last."""
     # With a default, CPython's anext() unpacks a tuple that is sent to it, and Twisted
     # sends the results of Deferreds.
@@ -98,46 +95,44 @@ async def next_batch(batches: AsyncIterator[Sequence[_R]]) -> Sequence[_R] | Non
         return None
 
 
-async def flatten(batches: AsyncIterator[Sequence[_R]]) -> AsyncIterator[_R]:
+async def flatten[R](batches: AsyncIterator[Sequence[R]]) -> AsyncIterator[R]:
     """The items of all batches."""
     async for batch in batches:
         for item in batch:
             yield item
 
 
-class _Operation(Protocol[_P, _R]):
+class _Operation[**P, R](Protocol):
     @overload
-    def __get__(
-        self, instance: Connected[Blocking], owner: type
-    ) -> Callable[_P, _R]: ...
+    def __get__(self, instance: Connected[Blocking], owner: type) -> Callable[P, R]: ...
 
     @overload
     def __get__(
         self, instance: Connected[Twisted], owner: type
-    ) -> Callable[_P, Deferred[_R]]: ...
+    ) -> Callable[P, Deferred[R]]: ...
 
     @overload
     def __get__(
         self, instance: Connected[Async], owner: type
-    ) -> Callable[_P, Awaitable[_R]]: ...
+    ) -> Callable[P, Awaitable[R]]: ...
 
 
-def operation(method: _Method[_P, _R]) -> _Operation[_P, _R]:
+def operation[**P, R](method: _Method[P, R]) -> _Operation[P, R]:
     """
     Decorate a coroutine method so that it blocks, or returns a Deferred or a future,
     depending on how the database was connected.
     """
 
     @wraps(method)
-    def run(self: Connected[Any], /, *args: _P.args, **kwargs: _P.kwargs) -> object:
+    def run(self: Connected[Any], /, *args: P.args, **kwargs: P.kwargs) -> object:
         return self._run(method(self, *args, **kwargs))
 
-    return cast("_Operation[_P, _R]", run)
+    return cast("_Operation[P, R]", run)
 
 
-def operation_with_undo(
+def operation_with_undo[**P, R](
     undo: Callable[[Any, Any], None],
-) -> Callable[[_Method[_P, _R]], _Operation[_P, _R]]:
+) -> Callable[[_Method[P, R]], _Operation[P, R]]:
     """
     Decorate a method like `operation`, if it acquires something that must be given back
     when its caller is cancelled.
@@ -145,14 +140,14 @@ def operation_with_undo(
     :param undo: a method that gets the result if the caller was cancelled instead.
     """
 
-    def decorate(method: _Method[_P, _R]) -> _Operation[_P, _R]:
+    def decorate(method: _Method[P, R]) -> _Operation[P, R]:
         @wraps(method)
-        def run(self: Connected[Any], /, *args: _P.args, **kwargs: _P.kwargs) -> object:
+        def run(self: Connected[Any], /, *args: P.args, **kwargs: P.kwargs) -> object:
             return self._client.runtime.run_with_undo(
                 method(self, *args, **kwargs), partial(undo, self)
             )
 
-        return cast("_Operation[_P, _R]", run)
+        return cast("_Operation[P, R]", run)
 
     return decorate
 

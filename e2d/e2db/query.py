@@ -24,7 +24,7 @@ from e2d.e2db.watch import Watch
 
 @also_dataclass
 @frozen
-class Page(Generic[Row]):
+class Page[Row]:
     """
     One page of the rows of a query.
 
@@ -35,7 +35,7 @@ class Page(Generic[Row]):
     cursor: str | None
 
 
-class Selectable(InScope[Mode], Generic[Row, Mode]):
+class Selectable(InScope[Mode], Generic[Row, Mode]):  # noqa: UP046 - see Mode
     """
     The base of tables and queries, which selects rows. Each read is at one revision.
 

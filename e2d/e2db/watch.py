@@ -8,7 +8,7 @@ import weakref
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from itertools import groupby
-from typing import Generic, TypeAlias
+from typing import Generic
 
 from attrs import frozen
 
@@ -44,7 +44,7 @@ from e2d.rpc.methods import Reply
 
 @also_dataclass
 @frozen
-class Inserted(Generic[Row]):
+class Inserted[Row]:
     """The watch event for a row that is new, or has begun to match the query."""
 
     row: Row
@@ -53,7 +53,7 @@ class Inserted(Generic[Row]):
 
 @also_dataclass
 @frozen
-class Updated(Generic[Row]):
+class Updated[Row]:
     """The watch event for a row that was written again."""
 
     row: Row
@@ -63,7 +63,7 @@ class Updated(Generic[Row]):
 
 @also_dataclass
 @frozen
-class Deleted(Generic[Row]):
+class Deleted[Row]:
     """
     A row was deleted, has expired, or no longer matches. ``row`` is its old value.
     """
@@ -83,10 +83,10 @@ class Reset:
     revision: int
 
 
-Change: TypeAlias = Inserted[Row] | Updated[Row] | Deleted[Row] | Reset
+type Change[Row] = Inserted[Row] | Updated[Row] | Deleted[Row] | Reset
 
 
-class Watch(Block[Mode], Generic[Row, Mode]):
+class Watch(Block[Mode], Generic[Row, Mode]):  # noqa: UP046 - see Mode
     """
     Delivers the changes of rows to one reader, in order and each once. It waits while
     etcd is unreachable.

@@ -42,7 +42,7 @@ A check only reads the convergence loop's last observation, so it costs nothing.
 FAST_SECONDS = 0.25
 """Seconds between two requests for etcd's status while the database grows fast."""
 
-AwaitLog = Callable[[Revision], Awaitable[object]]
+type AwaitLog = Callable[[Revision], Awaitable[object]]
 """
 A function that waits, a few seconds at most, until a revision is in the backups' change
 log.

@@ -56,7 +56,7 @@ _REACHES_ITSELF = (
     " individually, and leave out other addresses of this node"
 )
 
-ExchangeCallback = Callable[[PeerAddress, str | None], None]
+type ExchangeCallback = Callable[[PeerAddress, str | None], None]
 """A callback for the end of a state exchange: gets the address, and any error."""
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from attrs import define, field, frozen
 
@@ -311,8 +311,6 @@ class StreamConnection(Protocol):
             self._result.callback(result)
 
 
-_T = TypeVar("_T")
-
 MAX_CLIENT_CONNECTIONS = 64
 """
 The maximum number of concurrent outgoing gossip connections.
@@ -370,9 +368,9 @@ class StreamClient:
             connection.abort()
             await connection.when_closed()
 
-    async def _count_failure(
-        self, to: PeerAddress, request: Coroutine[Any, Any, _T]
-    ) -> _T:
+    async def _count_failure[T](
+        self, to: PeerAddress, request: Coroutine[Any, Any, T]
+    ) -> T:
         self._active_requests += 1
         try:
             result = await request

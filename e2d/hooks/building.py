@@ -10,7 +10,6 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from random import SystemRandom
-from typing import TypeVar
 
 from attrs import define, evolve, field, frozen
 
@@ -36,8 +35,6 @@ from e2d.support.files import RunInPool
 from e2d.support.machine.threads import DaemonThreadPool
 from e2d.support.services import ResourceService, shielded
 from e2d.support.tree import Feature
-
-_T = TypeVar("_T")
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -146,7 +143,7 @@ class _OneThread:
     _run_in_pool: RunInPool
     _lock: DeferredLock = field(factory=DeferredLock)
 
-    async def __call__(self, function: Callable[[], _T], /) -> _T:
+    async def __call__[T](self, function: Callable[[], T], /) -> T:
         await self._lock.acquire()
         working = Deferred.fromCoroutine(self._run(function))
         try:
@@ -155,7 +152,7 @@ class _OneThread:
             # After a cancellation, the attempt has been counted as failed already.
             working.addErrback(lambda _late: None)  # type: ignore[unused-awaitable]
 
-    async def _run(self, function: Callable[[], _T]) -> _T:
+    async def _run[T](self, function: Callable[[], T]) -> T:
         try:
             return await self._run_in_pool(function)
         finally:

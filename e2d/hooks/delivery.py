@@ -78,7 +78,7 @@ class HookFailed(Exception):
         self.output = one_line(output)
 
 
-Send = Callable[[Event], Coroutine[Any, Any, None]]
+type Send = Callable[[Event], Coroutine[Any, Any, None]]
 """
 A function that makes one attempt to deliver an event to a hook.
 

@@ -16,7 +16,7 @@ from e2d.model import (
 )
 from e2d.model.recovery import RestoreFailure
 
-ReportProgress = Callable[[JobProgress], None]
+type ReportProgress = Callable[[JobProgress], None]
 """A callback for the progress of a background job. It may be called in any thread."""
 
 

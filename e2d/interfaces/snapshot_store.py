@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from attrs import field, frozen
 
 from zope.interface import Attribute, Interface
-
-_T = TypeVar("_T")
 
 
 class StoreError(Exception):
@@ -139,7 +137,7 @@ class ISnapshotStore(Interface):
         Its name is `e2d.model.recovery.ORIGINAL`. This e2d never writes it.
         """
 
-    async def read(name: str, consume: Callable[[BlockingReader], _T]) -> _T:
+    async def read[T](name: str, consume: Callable[[BlockingReader], T]) -> T:
         """
         Read an object of the snapshot store in a thread.
 
@@ -252,9 +250,9 @@ class IOldVersions(Interface):
         :raises NoOldVersions: the versions can't be listed.
         """
 
-    async def read(
-        name: str, consume: Callable[[BlockingReader], _T], version_id: str
-    ) -> _T:
+    async def read[T](
+        name: str, consume: Callable[[BlockingReader], T], version_id: str
+    ) -> T:
         """
         Read one version of a stored object in a thread, like `ISnapshotStore.read`.
         """

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from hashlib import sha256
 from ipaddress import IPv4Network, IPv6Network
-from typing import TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -24,7 +23,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from e2d.model.trust import TrustedCAs
 from e2d.pki.keys import PrivateKey
 
-Chain = tuple[x509.Certificate, ...]
+type Chain = tuple[x509.Certificate, ...]
 """A certificate chain, in which each certificate is followed by its issuer."""
 
 MAX_SIGNATURE_CHECKS = 100
@@ -36,10 +35,10 @@ The OID of the policy mappings extension. ``cryptography`` does not know it, but
 does (``processExtensions``).
 """
 
-_E = TypeVar("_E", bound=x509.ExtensionType)
 
-
-def _extension(certificate: x509.Certificate, kind: type[_E]) -> _E | None:
+def _extension[E: x509.ExtensionType](
+    certificate: x509.Certificate, kind: type[E]
+) -> E | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:

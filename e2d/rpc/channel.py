@@ -57,13 +57,13 @@ _OPTIONS = [
     ("grpc.http2.lookahead_bytes", _MEBIBYTE),
 ]
 
-OnReply = Callable[[str | None, str, Reply], None]
+type OnReply = Callable[[str | None, str, Reply], None]
 """
 A callback for the end of a gRPC call. It gets the name of the status (None for
 success), its text, and the reply.
 """
 
-Run = Callable[[Callable[[], Any]], Any]
+type Run = Callable[[Callable[[], Any]], Any]
 """Calls a function that takes gRPC's locks, in any thread, and returns its result."""
 
 

@@ -6,17 +6,17 @@ This module does not load gRPC, so it is cheap to import.
 
 from __future__ import annotations
 
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import field, frozen
 
-Reply: TypeAlias = Any
+type Reply = Any
 """A protobuf message that etcd sent; its fields are those of etcd's ``rpc.proto``."""
 
-Fields: TypeAlias = dict[str, Any]
+type Fields = dict[str, Any]
 """The fields of a gRPC request to etcd, by name; a nested message is a mapping, too."""
 
-Metadata: TypeAlias = tuple[tuple[str, str], ...]
+type Metadata = tuple[tuple[str, str], ...]
 """The headers of a gRPC call, such as a user's login token."""
 
 REQUIRE_LEADER = ("hasleader", "true")

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from copy import copy
 from functools import cache
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -23,8 +22,6 @@ from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.stores.wrappers import LazyStore
 from e2d.support.files import RunInPool
 from e2d.support.machine.mounts import missing_mount
-
-_T = TypeVar("_T")
 
 _KEY_START = r"(?<![\w./@=-])snapshot\."
 """Begins the name of a key, wherever it stands in a message, but not within a path."""
@@ -106,7 +103,7 @@ def make_store_at(
             text = re.sub(f"{_KEY_START}file", "the URL", text)
         return re.sub(f"{_KEY_START}(?={keys})", "snapshot.copy.", text)
 
-    async def run(function: Callable[[], _T]) -> _T:
+    async def run[T](function: Callable[[], T]) -> T:
         try:
             return await run_in_pool(function)
         except StoreError as error:

@@ -6,14 +6,12 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import cache
 from types import NoneType, UnionType
-from typing import Any, TypeVar, cast, get_args, get_origin, get_type_hints
+from typing import Any, cast, get_args, get_origin, get_type_hints
 
 from attrs import fields, has
 
 Document = dict[str, Any]
 """A JSON object."""
-
-_T = TypeVar("_T")
 
 
 def to_json(value: object) -> Any:  # noqa: ANN401 - any value of JSON
@@ -36,7 +34,7 @@ def to_json(value: object) -> Any:  # noqa: ANN401 - any value of JSON
             return value
 
 
-def from_json(kind: type[_T], value: object) -> _T:
+def from_json[T](kind: type[T], value: object) -> T:
     """
     Build an instance of a type from JSON that `to_json` of any e2d version wrote.
 
@@ -45,7 +43,7 @@ def from_json(kind: type[_T], value: object) -> _T:
     :raises ValueError: it has another form.
     """
     try:
-        return cast("_T", _read(kind, value))
+        return cast("T", _read(kind, value))
     except TypeError as error:
         raise ValueError(str(error)) from None
 
@@ -79,7 +77,7 @@ def _read_single(kind: type, value: object) -> object:
     return _of_type(kind, value)
 
 
-def _of_type(kind: type[_T], value: object) -> _T:
+def _of_type[T](kind: type[T], value: object) -> T:
     if type(value) is not kind and not (kind is str and isinstance(value, kind)):
         raise TypeError(f"{kind.__name__} expected, not {type(value).__name__}")
     return value

@@ -4,24 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet import defer
 from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-_T = TypeVar("_T")
-
 TimedOut = defer.TimeoutError
 """Twisted's ``TimeoutError``, which is unrelated to Python's."""
 
 
-async def within(
+async def within[T](
     clock: IReactorTime,
     seconds: float,
-    work: Coroutine[Any, Any, _T] | Deferred[_T],
+    work: Coroutine[Any, Any, T] | Deferred[T],
     error: Exception | None = None,
-) -> _T:
+) -> T:
     """
     Await work, and cancel it after ``seconds``. Its cleanup is still awaited.
 

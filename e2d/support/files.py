@@ -9,15 +9,13 @@ import shutil
 import stat
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import BinaryIO, Protocol, TypeVar
+from typing import BinaryIO, Protocol
 
 from e2d.advice.failure import Cause, cause_of
 from e2d.advice.problem import Problem
 from e2d.model.limits import INODES_REMEDY, NO_INODES
 from e2d.support.machine.mounts import is_in_memory
 from e2d.support.machine.usage import lack_of_memory
-
-_T = TypeVar("_T")
 
 _NOT_A_DIRECTORY = (
     "a file is where a directory should be: move it, or configure another dataDir"
@@ -70,7 +68,7 @@ class NoRoom(OSError):
 class RunInPool(Protocol):
     """Runs a blocking function in a thread, and returns its result or error."""
 
-    def __call__(self, function: Callable[[], _T], /) -> Awaitable[_T]:
+    def __call__[T](self, function: Callable[[], T], /) -> Awaitable[T]:
         """Run the function in a thread, and return its result."""
         ...
 

@@ -21,7 +21,7 @@ from e2d.interfaces import JobFailed, ReportProgress
 from e2d.model import Job, JobKind, JobProgress
 from e2d.support.deadlines import finishes_within
 
-Work = Callable[[ReportProgress], Coroutine[Any, Any, object]]
+type Work = Callable[[ReportProgress], Coroutine[Any, Any, object]]
 """A function that does a job and returns its result, or raises `JobFailed`."""
 
 STOP_SECONDS = 5.0

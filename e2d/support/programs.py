@@ -7,6 +7,7 @@ import shutil
 import signal
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from typing import override
 
 from attrs import define, field, frozen
 
@@ -62,7 +63,8 @@ class ClosesPipes(ProcessProtocol):
         """Close the pipes of the process after a short wait for its last output."""
         self._closing = self._clock.callLater(FLUSH_SECONDS, self._flushed, reason)
 
-    def processEnded(self, reason: Failure) -> None:  # noqa: ARG002 - Twisted's
+    @override
+    def processEnded(self, reason: Failure) -> None:
         """
         Cancel the timer that would close the process's pipes, which are closed already.
         """

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from functools import cached_property, partial
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field, frozen
 
@@ -22,8 +22,6 @@ from twisted.python.failure import Failure
 
 from e2d.interfaces import ILoop
 from e2d.support.deadlines import cancel_timer
-
-_T = TypeVar("_T")
 
 MAX_REST_SECONDS = 10.0
 """The longest wait of a periodic task for the control loop, which may be stuck."""
@@ -299,12 +297,12 @@ def start_logged(
     return Deferred.fromCoroutine(work).addErrback(partial(log.failure, message))
 
 
-def shielded(work: Deferred[_T]) -> Deferred[_T]:
+def shielded[T](work: Deferred[T]) -> Deferred[T]:
     """
     Wait for ``work`` through a new Deferred, whose cancellation does not cancel the
     work. After a cancellation, the result stays in ``work``.
     """
-    waiting: Deferred[_T] = Deferred()
+    waiting: Deferred[T] = Deferred()
 
     def pass_on(result: Any) -> Any:  # noqa: ANN401 - or a failure
         if waiting.called:  # it was cancelled
@@ -330,8 +328,8 @@ async def finish_first(work: Coroutine[Any, Any, None]) -> None:
         raise
 
 
-async def for_each(
-    items: Iterable[_T], work: Callable[[_T], Awaitable[object]], at_once: int
+async def for_each[T](
+    items: Iterable[T], work: Callable[[T], Awaitable[object]], at_once: int
 ) -> None:
     """
     Call ``work`` for each item, with at most ``at_once`` calls at a time.

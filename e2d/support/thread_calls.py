@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from attrs import define, field
 
@@ -11,8 +10,6 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
 from e2d.support.files import RunInPool
-
-_T = TypeVar("_T")
 
 
 @define(eq=False, repr=False)
@@ -23,14 +20,14 @@ class ThreadCalls:
     _running: int = field(default=0, init=False)
     _waiting: Deferred[None] | None = field(default=None, init=False)
 
-    async def run(self, function: Callable[[], _T]) -> _T:
+    async def run[T](self, function: Callable[[], T]) -> T:
         """Run a function in a thread, and count it as running until it returns."""
-        outcome: Deferred[_T] = Deferred()
+        outcome: Deferred[T] = Deferred()
 
-        async def call() -> _T:
+        async def call() -> T:
             return await self._run_in_pool(function)
 
-        def ended(result: _T | Failure) -> None:
+        def ended(result: T | Failure) -> None:
             self._running -= 1
             outcome.callback(result)  # ignored if it was cancelled
             if not self._running and self._waiting is not None:

@@ -16,7 +16,7 @@ from e2d.interfaces import Command, IFeature
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning
 
-Children = Mapping[str, IService | None]
+type Children = Mapping[str, IService | None]
 """Services by name, in the order in which they start. None is one that is off."""
 
 

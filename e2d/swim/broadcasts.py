@@ -57,7 +57,7 @@ class Broadcast:
     on_done: BroadcastDone | None = None
 
 
-_Entry = tuple[int, int, int, Broadcast]
+type _Entry = tuple[int, int, int, Broadcast]
 """
 A queued broadcast, as ``(transmissions, -length, -serial number, broadcast)``.
 

@@ -17,7 +17,7 @@ import msgpack
 from e2d.swim.errors import Fault, WireError
 from e2d.swim.messages import PeerAddress, Versions
 
-Fields = Mapping[bytes, object]
+type Fields = Mapping[bytes, object]
 """The fields of a MessagePack structure by name, not validated yet."""
 
 # No structure of the protocol has more than eight fields, and no real peer writes bytes

@@ -8,7 +8,6 @@ it.
 from __future__ import annotations
 
 from collections.abc import Generator
-from typing import TypeVar
 
 from e2d.swim.errors import Fault, WireError
 
@@ -119,9 +118,7 @@ class ValueEndFinder:
         return None if self._open_values or self._position > arrived else self._position
 
 
-_T = TypeVar("_T")
-
-Incremental = Generator[None, None, _T]
+type Incremental[T] = Generator[None, None, T]
 """A reader that yields whenever it needs more bytes, and finally returns its result."""
 
 

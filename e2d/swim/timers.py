@@ -88,7 +88,7 @@ class FixedIntervals:
         return self._next
 
 
-_Entry = tuple[float, int, Deadline]
+type _Entry = tuple[float, int, Deadline]
 """An item of the timer heap: the due time, a serial number, and the deadline."""
 
 _STALE_ENTRIES = 64

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from e2d.swim.errors import Fault, WireError
 from e2d.swim.fields import (
@@ -182,8 +182,6 @@ def _read_entry(fields: Fields) -> PushPullEntry:
     )
 
 
-_Accusation = TypeVar("_Accusation", Suspect, Dead)
-
 # The fields of each structure, in the order of their declaration in Go.
 _SOURCE = (b"SourceAddr", b"SourcePort", b"SourceNode")
 _PING = (b"SeqNo", b"Node", *_SOURCE)
@@ -342,7 +340,9 @@ def _read_nack(body: bytes) -> Nack:
     return Nack(sequence=read_number(read_fields(body, _NACK), b"SeqNo", UINT32))
 
 
-def _read_accusation(kind: type[_Accusation], body: bytes) -> _Accusation:
+def _read_accusation[Accusation: (Suspect, Dead)](
+    kind: type[Accusation], body: bytes
+) -> Accusation:
     fields = read_fields(body, _ACCUSATION)
     return kind(
         incarnation=read_number(fields, b"Incarnation", UINT32),

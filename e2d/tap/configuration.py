@@ -7,7 +7,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from hashlib import sha256
-from typing import TypeVar
 
 from attrs import AttrsInstance, evolve
 
@@ -24,8 +23,6 @@ from e2d.config.sections.recovery import OnDamage, RecoveryMode, ServeWhen
 from e2d.config.sections.snapshot import store_id
 from e2d.config.writing import cautious_keys
 from e2d.model import Address, NodeKeys, NodeName, name_key
-
-_Section = TypeVar("_Section", bound=AttrsInstance)
 
 MAX_LABEL_LENGTH = 63
 """The length limit of a DNS label, since a member's name may be used as one."""
@@ -47,9 +44,9 @@ def name_from_host(host: str, digits: str) -> NodeName:
     return NodeName("-".join(filter(None, (label, digits))) or "e2d")
 
 
-def with_values_of(
-    running: _Section, fresh: _Section, takes: Callable[[Key[object]], bool]
-) -> _Section:
+def with_values_of[Section: AttrsInstance](
+    running: Section, fresh: Section, takes: Callable[[Key[object]], bool]
+) -> Section:
     """A section of the running configuration, with the fresh values of some keys."""
     keys = keys_of(type(running))
     changes = {name: getattr(fresh, name) for name in keys if takes(keys[name])}

@@ -31,7 +31,7 @@ _SECONDS = 2.0
 _MAX_CONNECTIONS = 3
 """How many other addresses of the name are tried, since each may delay the start."""
 
-Lookup = Callable[[str], Iterable[Sequence[IP]]]
+type Lookup = Callable[[str], Iterable[Sequence[IP]]]
 
 
 def _answers(name: str) -> Iterable[Sequence[IP]]:

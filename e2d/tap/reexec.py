@@ -39,8 +39,8 @@ It takes one second, or several without bytecode.
 
 _OOM_SCORE = "/proc/self/oom_score_adj"
 
-Jobs = Callable[[], Mapping[JobKind, Job]]
-Trial = Callable[[], Awaitable[str | None]]
+type Jobs = Callable[[], Mapping[JobKind, Job]]
+type Trial = Callable[[], Awaitable[str | None]]
 
 
 def _own_command() -> list[str]:

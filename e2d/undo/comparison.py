@@ -40,7 +40,7 @@ class Kind(StrEnum):
     ADDED = "added"
 
 
-PastRow = tuple[bytes, int, int, bytes | None]
+type PastRow = tuple[bytes, int, int, bytes | None]
 """A key, its lease, the revision of its last change, and its value."""
 
 _COLUMNS = (

@@ -34,7 +34,6 @@ from contextlib import suppress
 from enum import StrEnum
 from itertools import chain
 from math import inf
-from typing import TypeVar
 
 from attrs import define, field, frozen
 
@@ -63,8 +62,6 @@ from e2d.undo.comparison import Comparison, Difference, Kind
 from e2d.undo.kubernetes.envelope import is_marked, was_marked_since
 from e2d.undo.kubernetes.keys import ROOTS
 from e2d.undo.temporary_files import UndoError
-
-_T = TypeVar("_T")
 
 MAX_OPERATIONS = 128
 MAX_BYTES = 1024 * 1024
@@ -188,7 +185,7 @@ class Tally:
         return sum(self.counts[fate] for fate in WRITES.values())
 
 
-_Write = tuple[Fate, Difference]
+type _Write = tuple[Fate, Difference]
 
 
 @frozen
@@ -534,7 +531,7 @@ class Writer:
         """Read a key, with retries."""
         return await self.retried(lambda: self._client.get(key))
 
-    async def retried(self, request: Callable[[], Awaitable[_T]]) -> _T:
+    async def retried[T](self, request: Callable[[], Awaitable[T]]) -> T:
         """Repeat a request for some time while etcd is unavailable."""
         for _ in range(RETRIES):
             try:

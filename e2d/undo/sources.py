@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from operator import attrgetter
-from typing import TypeVar
 
 from attrs import define, evolve, field, frozen
 
@@ -36,12 +35,12 @@ from e2d.support.files import reader_of
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.temporary_files import UndoError, require_space, scratch_file
 
-_T = TypeVar("_T")
-
-ShowProgress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
+type ShowProgress = Callable[
+    [str, int, str], AbstractContextManager[Callable[[int], None]]
+]
 """A function that shows a progress bar, given label, total and unit ("" for bytes)."""
 
-TakeKeys = Callable[[Sequence[KeyValue], Sequence[KeyValue]], None]
+type TakeKeys = Callable[[Sequence[KeyValue], Sequence[KeyValue]], None]
 """A callback that receives the past and the present keys of one range."""
 
 PAGE_KEYS = 64
@@ -229,7 +228,7 @@ class Backups:
     cluster: ServingCluster | None
     _histories: Histories | None = field(default=None, init=False)
 
-    async def ask(self, question: Callable[[Histories], _T]) -> _T:
+    async def ask[T](self, question: Callable[[Histories], T]) -> T:
         """Run a query on the backups. The store is searched only once for a command."""
         cluster = self.cluster
         if self._histories is None:

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from random import Random
-from typing import TypeVar
 
 from attrs import define, field
 
@@ -26,7 +25,6 @@ from simulation.snapshot_store import MemorySnapshotStore
 
 __all__ = ["ArchivingStore", "run_archived"]
 
-_T = TypeVar("_T")
 
 _KINDS = ["restore", "restore", "by hand", "set back", "clone", "save", "auth"]
 
@@ -37,7 +35,7 @@ class ArchivingStore(MemorySnapshotStore):
 
     archived: set[str] = field(factory=set)
 
-    async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
+    async def read[T](self, name: str, consume: Callable[[BlockingReader], T]) -> T:
         """See `ISnapshotStore.read`."""
         if name in self.archived:
             raise ObjectUnreadable(f"{name} is archived")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from e2d.archive.change_log import LogName
 from e2d.archive.retention import kept_hours
@@ -29,10 +29,8 @@ _FEW = "retention: {last: 1, hourly: 0, daily: 0}"
 FEW_BACKUPS = f"continuous: {{keep: 3h}}, {_FEW}, copy: {{file: 's3://copy/', {_FEW}}}"
 """Settings that keep three daily snapshots and five hours, so that days are cheap."""
 
-_T = TypeVar("_T")
 
-
-async def _at_once(function: Callable[[], _T]) -> _T:
+async def _at_once[T](function: Callable[[], T]) -> T:
     return function()
 
 

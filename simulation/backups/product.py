@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import datetime
 from tempfile import NamedTemporaryFile
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, evolve, field, frozen
 
@@ -55,8 +55,6 @@ from e2d.undo.sources import Backups, look_at_cluster
 from simulation.backups.states import database_of
 from simulation.backups.stores import MemorySpool
 from simulation.backups.truth import Life
-
-_T = TypeVar("_T")
 
 TICK_SECONDS = 1.0
 INTERVAL_SECONDS = 60.0
@@ -154,7 +152,7 @@ class Promise:
     users_unknown: bool
 
 
-async def _at_once(function: Callable[[], _T]) -> _T:
+async def _at_once[T](function: Callable[[], T]) -> T:
     return function()
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime
 from io import BytesIO
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, evolve, field, frozen
 
@@ -35,7 +35,6 @@ from simulation.snapshot_store import MemorySnapshotStore
 
 __all__ = ["Answer", "Questions", "Refusal", "Span", "Undone", "result_of"]
 
-_T = TypeVar("_T")
 
 Wanted = int | datetime | None
 
@@ -273,9 +272,9 @@ def _no_progress(
     yield lambda _done: None
 
 
-def result_of(work: Coroutine[Any, Any, _T], clock: Clock | None = None) -> _T:
+def result_of[T](work: Coroutine[Any, Any, T], clock: Clock | None = None) -> T:
     """Of a coroutine that waits for nothing but this clock."""
-    found: list[_T | Failure] = []
+    found: list[T | Failure] = []
     Deferred.fromCoroutine(work).addBoth(found.append)  # type: ignore[unused-awaitable]
     while not found:
         assert clock is not None and clock.getDelayedCalls()

@@ -20,7 +20,7 @@ __all__ = ["Outcome", "moves_of", "run", "shortened"]
 _LENGTH = 12
 _KINDS = 6
 
-Move = tuple[str, int]
+type Move = tuple[str, int]
 """A name of `MOVES`, and the seed of its choices and of the questions after it."""
 
 

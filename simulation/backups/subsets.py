@@ -33,8 +33,8 @@ from simulation.snapshot_store import MemorySnapshotStore
 
 __all__ = ["run_subsets"]
 
-Objects = dict[str, bytes]
-Position = tuple[int, int]
+type Objects = dict[str, bytes]
+type Position = tuple[int, int]
 """A generation and a revision."""
 
 _NOWHERE = (0, 0)

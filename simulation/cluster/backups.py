@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeVar, cast
+from typing import cast
 
 from attrs import frozen
 
@@ -41,7 +41,6 @@ from simulation.etcd.restorer import SnapshottingClient
 
 __all__ = ["TICK_SECONDS", "BackupContext", "Backups", "make_backups"]
 
-_T = TypeVar("_T")
 
 TICK_SECONDS = 1.0
 """Between two segments of the change log."""
@@ -79,7 +78,7 @@ class Backups:
     services: Sequence[IService]
 
 
-async def _at_once(function: Callable[[], _T]) -> _T:
+async def _at_once[T](function: Callable[[], T]) -> T:
     return function()
 
 

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from random import Random
-from typing import Any, NoReturn, Protocol, TypeVar
+from typing import Any, NoReturn, Protocol
 
 from attrs import define, field
 
@@ -25,9 +25,6 @@ from e2d.interfaces import (
 from e2d.model import MemberID
 from simulation.etcd.peers import WorldPeers
 from simulation.etcd.world import EtcdWorld
-
-_T = TypeVar("_T")
-_Daemon_contra = TypeVar("_Daemon_contra", contravariant=True)
 
 DEADLINE_SECONDS = 2.0
 LATEST_SECONDS = 5.0
@@ -53,7 +50,7 @@ _MAY_BE_LATE = frozenset(
 """All calls that change something."""
 
 
-class Network(Protocol[_Daemon_contra]):
+class Network[Daemon](Protocol):
     """Delays the calls of daemons, and shows them to the invariants."""
 
     world: EtcdWorld
@@ -63,12 +60,10 @@ class Network(Protocol[_Daemon_contra]):
     def is_late(self) -> bool:
         """Draw whether a request takes effect late."""
 
-    def sends(
-        self, daemon: _Daemon_contra, call: str, arguments: Sequence[object]
-    ) -> None:
+    def sends(self, daemon: Daemon, call: str, arguments: Sequence[object]) -> None:
         """Note that a daemon sends a request to etcd."""
 
-    def sent(self, daemon: _Daemon_contra, call: str) -> None:
+    def sent(self, daemon: Daemon, call: str) -> None:
         """Note that a request has ended, whether its answer arrives or not."""
 
 
@@ -139,12 +134,12 @@ class DaemonPeers:
         )
 
 
-async def _through(
+async def _through[T](
     daemon: Caller,
     name: str,
-    call: Callable[[], Awaitable[_T]],
+    call: Callable[[], Awaitable[T]],
     *arguments: object,
-) -> _T:
+) -> T:
     """
     Make a call to etcd. Its answer arrives only while the daemon runs.
 
@@ -160,7 +155,7 @@ async def _through(
         await _land_late(daemon, call)
     if simulation.latency:
         await _travel(daemon)
-    answer: _T | EtcdError
+    answer: T | EtcdError
     try:
         answer = await call()
     except EtcdError as error:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from random import Random
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from attrs import define, evolve, field, frozen
 
@@ -19,8 +19,6 @@ from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Address, Instance, InstanceState
 
 __all__ = ["Cloud"]
-
-_T = TypeVar("_T")
 
 
 class _Host(Protocol):
@@ -129,5 +127,5 @@ class _NoFile(LastAnswerFile):
         """Keep nothing."""
 
 
-async def _at_once(function: Callable[[], _T]) -> _T:
+async def _at_once[T](function: Callable[[], T]) -> T:
     return function()

@@ -28,7 +28,6 @@ from collections.abc import Callable, Iterable
 from errno import EIO, ENOSPC
 from itertools import chain
 from random import Random
-from typing import TypeVar
 
 from attrs import define, field
 
@@ -70,10 +69,8 @@ there are nodes.
 MOST_EVENTS = 20_000
 """Between two moments of the simulation; some dozens are usual."""
 
-_T = TypeVar("_T")
 
-
-async def _at_once(function: Callable[[], _T]) -> _T:
+async def _at_once[T](function: Callable[[], T]) -> T:
     """Run a function that the daemon runs in a thread pool."""
     return function()
 

@@ -114,7 +114,7 @@ class SimulatedRing(Protocol):
         """
 
 
-MakeRing = Callable[[IReactorTime, int], SimulatedRing]
+type MakeRing = Callable[[IReactorTime, int], SimulatedRing]
 """Makes a ring from a clock and a seed."""
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from enum import Enum, auto
 from random import Random
-from typing import TypeVar
 
 from attrs import define, field
 
@@ -27,7 +26,6 @@ from simulation.snapshot_store import MemorySnapshotStore
 
 __all__ = ["SimulatedStore", "StoreAccess", "StoreFault"]
 
-_T = TypeVar("_T")
 
 _SECONDS = 0.05
 """The longest that the answer to a listing takes, or a write on its way there."""
@@ -146,7 +144,7 @@ class StoreAccess:
         """There is none."""
         return await (await self._reach()).original()
 
-    async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
+    async def read[T](self, name: str, consume: Callable[[BlockingReader], T]) -> T:
         """See `ISnapshotStore.read`."""
         store = await self._reach()
         if self._store.fault is StoreFault.HALF_OBJECT and name in store.content:

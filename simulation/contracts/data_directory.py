@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Coroutine
 from datetime import UTC, datetime, timedelta, timezone
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from attrs import evolve
 
@@ -40,7 +40,6 @@ __all__ = [
     "lost",
 ]
 
-T = TypeVar("T")
 
 if TYPE_CHECKING:
     _TestCase = SynchronousTestCase
@@ -106,12 +105,12 @@ class EtcdDataDirectoryContract(_TestCase):
         super().setUp()
         self.directory = self.make()
 
-    def done(self, work: Coroutine[Any, Any, T]) -> T:
+    def done[T](self, work: Coroutine[Any, Any, T]) -> T:
         """The result of a call that succeeds at once."""
         result: T = self.successResultOf(Deferred.fromCoroutine(work))
         return result
 
-    def refused(self, work: Coroutine[Any, Any, T]) -> str:
+    def refused[T](self, work: Coroutine[Any, Any, T]) -> str:
         """The error message of a call that fails: one line."""
         failure = self.failureResultOf(Deferred.fromCoroutine(work), DataDirectoryError)
         message = str(failure.value)

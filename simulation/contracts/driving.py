@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
 from functools import wraps
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
@@ -17,16 +17,14 @@ else:
     # Otherwise trial would run it wherever its name is imported.
     _Base = object
 
-_Self = TypeVar("_Self", bound="DrivenTests")
 
-
-def driven(
-    test: Callable[[_Self], Coroutine[Any, Any, None]],
-) -> Callable[[_Self], object]:
+def driven[Self: DrivenTests](
+    test: Callable[[Self], Coroutine[Any, Any, None]],
+) -> Callable[[Self], object]:
     """Let the test case drive a test that is a coroutine."""
 
     @wraps(test)
-    def run(self: _Self) -> object:
+    def run(self: Self) -> object:
         return self.drive(Deferred.fromCoroutine(test(self)))
 
     return run

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve
 
@@ -39,8 +39,6 @@ __all__ = [
 STEP_SECONDS = 0.05
 A_WHILE_SECONDS = 1.0
 """Some rounds of gossip: everything that was sent has arrived."""
-
-_T = TypeVar("_T")
 
 
 def announcement(
@@ -114,7 +112,7 @@ class RingTests(DrivenTests):
             await self.advance(STEP_SECONDS)
             waited += STEP_SECONDS
 
-    async def finish(self, work: Coroutine[Any, Any, _T]) -> _T:
+    async def finish[T](self, work: Coroutine[Any, Any, T]) -> T:
         """The result of a call that may take time."""
         done = Deferred.fromCoroutine(work)
         await self.until(lambda: done.called, "its end")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from attrs import define, field
@@ -33,7 +32,6 @@ from simulation.etcd.streams import FakeByteSource
 
 __all__ = ["FakeEtcdClient"]
 
-_T = TypeVar("_T")
 
 _IN_SYNC = 0.9
 """
@@ -348,13 +346,13 @@ class FakeEtcdClient:
             # It was cut off while it waited.
             raise EtcdUnavailable(self.endpoint, "deadline exceeded")
 
-    def _append(self, entry: Callable[[Replica], _T]) -> _T:
+    def _append[T](self, entry: Callable[[Replica], T]) -> T:
         return self._answer(self._cluster.append(self._node, entry))
 
-    def _write(self, change: Callable[[Store], _T]) -> _T:
+    def _write[T](self, change: Callable[[Store], T]) -> T:
         return self._answer(self._cluster.write(self._node, change))
 
-    def _answer(self, result: _T) -> _T:
+    def _answer[T](self, result: T) -> T:
         if self._world.loses_an_answer():
             raise EtcdUnavailable(self.endpoint, "connection lost")
         return result
@@ -423,8 +421,8 @@ class FakeEtcdClient:
             raise _refusal("FAILED_PRECONDITION", words)
 
 
-def _sound(change: Callable[[Store], _T]) -> Callable[[Replica], _T]:
-    def entry(replica: Replica) -> _T:
+def _sound[T](change: Callable[[Store], T]) -> Callable[[Replica], T]:
+    def entry(replica: Replica) -> T:
         replica.must_be_sound()
         return change(replica.store)
 

@@ -277,7 +277,7 @@ class Replica:
             raise EtcdRefused("DATA_LOSS", "etcdserver: corrupt cluster")
 
 
-Entry = Callable[[Replica], object]
+type Entry = Callable[[Replica], object]
 
 
 @define(eq=False)

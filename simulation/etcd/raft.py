@@ -30,7 +30,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import combinations
 from random import Random
-from typing import TypeVar
 
 from attrs import define, field
 
@@ -82,7 +81,6 @@ ELECTION_SECONDS = 1.0
 _FOUNDING_TERM = 1
 _FIRST_TERM = 2
 _HEALTH_SECONDS = 5.0
-_T = TypeVar("_T")
 
 
 @define(eq=False)
@@ -191,7 +189,7 @@ class FakeConsensus:
         following = (v for v in self._linked(leader) if v.keeps_up(now))
         return leader.has_majority(following)
 
-    def append(self, node: FakeEtcd, entry: Callable[[Replica], _T]) -> _T:
+    def append[T](self, node: FakeEtcd, entry: Callable[[Replica], T]) -> T:
         """
         Append an entry, and return its result on the leader.
 
@@ -199,7 +197,7 @@ class FakeConsensus:
         """
         leader = self._leader_of(node)
         assert leader is not None
-        results: list[_T] = []
+        results: list[T] = []
         refusals: list[EtcdRefused] = []
 
         def first(replica: Replica) -> None:
@@ -218,7 +216,7 @@ class FakeConsensus:
             raise refusals[0]
         return results[0]
 
-    def write(self, node: FakeEtcd, change: Callable[[Store], _T]) -> _T:
+    def write[T](self, node: FakeEtcd, change: Callable[[Store], T]) -> T:
         """
         Append a change that needs room: a put or a new lease.
 
@@ -226,7 +224,7 @@ class FakeConsensus:
         itself (``applyEntryNormal`` in etcd's ``server.go``).
         """
 
-        def entry(replica: Replica) -> _T:
+        def entry(replica: Replica) -> T:
             replica.must_have_space()
             return change(replica.store)
 

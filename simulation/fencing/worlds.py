@@ -70,7 +70,7 @@ class Setting:
     heartbeat_moves: bool = False
 
 
-Fates = tuple[tuple[Machine, Fate], ...]
+type Fates = tuple[tuple[Machine, Fate], ...]
 
 
 @frozen(kw_only=True)

@@ -54,7 +54,7 @@ __all__ = [
 WINDOW_BYTES = 64 * 1024
 """What the operating system accepts before the process reads."""
 
-Listeners = dict[tuple[str, int], Any]
+type Listeners = dict[tuple[str, int], Any]
 """Open ports by address."""
 
 

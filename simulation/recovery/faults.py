@@ -25,8 +25,8 @@ __all__ = [
     "Undo",
 ]
 
-Undo = Callable[[], None]
-Fault = Callable[[RecoveryRun, Host], Undo]
+type Undo = Callable[[], None]
+type Fault = Callable[[RecoveryRun, Host], Undo]
 """Strikes a host, and returns what ends the fault."""
 
 SECONDS = 100.0

@@ -171,7 +171,7 @@ def spool_comes_back(run: RecoveryRun) -> None:
 
 # -- the log is damaged -----------------------------------------------------------
 
-_Content = dict[str, bytes]
+type _Content = dict[str, bytes]
 
 
 def _flip(content: _Content, name: str, _next: str) -> None:

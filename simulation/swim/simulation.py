@@ -41,7 +41,7 @@ __all__ = [
     "decode",
 ]
 
-MakeSwim = Callable[[Settings, Identity, Random], Swim]
+type MakeSwim = Callable[[Settings, Identity, Random], Swim]
 
 IN_A_ROUND = 16
 """The same limit as for a round of joins in `e2d.gossip.rejoin.scheduler`."""

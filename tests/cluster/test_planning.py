@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from attrs import evolve
 from hypothesis import HealthCheck, given, seed, settings
@@ -124,8 +123,7 @@ from tests.cluster.builders import (
 )
 from tests.options import examples, slow, thorough
 
-T = TypeVar("T")
-Draw = Callable[[st.SearchStrategy[T]], T]
+type Draw[T] = Callable[[st.SearchStrategy[T]], T]
 Change = Callable[[Observation], Observation]
 
 NUMBERS = st.integers(1, 5)

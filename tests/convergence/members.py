@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field
 
@@ -26,7 +26,6 @@ from tests.fakes.worlds import WorldCase, founder_id
 
 __all__ = ["HERE", "HurtClient", "MembersCase"]
 
-_R = TypeVar("_R")
 
 HERE = NodeID("00000000000000aa")
 """The id of the node that changes something."""
@@ -102,7 +101,7 @@ class HurtClient(FakeEtcdClient):
         if call in self.unsent:
             raise EtcdUnavailable(self.endpoint, "connection lost")
 
-    def _after(self, call: str, result: _R) -> _R:
+    def _after[R](self, call: str, result: R) -> R:
         if call in self.lost:
             raise EtcdUnavailable(self.endpoint, "connection lost")
         return result
@@ -146,7 +145,7 @@ class MembersCase(WorldCase):
         changer.begin_turn()
         return changer
 
-    def begun(self, work: Coroutine[Any, Any, _R]) -> Deferred[_R]:
+    def begun[R](self, work: Coroutine[Any, Any, R]) -> Deferred[R]:
         """What is under way."""
         return Deferred.fromCoroutine(work)
 

@@ -15,7 +15,6 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import pairwise
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from e2d.model import Address
@@ -32,8 +31,6 @@ from tests.harness.stores.s3_server import CREDENTIALS, REGION, s3_missing, shar
 from tests.harness.watching import until
 from tests.options import long, scaled
 from tests.packaging.tree import ROOT
-
-T = TypeVar("T")
 
 ROUNDS = int(os.environ.get("REBOOTS", "10"))
 PAUSE = 0.02
@@ -237,7 +234,7 @@ class UntidyTests(DebianTestCase):
         ports = [{found.port for found in each.now} for each in self.listeners]
         self.running.append(sum(2379 in each for each in ports))
 
-    def wait(self, what: str, condition: Callable[[], T]) -> T:
+    def wait[T](self, what: str, condition: Callable[[], T]) -> T:
         """Wait for something, but fail as soon as the network is used wrongly."""
 
         def checked() -> T:

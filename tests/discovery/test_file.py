@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from hypothesis import example, given
 from hypothesis import strategies as st
@@ -18,10 +17,8 @@ from e2d.discovery.testing import DiscoveryContract
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Address
 
-T = TypeVar("T")
 
-
-def at_once(function: Callable[[], T]) -> Awaitable[T]:
+def at_once[T](function: Callable[[], T]) -> Awaitable[T]:
     """Run a function without a pool."""
     return maybeDeferred(function)
 

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TypeVar
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
@@ -28,8 +27,6 @@ from e2d.model import (
 )
 from simulation.contracts.data_directory import STARTED
 from tests.etcd import original
-
-T = TypeVar("T")
 
 NOW_AT = datetime(2026, 3, 1, 12, 30, 15, tzinfo=UTC)
 
@@ -52,7 +49,7 @@ HEAD_ONLY = 80
 """How much of a log etcd writes before its first entry: three records."""
 
 
-def at_once(function: Callable[[], T]) -> Awaitable[T]:
+def at_once[T](function: Callable[[], T]) -> Awaitable[T]:
     """Run a function at once, in place of a thread pool."""
     return succeed(function())
 

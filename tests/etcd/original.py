@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
+import shutil
 import tarfile
 from functools import cache
 from pathlib import Path
-
-from tests.tarballs import extract
 
 FIXTURES = Path(__file__).parents[1] / "fixtures" / "original"
 
@@ -24,7 +23,7 @@ def unpack(destination: Path) -> Path:
 
     :return: the data directory, ``data`` in the destination.
     """
-    extract(FIXTURES / "data-dir.tar.xz", destination)
+    shutil.unpack_archive(FIXTURES / "data-dir.tar.xz", destination, filter="data")
     return destination / "data"
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Coroutine
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -24,7 +24,6 @@ from simulation.etcd.member import RULES, member_id_of
 from simulation.etcd.server import WorldServer
 from simulation.etcd.world import EtcdWorld
 
-_T = TypeVar("_T")
 _TOKEN = "f1"
 
 
@@ -71,7 +70,7 @@ class WorldCase(SynchronousTestCase):
             self.world.add(name)
             self.servers[name] = self.world.server(name)
 
-    def done(self, work: Coroutine[Any, Any, _T]) -> _T:
+    def done[T](self, work: Coroutine[Any, Any, T]) -> T:
         """The result of a call that succeeds at once."""
         return self.successResultOf(Deferred.fromCoroutine(work))
 

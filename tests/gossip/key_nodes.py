@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from random import Random
 from shutil import rmtree
 from tempfile import mkdtemp
-from typing import Any, TypeVar
+from typing import Any
 from weakref import finalize
 
 from attrs import define, evolve, field
@@ -27,14 +27,13 @@ from simulation.membership import MemoryMembership, MemoryRing
 
 __all__ = ["KeyNode", "KeyRing"]
 
-T = TypeVar("T")
 
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
 GRACE = timedelta(days=7)
 LONGEST_DELAY = 2.0
 
 
-async def at_once(function: Callable[[], T]) -> T:
+async def at_once[T](function: Callable[[], T]) -> T:
     """There is no pool."""
     return function()
 
@@ -176,7 +175,7 @@ class KeyRing:
         return None
 
 
-def now(work: Coroutine[Any, Any, T]) -> T:
+def now[T](work: Coroutine[Any, Any, T]) -> T:
     """What comes of something that takes no time."""
     results: list[T] = []
     done = Deferred.fromCoroutine(work)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable, Coroutine
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, evolve, field
 
@@ -27,8 +27,6 @@ __all__ = ["PORT", "QUICK", "Node", "Pool", "RingTestCase", "ring_settings", "wh
 PORT = 7980
 
 QUICK = evolve(LOCAL, probe_interval=0.3, probe_timeout=0.1, gossip_interval=0.05)
-
-_T = TypeVar("_T")
 
 
 def where(host: str, port: int = PORT) -> PeerAddress:
@@ -64,11 +62,11 @@ class Pool:
     busy: bool = False
     _waiting: list[Callable[[], None]] = field(factory=list, init=False)
 
-    def __call__(self, function: Callable[[], _T], /) -> Awaitable[_T]:
+    def __call__[T](self, function: Callable[[], T], /) -> Awaitable[T]:
         """Run it."""
         if not self.busy:
             return maybeDeferred(function)
-        done: Deferred[_T] = Deferred()
+        done: Deferred[T] = Deferred()
         self._waiting.append(lambda: self._run(function, done))
         return done
 
@@ -84,7 +82,7 @@ class Pool:
         for each in waiting:
             each()
 
-    def _run(self, function: Callable[[], _T], done: Deferred[_T]) -> None:
+    def _run[T](self, function: Callable[[], T], done: Deferred[T]) -> None:
         maybeDeferred(function).chainDeferred(done)
 
 
@@ -234,11 +232,11 @@ class RingTestCase(SynchronousTestCase):
         self.successResultOf(stopped)
         self.assertEqual(node.leftovers(), [])
 
-    def result_of(self, work: Coroutine[Any, Any, _T]) -> _T:
+    def result_of[T](self, work: Coroutine[Any, Any, T]) -> T:
         """What comes of a coroutine."""
         done = Deferred.fromCoroutine(work)
         self.eventually(lambda: bool(done.called))
-        result: _T = self.successResultOf(done)
+        result: T = self.successResultOf(done)
         return result
 
     def lose(self, node: Node) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
-from typing import TypeVar
 
 from twisted.logger import Logger
 from twisted.trial.unittest import SynchronousTestCase
@@ -22,12 +21,10 @@ from e2d.swim.protocol import Swim
 from e2d.swim.settings import LAN
 from simulation.network.reactor import MemoryDaemonReactor
 
-T = TypeVar("T")
-
 HOME = PeerAddress(bytes([127, 0, 0, 1]), 7980)
 
 
-async def at_once(function: Callable[[], T]) -> T:
+async def at_once[T](function: Callable[[], T]) -> T:
     """Runs what the pool would."""
     return function()
 

@@ -8,7 +8,7 @@ import signal
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from attrs import define, field
 
@@ -30,7 +30,6 @@ __all__ = [
     "within",
 ]
 
-T = TypeVar("T")
 
 _TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -86,7 +85,7 @@ def _after_name(stat: Path) -> list[str]:
     return stat.read_text().rpartition(") ")[2].split()
 
 
-async def within(
+async def within[T](
     seconds: float, clock: IDaemonReactor, what: str, deferred: Deferred[T]
 ) -> T:
     """

@@ -5,17 +5,13 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable
 from time import perf_counter
-from typing import ParamSpec, TypeVar
 
 from twisted.trial.unittest import FailTest, SkipTest
 
 __all__ = ["step"]
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def step(method: Callable[P, T]) -> Callable[P, T]:
+def step[**P, T](method: Callable[P, T]) -> Callable[P, T]:
     """Make a method a step of a story. Its time is printed, and a failure names it."""
 
     @functools.wraps(method)

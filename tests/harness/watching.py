@@ -10,7 +10,6 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from tests.options import scaled
 from tests.packaging.tree import ROOT
@@ -25,7 +24,6 @@ __all__ = [
     "until",
 ]
 
-T = TypeVar("T")
 
 PATIENCE = scaled(60)
 """Seconds: the longest that anything is waited for, on a machine that is busy."""
@@ -34,7 +32,7 @@ POLL = 0.02
 SLOW_POLL = 0.2
 
 
-def until(
+def until[T](
     what: str,
     condition: Callable[[], T | None],
     seconds: float = PATIENCE,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define
 
@@ -16,7 +16,6 @@ from e2d.cluster.peers import own_lineage
 from e2d.interfaces import IEtcdClient
 from simulation.recovery.run import RecoveryRun
 
-_T = TypeVar("_T")
 SETTLED = 40.0
 """Seconds in which every node has had several turns, and a snapshot was due."""
 
@@ -44,9 +43,9 @@ class Damaged:
         """A user's client."""
         return self.run.simulation.world.client(self.run.hosts[0].name)
 
-    def done(self, call: Coroutine[Any, Any, _T]) -> _T:
+    def done[T](self, call: Coroutine[Any, Any, T]) -> T:
         """Wait for the answer of etcd."""
-        answers: list[_T] = []
+        answers: list[T] = []
         Deferred.fromCoroutine(call).addCallback(answers.append)
         self.run.until(lambda: answers, None)
         return answers[0]

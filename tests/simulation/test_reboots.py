@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve
 
@@ -27,17 +27,15 @@ from tests.options import LONG, examples, slow, thorough
 from tests.simulation.changed import Edit
 from tests.simulation.rolling import FAULTS, NO_LOCK, Roll, changed, daemon
 
-_T = TypeVar("_T")
-
 ANY_BOOT: Edit = ("cluster.restarts.reservation", "len(boots) > 1", "True")
 
 
 class Reboots(Roll):
     """A cluster in which no two machines may be down at once."""
 
-    def answer(self, request: Coroutine[Any, Any, _T]) -> _T:
+    def answer[T](self, request: Coroutine[Any, Any, T]) -> T:
         """Let time pass until a daemon has answered."""
-        answers: list[_T | Failure] = []
+        answers: list[T | Failure] = []
         Deferred.fromCoroutine(request).addBoth(answers.append)
         self.until(lambda: answers)
         if isinstance(answers[0], Failure):

@@ -17,7 +17,7 @@ from functools import partial
 from multiprocessing import get_context
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
-from typing import Generic, Protocol, TypeVar, cast
+from typing import Protocol, cast
 
 from attrs import define
 
@@ -45,8 +45,7 @@ SHARES = 4
 At least so many processes for each core, so that no core idles for long at the end.
 """
 
-_T = TypeVar("_T")
-Attempt = Callable[[_T], str | None]
+type Attempt[T] = Callable[[T], str | None]
 """Tries a case and describes its failure; None: it succeeded."""
 
 
@@ -66,7 +65,7 @@ def some_seeds(short: int, long: int) -> range:
     return range(long * ROUNDS if LONG else examples(short))
 
 
-def sample(cases: Collection[_T]) -> list[_T]:
+def sample[T](cases: Collection[T]) -> list[T]:
     """All cases, or in the quick run the first few."""
     return list(cases)[: examples(len(cases))]
 
@@ -78,7 +77,7 @@ def failing_seeds(scenario: SeedScenario, seeds: Iterable[int]) -> list[str]:
     )
 
 
-def failures(attempt: Attempt[_T], cases: Mapping[str, _T]) -> list[str]:
+def failures[T](attempt: Attempt[T], cases: Mapping[str, T]) -> list[str]:
     """
     The descriptions of all cases that fail.
 
@@ -92,12 +91,12 @@ def failures(attempt: Attempt[_T], cases: Mapping[str, _T]) -> list[str]:
     return [f"{name}: {story}" for name, story in told if story is not None]
 
 
-def failures_on_cores(
-    attempt: Attempt[_T], cases: Mapping[str, _T], cores: int
+def failures_on_cores[T](
+    attempt: Attempt[T], cases: Mapping[str, T], cores: int
 ) -> list[str]:
     """See Note [A process for some dozens]."""
     waiting = deque(_shares(cases, cores))
-    running: dict[Connection, _Run[_T]] = {}
+    running: dict[Connection, _Run[T]] = {}
     failed: list[str] = []
     while waiting or running:
         while waiting and len(running) < cores:
@@ -116,7 +115,7 @@ def failures_on_cores(
     return failed
 
 
-def _shares(cases: Mapping[str, _T], cores: int) -> Iterator[deque[tuple[str, _T]]]:
+def _shares[T](cases: Mapping[str, T], cores: int) -> Iterator[deque[tuple[str, T]]]:
     listed = list(cases.items())
     share = max(1, min(MOST, len(listed) // (SHARES * cores)))
     for first in range(0, len(listed), share):
@@ -161,7 +160,7 @@ def story_of(scenario: SeedScenario, seed: int) -> str | None:
 
 
 @define(eq=False)
-class _Run(Generic[_T]):
+class _Run[T]:
     """
     A process, and the cases that it still has to try.
 
@@ -170,10 +169,10 @@ class _Run(Generic[_T]):
 
     process: BaseProcess
     stories: Connection
-    cases: deque[tuple[str, _T]]
+    cases: deque[tuple[str, T]]
 
     @classmethod
-    def begin(cls, attempt: Attempt[_T], cases: deque[tuple[str, _T]]) -> _Run[_T]:
+    def begin(cls, attempt: Attempt[T], cases: deque[tuple[str, T]]) -> _Run[T]:
         """Start a process that tries some cases."""
         context = get_context("spawn")
         stories, told = context.Pipe(duplex=False)
@@ -205,6 +204,6 @@ class _Run(Generic[_T]):
         return (f"{name}: its process ended with {code}",)
 
 
-def _try(attempt: Attempt[_T], cases: Iterable[_T], told: Connection) -> None:
+def _try[T](attempt: Attempt[T], cases: Iterable[T], told: Connection) -> None:
     for case in cases:
         told.send(attempt(case))

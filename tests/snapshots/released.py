@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 from tests.pki.samples import ca_key
-from tests.tarballs import extract
 
 __all__ = ["PASSPHRASE", "REVISIONS", "unpack"]
 
@@ -27,7 +27,7 @@ def unpack(directory: Path) -> dict[str, object]:
     :return: a configuration for them.
     """
     store = directory / "store"
-    extract(FIXTURE, store)
+    shutil.unpack_archive(FIXTURE, store, filter="data")
     (directory / "ca.key").write_bytes(ca_key())
     (directory / "phrase").write_text(f"{PASSPHRASE}\n")
     return {

@@ -7,7 +7,6 @@ import struct
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from random import Random
-from typing import TypeVar
 
 from attrs import define, evolve, field
 
@@ -40,7 +39,6 @@ from tests.archive.samples import DATABASE, REVISION, pieces
 
 __all__ = ["INTERVAL", "NOON", "OURS", "SavedEtcd", "Saving"]
 
-_T = TypeVar("_T")
 
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
 INTERVAL = 60.0
@@ -123,7 +121,7 @@ class _Source:
         self._open = False
 
 
-async def at_once(function: Callable[[], _T]) -> _T:
+async def at_once[T](function: Callable[[], T]) -> T:
     """Run a function without a pool."""
     return function()
 

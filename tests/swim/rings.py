@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from random import Random
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -23,8 +22,6 @@ from e2d.swim.messages import (
 )
 from e2d.swim.protocol import Swim
 from e2d.swim.settings import LAN, Settings
-
-_T = TypeVar("_T")
 
 OLD = Versions(protocol_min=1, protocol_max=2, protocol=2)
 """A peer that neither sends nacks, nor answers pings by TCP, nor knows checksums."""
@@ -156,7 +153,7 @@ class Driven:
         return peer
 
 
-def of(effects: list[Effect], kind: type[_T]) -> list[_T]:
+def of[T](effects: list[Effect], kind: type[T]) -> list[T]:
     """The effects of one kind."""
     return [effect for effect in effects if isinstance(effect, kind)]
 
@@ -167,9 +164,9 @@ def kinds(effects: list[Effect]) -> list[str]:
     return [type(each).__name__ for each in effects if not isinstance(each, actions)]
 
 
-def sent(
-    effects: list[Effect], kind: type[_T], to: PeerAddress | None = None
-) -> list[_T]:
+def sent[T](
+    effects: list[Effect], kind: type[T], to: PeerAddress | None = None
+) -> list[T]:
     """The messages of one kind that were sent by UDP, by default to anybody."""
     return [
         message

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime
-from typing import TypeAlias
 
 from twisted.web.template import Tag
 
@@ -14,7 +13,7 @@ from e2d.cluster.wording import duration_text
 from e2d.status.text import format_time, printable
 from e2d.status.verdict import Tone
 
-Content: TypeAlias = "Tag | str | Iterable[Content] | None"
+type Content = Tag | str | Iterable[Content] | None
 
 NOT_KNOWN = "not known"
 

@@ -48,7 +48,7 @@ The count in a bbolt freelist page's header which means that the real count is i
 first element.
 """
 
-_Bounds = tuple[bytes, bytes | None]
+type _Bounds = tuple[bytes, bytes | None]
 """The range of keys that a subtree may hold: inclusive start, exclusive end."""
 
 _ALL_KEYS = (b"", None)
@@ -56,10 +56,10 @@ _ALL_KEYS = (b"", None)
 
 _TOO_FULL = "has more content than fits into it"
 
-_Page = tuple[int, bytes]
+type _Page = tuple[int, bytes]
 """The number of a page, and its content or that of an inline bucket within it."""
 
-_Path = tuple[bytes, ...]
+type _Path = tuple[bytes, ...]
 """The names of a bucket and of those that contain it, outermost first."""
 
 

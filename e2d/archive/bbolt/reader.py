@@ -45,11 +45,11 @@ The default limit on pages read from a bbolt file. etcd's member list fits into 
 _MAXIMUM_PAGE_BYTES = 4 * 1024 * 1024
 """The default limit on the size of one bbolt page, including its overflow pages."""
 
-Read = Callable[[int, int], bytes]
+type Read = Callable[[int, int], bytes]
 """A function ``read(offset, size)`` of a file; it returns less only at the end."""
 
 
-Entry = tuple[bytes, int]
+type Entry = tuple[bytes, int]
 """An element of a branch page: a child's first key, and the child's page number."""
 
 
@@ -57,7 +57,7 @@ class BboltError(Exception):
     """The file is damaged, or is not a bbolt file; the message is one line."""
 
 
-_Pair = tuple[bytes, bytes, int]
+type _Pair = tuple[bytes, bytes, int]
 """An element of a leaf page: its key, its value, and whether that is a bucket."""
 
 

@@ -28,10 +28,10 @@ from e2d.archive.bbolt.layout import (
 )
 from e2d.archive.bbolt.reader import BboltError, Database, Entry, open_database
 
-Write = Callable[[int, bytes], None]
+type Write = Callable[[int, bytes], None]
 """A function ``write(offset, data)`` that writes all of the data to a file."""
 
-Row = tuple[bytes, bytes]
+type Row = tuple[bytes, bytes]
 
 _BUFFER_BYTES = 1024 * 1024
 

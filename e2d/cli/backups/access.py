@@ -7,7 +7,7 @@ import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache, partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import click
 from attrs import evolve
@@ -42,8 +42,6 @@ if TYPE_CHECKING:
     from e2d.support.machine.threads import SnapshotThreads
 
 
-_T = TypeVar("_T")
-
 SNAPSHOT_ALONE = None
 """
 Passed in place of a restore point, to choose a snapshot without the changes that were
@@ -51,14 +49,14 @@ backed up after it.
 """
 
 
-def with_backup(
+def with_backup[T](
     version: str | None,
     configuration: Configuration,
     opening: KeyOptions,
-    work: Callable[[SnapshotThreads, SnapshotFetcher, Backup], Awaitable[_T]],
+    work: Callable[[SnapshotThreads, SnapshotFetcher, Backup], Awaitable[T]],
     wanted: Wanted | None,
     as_of: Period | None = None,
-) -> tuple[Backup, _T]:
+) -> tuple[Backup, T]:
     """
     Choose a backup, run ``work`` with it, and return the backup and the result.
 
@@ -76,7 +74,7 @@ def with_backup(
             f"{printable(path)} is a file, and has no change log: leave out --revision"
         )
 
-    async def run(pool: SnapshotThreads, store: ISnapshotStore) -> tuple[Backup, _T]:
+    async def run(pool: SnapshotThreads, store: ISnapshotStore) -> tuple[Backup, T]:
         fetcher = await make_fetcher(
             configuration, opening, pool, store, only_to_open=True
         )
@@ -273,12 +271,12 @@ def require_working_memory() -> None:
     require_memory(COMMAND_BYTES, Failed)
 
 
-def with_store(
+def with_store[T](
     configuration: Configuration,
-    work: Callable[[SnapshotThreads, ISnapshotStore], Awaitable[_T]],
+    work: Callable[[SnapshotThreads, ISnapshotStore], Awaitable[T]],
     path: str | None = None,
     as_of: Period | None = None,
-) -> _T:
+) -> T:
     """
     Run ``work`` with a thread pool and the configured store, and return its result.
 
@@ -294,7 +292,7 @@ def with_store(
             "daemon's configuration with -c FILE"
         )
 
-    async def run(reactor: IDaemonReactor) -> _T:
+    async def run(reactor: IDaemonReactor) -> T:
         from e2d.snapshots.opening import make_store, store_of_file
 
         with store_threads(reactor) as pool:

@@ -10,7 +10,7 @@ import os
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import wraps
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 from attrs import evolve, frozen
@@ -27,9 +27,6 @@ from e2d.support.files import owned_by_daemon
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
-
-
-T = TypeVar("T")
 
 
 @frozen
@@ -57,7 +54,7 @@ def daemon_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return called
 
 
-def ask_daemon(
+def ask_daemon[T](
     where: DaemonLocation, question: Callable[[DaemonClient], Awaitable[T]]
 ) -> T:
     """
@@ -69,7 +66,7 @@ def ask_daemon(
     return ask_at(socket_candidates(where), question)
 
 
-def ask_at(
+def ask_at[T](
     candidates: Sequence[SocketCandidate],
     question: Callable[[DaemonClient], Awaitable[T]],
 ) -> T:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from errno import ETIMEDOUT
+from typing import override
 
 import click
 from attrs import define, evolve
@@ -225,5 +226,6 @@ class _AnswerReader(Protocol):
         if len(self._answer) <= exchange.ANSWER_LIMIT_BYTES:
             self._answer += data
 
-    def connectionLost(self, reason: object = None) -> None:  # noqa: ARG002
+    @override
+    def connectionLost(self, reason: object = None) -> None:
         self.ended.callback(self._answer)

@@ -15,7 +15,7 @@ from __future__ import annotations
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
-from typing import IO, TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import IO, TYPE_CHECKING, Any, Protocol
 
 import click
 from attrs import define, frozen
@@ -27,10 +27,6 @@ from e2d.cluster.wording import without_progress
 if TYPE_CHECKING:
     from e2d.interfaces import IDaemonReactor
     from e2d.status.document import Status
-
-
-_T = TypeVar("_T")
-_R = TypeVar("_R")
 
 
 class Interrupted(Failed):
@@ -88,16 +84,16 @@ class _Daemon(Protocol):
     async def status(self) -> Status: ...
 
 
-async def poll_status(
+async def poll_status[R](
     daemon: _Daemon,
-    judge: Callable[[Status], _R | Pending],
+    judge: Callable[[Status], R | Pending],
     *,
     every: float,
     limit: float = math.inf,
     too_long: str = "",
     daemon_may_restart: bool = False,
     news: Callable[[Status], Iterable[str]] = lambda _status: (),
-) -> _R:
+) -> R:
     """
     Poll the daemon's status until an operation has finished, and return its result.
 
@@ -117,7 +113,7 @@ async def poll_status(
     shown = set()
     while True:
         await deferLater(reactor, every)
-        state: _R | Pending = Pending("e2d on this node does not answer")
+        state: R | Pending = Pending("e2d on this node does not answer")
         with suppress(Unreachable) if daemon_may_restart else nullcontext():
             status = await daemon.status()
             for line in news(status):
@@ -132,14 +128,14 @@ async def poll_status(
             raise NoProgress(filled(too_long, {"why": state.waits_for}))
 
 
-async def follow_order(
+async def follow_order[T, R](
     reactor: IDaemonReactor,
-    give: Coroutine[Any, Any, _T],
-    follow: Callable[[_T], Awaitable[_R]],
+    give: Coroutine[Any, Any, T],
+    follow: Callable[[T], Awaitable[R]],
     *,
     advice: str,
-    withdraw: Callable[[_T], Awaitable[str | None]] | None = None,
-) -> _R:
+    withdraw: Callable[[T], Awaitable[str | None]] | None = None,
+) -> R:
     """
     Give the daemon an order, and wait for its end. After Ctrl-C, try to cancel it if
     ``withdraw`` is given; see Note [An interrupt].
@@ -176,9 +172,9 @@ async def follow_order(
         )
 
 
-async def await_answer(
-    reactor: IDaemonReactor, request: Coroutine[Any, Any, _T], *, advice: str
-) -> _T:
+async def await_answer[T](
+    reactor: IDaemonReactor, request: Coroutine[Any, Any, T], *, advice: str
+) -> T:
     """
     Send a request that cannot be withdrawn. One interrupt does not end the command.
 
@@ -192,7 +188,7 @@ async def await_answer(
     return answer
 
 
-async def _answer_of(request: Coroutine[Any, Any, _T], advice: str) -> tuple[_T, bool]:
+async def _answer_of[T](request: Coroutine[Any, Any, T], advice: str) -> tuple[T, bool]:
     """
     Wait for the daemon's answer to a request, even after a first Ctrl-C.
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TypeVar
 
 import yaml
 
@@ -32,8 +31,6 @@ from e2d.support.deadlines import within
 from e2d.support.machine.clock import wall_clock
 from e2d.support.machine.threads import SnapshotThreads
 from e2d.undo.kubernetes_roots import served_roots
-
-_T = TypeVar("_T")
 
 _READ_SECONDS = 60
 
@@ -63,7 +60,7 @@ async def agent_settings(
         return await _first_working(pool, member, routes, login)
 
 
-async def _read(pool: SnapshotThreads, blocking: Callable[[], _T]) -> _T:
+async def _read[T](pool: SnapshotThreads, blocking: Callable[[], T]) -> T:
     hangs = Failed(
         f"could not read etcd's settings within {_READ_SECONDS} s; check for a disk"
         " or a name server that hangs"

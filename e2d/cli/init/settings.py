@@ -31,7 +31,7 @@ from e2d.host import host_facts
 from e2d.model import Address
 from e2d.pki.issuing import alt_name
 
-Keys = Mapping[str, object]
+type Keys = Mapping[str, object]
 
 DISCOVERY_VALUES = {
     "aws/tags": "TAG=VALUE",

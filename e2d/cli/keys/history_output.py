@@ -34,7 +34,7 @@ LARGEST_DELETES_SHOWN = 5
 LARGE_DELETE_KEYS = 10
 """The number of keys from which a delete is highlighted in the history."""
 
-DiffCommand = Callable[[int, int | None], str]
+type DiffCommand = Callable[[int, int | None], str]
 """Returns the ``e2d keys diff`` command for a revision and a generation."""
 
 

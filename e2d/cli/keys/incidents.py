@@ -53,7 +53,7 @@ The Kubernetes resources that have another name in etcd's keys, by that name: se
 _MAX_NAMED = 3
 """The maximum number of Kubernetes objects that one sentence names."""
 
-_Entry = dict[str, Any]
+type _Entry = dict[str, Any]
 """
 An element of ``incidents`` in the JSON of ``e2d keys history``. Its field ``lines`` is
 only for the text.

@@ -42,7 +42,7 @@ from attrs import evolve, frozen
 
 from e2d.model import BootstrapPhase, BootstrapProposal, BootstrapRecord, NodeID
 
-BootstrapRecords = Mapping[NodeID, BootstrapRecord]
+type BootstrapRecords = Mapping[NodeID, BootstrapRecord]
 """The bootstrap records that the other nodes last reported, by node id."""
 
 

@@ -38,7 +38,7 @@ from e2d.cluster.wording import list_names
 from e2d.model import BootstrapProposal, BootstrapRecord, DataKind, NodeID
 from e2d.model.codes import Code
 
-IsWithdrawn = Callable[[BootstrapProposal], bool]
+type IsWithdrawn = Callable[[BootstrapProposal], bool]
 """A function that tells whether a bootstrap proposal can no longer reach a quorum."""
 
 _NOBODY = NodeID("")

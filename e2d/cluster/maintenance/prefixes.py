@@ -153,7 +153,7 @@ class Top:
         return Usage(*(total - sum(parts) for total, *parts in columns))
 
 
-_Sums = tuple[int, int, int, int, int, int]
+type _Sums = tuple[int, int, int, int, int, int]
 """
 Running totals over all keys counted so far, in the order of the fields of `Usage`.
 

@@ -34,7 +34,6 @@ that node counts until it leaves, or decodable metadata arrives from the same ad
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping, Sequence
-from typing import TypeVar
 
 from attrs import define, evolve, field, frozen
 
@@ -54,8 +53,6 @@ from e2d.model import (
     NodeName,
 )
 
-_K = TypeVar("_K")
-_V = TypeVar("_V")
 _NO_DATA = (DataKind.EMPTY, DataKind.LOST)
 
 MAX_REMEMBERED = 64
@@ -67,7 +64,7 @@ No cluster has this many nodes.
 """
 
 
-def _remember(memory: dict[_K, _V], key: _K, value: _V) -> None:
+def _remember[K, V](memory: dict[K, V], key: K, value: V) -> None:
     if key in memory or len(memory) < MAX_REMEMBERED:
         memory[key] = value
 

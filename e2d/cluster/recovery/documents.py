@@ -9,7 +9,6 @@ They come from other nodes, so the decoders check every value. Unknown keys are 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from e2d import fields as check
 from e2d.advice import cut, older, printable
@@ -62,9 +61,7 @@ _kind = check.converted(_text, "a kind of order", OrderKind)
 _time = check.converted(_text, "a time with its offset from UTC", check.aware_time)
 _snapshot = check.converted(_text, "the name of a snapshot", SnapshotSource)
 
-_T = TypeVar("_T")
-_U = TypeVar("_U")
-_Document = dict[str, object]
+type _Document = dict[str, object]
 
 
 def as_text(message: str) -> str:
@@ -386,5 +383,5 @@ def _node(value: object) -> InitialMember:
     )
 
 
-def _optional(value: _T | None, convert: Callable[[_T], _U]) -> _U | None:
+def _optional[T, U](value: T | None, convert: Callable[[T], U]) -> U | None:
     return None if value is None else convert(value)

@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from http import HTTPStatus
 from random import SystemRandom
-from typing import TypeVar
 from urllib.parse import urlencode
 from xml.etree.ElementTree import Element
 
@@ -35,8 +34,6 @@ from e2d.discovery.http import Session, http_failure
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
 from e2d.support.services import Backoff
 from e2d.support.web import Reply
-
-_T = TypeVar("_T")
 
 _VERSIONS = {"ec2": "2016-11-15", "autoscaling": "2011-01-01"}
 _FORM_HEADERS = {"Content-Type": "application/x-www-form-urlencoded; charset=utf-8"}
@@ -99,12 +96,12 @@ class QueryClient:
     may_be_outage: bool = field(default=False, init=False)
     _keys: ReadOnlyCredentials | None = field(default=None, init=False)
 
-    async def describe(
+    async def describe[T](
         self,
         action: str,
         parameters: Mapping[str, str],
-        read: Callable[[Element], list[_T]],
-    ) -> list[_T]:
+        read: Callable[[Element], list[T]],
+    ) -> list[T]:
         """
         Call a paginated AWS action, and return the items of all its pages.
 
@@ -113,7 +110,7 @@ class QueryClient:
         :raises DiscoveryFailed: a page is missing.
         """
 
-        def read_page(body: bytes) -> tuple[list[_T], str]:
+        def read_page(body: bytes) -> tuple[list[T], str]:
             try:
                 root = parse(body)
                 return read(root), next_token(root)
@@ -123,7 +120,7 @@ class QueryClient:
                     remedy="check the endpoint",
                 ) from None
 
-        all_items: list[_T] = []
+        all_items: list[T] = []
         for _ in range(MAX_PAGES):
             body = await self._call(action, parameters)
             items, token = await self._context.run_in_pool(partial(read_page, body))

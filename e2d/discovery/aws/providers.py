@@ -25,6 +25,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from itertools import batched
+from typing import override
 
 from attrs import frozen
 
@@ -125,8 +127,8 @@ class _Provider:
                 wanted = {*listed, *filter(EC2_ID.fullmatch, watched)}
                 rest = sorted(wanted - described.keys())
                 # As a filter: with InstanceId, one unknown id fails the whole request.
-                for start in range(0, len(rest), _MAX_FILTER_VALUES - 1):
-                    batch = {*own, *rest[start : start + _MAX_FILTER_VALUES - 1]}
+                for part in batched(rest, _MAX_FILTER_VALUES - 1):
+                    batch = {*own, *part}
                     found = await _describe(client, {"instance-id": sorted(batch)})
                     finds_own = finds_own and own <= found.keys()
                     described |= found
@@ -294,7 +296,8 @@ class AutoScalingGroup(_Provider):
         described = await _describe(client, {"tag:aws:autoscaling:groupName": [name]})
         return _Listing(listed, described)
 
-    async def _batches(self, client: QueryClient) -> list[list[str]]:  # noqa: ARG002 - known from the listing
+    @override
+    async def _batches(self, client: QueryClient) -> list[list[str]]:
         return list(self._zones.values())
 
     async def _own_group(self, client: QueryClient) -> str:

@@ -22,7 +22,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 from itertools import islice
-from typing import TypeVar
 
 from attrs import frozen
 
@@ -30,8 +29,6 @@ from e2d.e2db.errors import UsageError
 from e2d.e2db.kv.settings import Endpoint, split_endpoint
 from e2d.e2db.kv.threads import new_queue
 from e2d.rpc.methods import Reply
-
-_Owner = TypeVar("_Owner")
 
 MAX_ADDRESSES = 32
 """
@@ -107,7 +104,6 @@ def _is_loopback(host: str) -> bool:
         address = ip_address(host)
     except ValueError:
         return host.rstrip(".").rpartition(".")[2] == "localhost"
-    address = getattr(address, "ipv4_mapped", None) or address
     return address.is_loopback or address.is_unspecified
 
 
@@ -125,8 +121,8 @@ class Follower:
     weakly, and ends when the object is garbage collected.
     """
 
-    def __init__(
-        self, owner: _Owner, work: Callable[[_Owner], float], pause: float
+    def __init__[Owner](
+        self, owner: Owner, work: Callable[[Owner], float], pause: float
     ) -> None:
         """
         Start a thread that calls ``work(owner)`` repeatedly, first after ``pause``
@@ -149,9 +145,9 @@ class Follower:
         join(self._thread)
 
 
-def _repeat(
-    reference: Callable[[], _Owner | None],
-    work: Callable[[_Owner], float],
+def _repeat[Owner](
+    reference: Callable[[], Owner | None],
+    work: Callable[[Owner], float],
     pause: float,
     stop: queue.SimpleQueue[object],
 ) -> None:

@@ -5,15 +5,12 @@ from __future__ import annotations
 import threading
 from collections import deque
 from collections.abc import Awaitable, Callable, Hashable
-from typing import TypeVar
 
 from attrs import define, field
 
 from e2d.e2db.errors import Conflict, Error, OutcomeUnknown, Unavailable, UsageError
 from e2d.e2db.kv.runtime import Blocking, Event, Runtime
 from e2d.e2db.kv.threads import late, refuse_at_exit
-
-_R = TypeVar("_R")
 
 
 @define(eq=False)
@@ -49,7 +46,7 @@ class Mutexes:
     _awaited: dict[int, deque[_Request]] = field(factory=dict, init=False)
     _guard: threading.RLock = field(factory=late("RLock"), init=False)
 
-    async def run(self, name: Hashable, work: Callable[[], Awaitable[_R]]) -> _R:
+    async def run[R](self, name: Hashable, work: Callable[[], Awaitable[R]]) -> R:
         """
         Call ``work`` while holding the named mutex, after all who asked for it earlier.
 

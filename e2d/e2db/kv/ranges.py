@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
-from typing import TypeAlias
 
-Range: TypeAlias = tuple[bytes, bytes]
+type Range = tuple[bytes, bytes]
 """A range of keys: its first key, and the first key after it."""
 
-Ranges: TypeAlias = Sequence[Range]
+type Ranges = Sequence[Range]
 """A sorted sequence of key ranges that are neither empty nor overlapping."""
 
 END = b"\xff"

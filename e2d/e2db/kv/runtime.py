@@ -15,7 +15,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field, frozen
 
@@ -23,8 +23,6 @@ from e2d.e2db.errors import UsageError
 from e2d.rpc.channel import GrpcChannel
 from e2d.rpc.errors import CallError
 from e2d.rpc.methods import Fields, Metadata, Method, Reply
-
-_R = TypeVar("_R")
 
 
 @define(eq=False)
@@ -72,8 +70,8 @@ class Runtime(ABC):
     def run(self, coroutine: Coroutine[Any, Any, Any]) -> object:
         """Start a coroutine, and return its result or a future of it."""
 
-    def run_with_undo(
-        self, coroutine: Coroutine[Any, Any, _R], _undo: Callable[[_R], None]
+    def run_with_undo[R](
+        self, coroutine: Coroutine[Any, Any, R], _undo: Callable[[R], None]
     ) -> object:
         """
         Start a coroutine like `run`. If a cancellation keeps the result from the
@@ -106,12 +104,12 @@ class Blocking(Runtime):
     The runtime whose operations block the calling thread and return their results.
     """
 
-    def run(self, coroutine: Coroutine[Any, Any, _R]) -> _R:
+    def run[R](self, coroutine: Coroutine[Any, Any, R]) -> R:
         """Run a coroutine to its end."""
         try:
             coroutine.send(None)
         except StopIteration as stop:
-            result: _R = stop.value
+            result: R = stop.value
             return result
         coroutine.close()
         raise UsageError("a blocking connection can't await: use connect_asyncio()")

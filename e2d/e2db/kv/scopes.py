@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from inspect import CORO_CLOSED, getcoroutinestate
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 from weakref import WeakSet
 
 from attrs import define, field, frozen
@@ -14,8 +14,6 @@ from e2d.e2db.kv.client import Client
 from e2d.e2db.kv.commits import Committer
 from e2d.e2db.kv.fences import active_fences
 from e2d.e2db.kv.stm import STM, transact
-
-_R = TypeVar("_R")
 
 
 @frozen
@@ -32,9 +30,9 @@ class Autocommit:
         """The etcd client on which this scope's transactions run."""
         return self.committer.client
 
-    async def run(
-        self, work: Callable[[STM], Awaitable[_R]], contended: Hashable = None
-    ) -> _R:
+    async def run[R](
+        self, work: Callable[[STM], Awaitable[R]], contended: Hashable = None
+    ) -> R:
         """
         Run an operation in a transaction of its own.
 
@@ -72,16 +70,16 @@ class Explicit:
         """
         self._operations.add(operation)
 
-    async def run(
-        self, work: Callable[[STM], Awaitable[_R]], _contended: Hashable = None
-    ) -> _R:
+    async def run[R](
+        self, work: Callable[[STM], Awaitable[R]], _contended: Hashable = None
+    ) -> R:
         """
         Run an operation in the open transaction, after all earlier operations. If it
         fails, even by an exception from a signal handler, its writes are taken back.
         """
         fences = active_fences(self.client)
 
-        async def in_turn() -> _R:
+        async def in_turn() -> R:
             if (stm := self.stm) is None:
                 raise UsageError(
                     "this transaction is not open: use it inside its with block"
@@ -96,7 +94,7 @@ class Explicit:
 
         return await self.client.mutexes.run(self, in_turn)
 
-    async def run_as_one(self, work: Callable[[Explicit], Awaitable[_R]]) -> _R:
+    async def run_as_one[R](self, work: Callable[[Explicit], Awaitable[R]]) -> R:
         """
         Run several operations in one turn, so that the transaction gets all of them or
         none. They must use the scope that ``work`` is given.
@@ -124,7 +122,7 @@ class Explicit:
         return stm
 
 
-Scope: TypeAlias = Autocommit | Explicit
+type Scope = Autocommit | Explicit
 
 
 def outside_transaction(scope: Scope, what: str) -> Autocommit:

@@ -9,7 +9,6 @@ import re
 import ssl
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import TypeAlias
 from urllib.parse import quote, urlsplit
 
 from attrs import evolve, field, frozen
@@ -17,7 +16,7 @@ from attrs import evolve, field, frozen
 from e2d.e2db.errors import UsageError
 from e2d.support.machine.host_cas import host_ca_file
 
-Path: TypeAlias = str | os.PathLike[str]
+type Path = str | os.PathLike[str]
 
 _CLIENT_PORT = 2379
 _MAX_NAME_LENGTH = 255

@@ -9,7 +9,7 @@ transaction, which compares everything that was read.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import NamedTuple, NoReturn, TypeVar
+from typing import NamedTuple, NoReturn
 
 from attrs import define, field
 
@@ -19,8 +19,6 @@ from e2d.e2db.kv.commits import Committer, outcome_unknown, unchanged_since
 from e2d.e2db.kv.ranges import Range, Ranges, request_for, single, union
 from e2d.rpc import methods
 from e2d.rpc.methods import Fields, Reply
-
-_R = TypeVar("_R")
 
 _MAX_EXCESS_EXPECTATIONS = 10_000
 """
@@ -210,7 +208,7 @@ class STM:
                 self.violated.append(seen)
                 raise expectation.error()
 
-    async def nested(self, work: Callable[[STM], Awaitable[_R]]) -> _R:
+    async def nested[R](self, work: Callable[[STM], Awaitable[R]]) -> R:
         """
         Run ``work`` in a transaction that becomes part of this one only if it succeeds.
         Nothing else may write to this one meanwhile.
@@ -356,11 +354,11 @@ class STM:
         ]
 
 
-async def transact(
+async def transact[R](
     committer: Committer,
     fences: Sequence[Expectation],
-    work: Callable[[STM], Awaitable[_R]],
-) -> _R:
+    work: Callable[[STM], Awaitable[R]],
+) -> R:
     """
     Run ``work`` in an etcd transaction, and return its result. Retry after each
     conflict, until the client's timeout.

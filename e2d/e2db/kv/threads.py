@@ -39,11 +39,9 @@ from collections.abc import Callable
 from functools import cache
 from importlib import import_module
 from queue import SimpleQueue
-from typing import Any, TypeVar
+from typing import Any
 
 from e2d.e2db.errors import UsageError
-
-_R = TypeVar("_R")
 
 _POOL_SECONDS = 0.25
 """
@@ -83,23 +81,18 @@ class Workers:
         if _uses_gevent():
             _OPEN_UNDER_GEVENT.add(self)
 
-    def run(self, job: Callable[[], _R]) -> _R:
+    def run[R](self, job: Callable[[], R]) -> R:
         """Call a function, which runs to its end even if the caller is interrupted."""
         are_gone = sys.is_finalizing() or self._pid != os.getpid()
         if are_gone or not self._serves_caller():
             return job()
-        try:
-            worker = self._idle.pop() if self._idle else Worker()
-        except RuntimeError as error:
-            if "new thread" not in str(error):
-                raise
-            return job()  # Python 3.12 starts no thread in an atexit function
+        worker = self._idle.pop() if self._idle else Worker()
         worker.jobs.put(job)
         outcome = worker.outcomes.get()
         self._idle.append(worker)
         if outcome[1] is not None:
             raise outcome.pop()  # a variable would make a cycle with the traceback
-        result: _R = outcome[0]
+        result: R = outcome[0]
         return result
 
     def close(self) -> None:

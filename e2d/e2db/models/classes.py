@@ -10,7 +10,7 @@ from collections.abc import Container, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from types import GenericAlias
-from typing import Any, TypeAlias, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints
 
 import attrs
 
@@ -38,7 +38,7 @@ else:
     _annotations = inspect.get_annotations
     _signature = inspect.signature
 
-Hint: TypeAlias = Any
+type Hint = Any
 """A type hint: the object that an annotation evaluates to."""
 
 _GENERATED_CONSTRUCTORS = ("__init__", "__create_fn__.<locals>.__init__")
@@ -188,7 +188,7 @@ def _evaluate(owner: type, name: str) -> Hint:
 
 def is_alias(hint: Hint) -> bool:
     """Whether a hint was made by the statement ``type``. It may have arguments."""
-    return type(origin_of(hint)).__name__ == "TypeAliasType"
+    return isinstance(origin_of(hint), TypeAliasType)
 
 
 def unaliased(hint: Hint) -> Hint:

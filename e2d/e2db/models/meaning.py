@@ -21,7 +21,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from enum import Enum
 from itertools import chain
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from attrs import define, field
 
@@ -31,7 +31,7 @@ from e2d.e2db.models.records import to_json
 from e2d.e2db.models.schema import Schema
 from e2d.e2db.models.values import Json, Value
 
-_Key: TypeAlias = str | int
+type _Key = str | int
 
 _TOKEN = re.compile(r"""'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"|[][(){}?]|[^][(){}?,: ]+""")
 """A quoted text, a bracket, a question mark or a word in the description of a type."""

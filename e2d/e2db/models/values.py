@@ -27,17 +27,17 @@ from ipaddress import (
     ip_network,
 )
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 from uuid import UUID
 
 from attrs import evolve, frozen
 
 from e2d.e2db.models import ordering
 
-Value: TypeAlias = Any
+type Value = Any
 """The Python value of a row's field."""
 
-Json: TypeAlias = Any
+type Json = Any
 """A value that the module ``json`` reads and writes."""
 
 _INTEGER_LIMIT = 10**ordering.MAX_DIGITS

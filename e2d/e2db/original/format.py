@@ -33,7 +33,7 @@ _HEADER = b"ENCRYPTED:"
 _NONCE_BYTES = 12
 _KEY_BYTES = 32
 
-_Definition = Mapping[str, list[object]]
+type _Definition = Mapping[str, list[object]]
 """The names of the tags of each field of a Go structure, embedded fields included."""
 
 

@@ -6,7 +6,8 @@ import hashlib
 from base64 import b64decode, urlsafe_b64encode
 from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
-from typing import NamedTuple, TypeAlias
+from itertools import batched
+from typing import NamedTuple
 
 from attrs import define, field
 
@@ -19,7 +20,7 @@ from e2d.e2db.queries.conditions import All, Order
 from e2d.e2db.queries.planning import Rank, choose_access
 from e2d.e2db.tables.rows import Rows
 
-Batch: TypeAlias = Sequence[tuple[Entry, Value]]
+type Batch = Sequence[tuple[Entry, Value]]
 """A batch of query results, as pairs of an etcd entry and the row found by it."""
 
 _LARGE_ROWS_IN_CALL = 32
@@ -142,9 +143,7 @@ class Selection:
         if self._rows.explicit or not access.exact or len(access.fields) > 1:
             return sum([len(batch) async for batch in self.batches()])
         total = 0
-        step = stm.client.settings.max_txn_ops
-        for first in range(0, len(access.ranges), step):
-            ranges = access.ranges[first : first + step]
+        for ranges in batched(access.ranges, stm.client.settings.max_txn_ops):
             requests = [request_for(keys, count_only=True) for keys in ranges]
             total += sum(result.count for result in await stm.read(requests))
         if total == 0:
@@ -242,8 +241,8 @@ class Selection:
                     if after is None or position > after:
                         buffer.add(position, entry)
             entries = buffer.in_order()
-            for first in range(0, len(entries), FIRST_PAGE_KEYS):
-                yield self._decode(entries[first : first + FIRST_PAGE_KEYS])
+            for part in batched(entries, FIRST_PAGE_KEYS):
+                yield self._decode(part)
             del entries
             if (after := buffer.cut) is None:
                 return
@@ -270,10 +269,8 @@ class Selection:
             if all(entry.value for entry in page):
                 yield self._filter(self._decode(page))
                 continue
-            for first in range(0, len(page), step):
-                yield self._filter(
-                    self._decode(await self._with_rows(page[first : first + step]))
-                )
+            for part in batched(page, step):
+                yield self._filter(self._decode(await self._with_rows(part)))
         if is_empty:
             await self._rows.check_generation()
 

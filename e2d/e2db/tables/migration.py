@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
-from typing import Any, TypeAlias
+from typing import Any
 
 from e2d.e2db.coordination.locks import Lock
 from e2d.e2db.errors import (
@@ -44,10 +44,10 @@ class DropRow(Exception):
     """A migration raises this to leave its row out of the new table."""
 
 
-Migration: TypeAlias = Callable[[dict[str, Any]], dict[str, Any]]
+type Migration = Callable[[dict[str, Any]], dict[str, Any]]
 """A function that converts a row, as JSON, from one schema version to the next."""
 
-_LeasedRow: TypeAlias = tuple[EncodedRow, int]
+type _LeasedRow = tuple[EncodedRow, int]
 
 
 def check_migrations(version: int, migrations: Mapping[int, Migration]) -> None:

@@ -17,8 +17,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
 from functools import partial
-from itertools import islice
-from typing import NamedTuple, TypeVar
+from itertools import batched
+from typing import NamedTuple
 
 from attrs import define
 
@@ -43,9 +43,6 @@ from e2d.e2db.models.model import Field
 from e2d.e2db.models.values import Json, Value
 from e2d.e2db.tables.numbering import carried_over, greatest_used, parse_last_id
 from e2d.e2db.tables.state import TableState
-
-_R = TypeVar("_R")
-_T = TypeVar("_T")
 
 _SPARE_OPERATIONS = 8
 """
@@ -413,12 +410,12 @@ class Rows:
         )
 
 
-async def with_rows(
+async def with_rows[R](
     scope: Scope,
     state: TableState,
-    work: Callable[[Rows], Awaitable[_R]],
+    work: Callable[[Rows], Awaitable[R]],
     contended: Hashable = None,
-) -> _R:
+) -> R:
     """
     Open an e2db table in a transaction, call ``work`` with it, and return the result.
 
@@ -427,7 +424,7 @@ async def with_rows(
         with the same name take turns, since they would only conflict.
     """
 
-    async def run(stm: STM) -> _R:
+    async def run(stm: STM) -> R:
         return await work(
             await Rows.open(stm, state, explicit=isinstance(scope, Explicit))
         )
@@ -435,20 +432,20 @@ async def with_rows(
     return await scope.run(run, contended)
 
 
-async def in_batches(
+async def in_batches[T](
     state: TableState,
-    items: Iterator[_T],
-    write: Callable[[Sequence[_T]], Awaitable[None]],
+    items: Iterator[T],
+    write: Callable[[Sequence[T]], Awaitable[None]],
 ) -> None:
     """Write any number of rows, each time as many as fit into a transaction."""
     room = state.client.settings.max_txn_ops - _SPARE_OPERATIONS
     size = max(1, room // (1 + len(state.model.indexes)))
-    while batch := list(islice(items, size)):
+    for batch in batched(items, size):
         await _write_or_split(batch, write)
 
 
-async def _write_or_split(
-    batch: Sequence[_T], write: Callable[[Sequence[_T]], Awaitable[None]]
+async def _write_or_split[T](
+    batch: Sequence[T], write: Callable[[Sequence[T]], Awaitable[None]]
 ) -> None:
     try:
         await write(batch)

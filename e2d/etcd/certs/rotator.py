@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import datetime
 from functools import partial
-from typing import TypeVar
 
 from attrs import define, evolve, field
 
@@ -33,8 +32,6 @@ from e2d.status.report import RotationReport
 from e2d.status.warnings import StatusWarning, coded
 from e2d.support.files import RunInPool
 from e2d.support.services import PeriodicService
-
-_T = TypeVar("_T")
 
 BUSY_SECONDS = 0.5
 IDLE_SECONDS = 3.0
@@ -200,14 +197,14 @@ class CARotator(PeriodicService):
             return None
         return rotation_of(situation, file.report)
 
-    async def _on_disk(self, work: Callable[[], _T]) -> _T:
-        def with_lock() -> _T:
+    async def _on_disk[T](self, work: Callable[[], T]) -> T:
+        def with_lock() -> T:
             with locked(self._files.ca_cert):
                 return work()
 
         return await self._run_in_pool(with_lock)
 
-    async def _or_refuse(self, work: Callable[[], _T]) -> _T:
+    async def _or_refuse[T](self, work: Callable[[], T]) -> T:
         try:
             return await self._on_disk(work)
         except CertificateError as error:

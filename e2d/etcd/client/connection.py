@@ -43,7 +43,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
 from attrs import define, evolve, field, frozen
@@ -82,8 +82,6 @@ if TYPE_CHECKING:
     from e2d.rpc.channel import GrpcChannel
 
 
-_T = TypeVar("_T")
-
 GRPC_EXTRA_SECONDS = 3600.0
 """
 Seconds by which gRPC's own deadline is later than e2d's deadline for a call.
@@ -103,16 +101,16 @@ _NO_VALID_TOKEN = (("token", "e2d-asks-whether-authentication-is-on"),)
 _NO_USER = (("grpcgateway-accept", "*/*"),)
 _CHECKS_ALL_TOKENS = re.compile(r"3\.(4\.(1?\d|2[0-7])|5\.\d)\b")
 
-Redirect = Callable[[], Address | None]
+type Redirect = Callable[[], Address | None]
 """
 A function that returns the temporary address of this node's etcd, or None if etcd
 listens at its usual address.
 """
 
-Call = Callable[[Method, Fields], Awaitable[Reply]]
+type Call = Callable[[Method, Fields], Awaitable[Reply]]
 """Calls a method of etcd's API on one connection."""
 
-Guard = Callable[[Call], Awaitable[None]]
+type Guard = Callable[[Call], Awaitable[None]]
 """Raises `EtcdError` unless a connection leads to the expected etcd."""
 
 
@@ -449,9 +447,9 @@ class Connection:
         self._calls[channel] += 1
         return await self._within(seconds, answer)
 
-    async def _within(
-        self, seconds: float, answer: Coroutine[Any, Any, _T] | Deferred[_T]
-    ) -> _T:
+    async def _within[T](
+        self, seconds: float, answer: Coroutine[Any, Any, T] | Deferred[T]
+    ) -> T:
         try:
             return await within(self._reactor, seconds, answer)
         except TimedOut:
@@ -561,7 +559,7 @@ class Connection:
         cert, key = tls.client_certificate()
         return make(ca=tls.ca, cert=cert, key=key, name=tls.expected_name(host))
 
-    async def _in_pool(self, blocking: Callable[[], _T]) -> _T:
+    async def _in_pool[T](self, blocking: Callable[[], T]) -> T:
         done = deferToThreadPool(self._reactor, self._pool, blocking)
         seconds = self._timeouts.request
         try:

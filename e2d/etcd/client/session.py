@@ -35,7 +35,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakSet
 
 from attrs import define, field, frozen
@@ -65,8 +65,6 @@ A call may wait this long twice. Both waits must fit into the 2 s that
 """
 
 _MAX_PASSWORD = 4096
-
-_T = TypeVar("_T")
 
 
 @frozen
@@ -121,9 +119,9 @@ class Login:
         return str(error)
 
 
-async def first_accepted(
-    passwords: Sequence[str], authenticate: Callable[[str], Awaitable[_T]]
-) -> _T:
+async def first_accepted[T](
+    passwords: Sequence[str], authenticate: Callable[[str], Awaitable[T]]
+) -> T:
     """Try passwords in turn, and return the first answer that is no refusal."""
     for password in passwords[:-1]:
         with suppress(EtcdRefused):

@@ -21,7 +21,6 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import islice
-from typing import TypeVar
 
 from attrs import frozen
 
@@ -43,7 +42,6 @@ from e2d.support.files import database_in, reader_of
 APPLIED_INDEX = b"consistent_index"
 """The key in the bucket ``meta`` that has the index of the last applied Raft entry."""
 
-_T = TypeVar("_T")
 
 _MEMBER_KEY = re.compile(rb"[0-9a-f]{1,16}")
 _MAXIMUM_MEMBERS = 1000
@@ -326,7 +324,7 @@ def _read_unlocked(path: str) -> _StoredCluster:
     return _between_commits(path, read)
 
 
-def _between_commits(path: str, read: Callable[[Database], _T]) -> _T:
+def _between_commits[T](path: str, read: Callable[[Database], T]) -> T:
     """Repeat a read until no commit disturbs it: see Note [Locked database]."""
     with opened(path) as descriptor:
 

@@ -15,7 +15,6 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
-from typing import TypeVar
 
 from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
@@ -83,8 +82,6 @@ from e2d.model import (
 )
 from e2d.model.peer_state import Confirmation, read_confirmations
 from e2d.support.files import RunInPool, remove_file
-
-_T = TypeVar("_T")
 
 _log = Logger()
 
@@ -430,11 +427,11 @@ class DataDirectory:
         await self.record_member(installed)
         return True
 
-    async def _read(self, read: Callable[[str], _T]) -> _T:
+    async def _read[T](self, read: Callable[[str], T]) -> T:
         """Call ``read`` in the thread pool with the path of ``<dataDir>/e2d``."""
         return await self._run_in_pool(lambda: read(self._e2d_directory))
 
-    async def _write(self, write: Callable[[], _T]) -> _T:
+    async def _write[T](self, write: Callable[[], T]) -> T:
         """Call a writing function in the thread pool, after all earlier writes."""
         async with self._write_lock:
             return await self._run_in_pool(write)

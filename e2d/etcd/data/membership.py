@@ -51,7 +51,7 @@ from e2d.etcd.data.wal import (
 from e2d.model import EtcdMember, EtcdRole, MemberID
 from e2d.support.files import read_file
 
-_Object = Mapping[str, object]
+type _Object = Mapping[str, object]
 
 _MAXIMUM_MEMBERS = 1000
 

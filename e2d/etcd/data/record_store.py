@@ -8,7 +8,6 @@ import re
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import TypeVar
 
 from attrs import define, field
 
@@ -22,8 +21,6 @@ from e2d.support.files import (
     remove_file,
     write_file,
 )
-
-_T = TypeVar("_T")
 
 _LIMIT_BYTES = 64 * 1024
 """The maximum size of a JSON record, which has only a few names and numbers."""
@@ -55,9 +52,9 @@ def read_record(directory: str, name: str) -> Mapping[str, object] | None:
         raise _invalid_record(path, error) from error
 
 
-def read_field(
-    directory: str, name: str, key: str, check: Callable[[object], _T]
-) -> _T | None:
+def read_field[T](
+    directory: str, name: str, key: str, check: Callable[[object], T]
+) -> T | None:
     """
     Read and check one field of a JSON record; None if there is no record.
 

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from typing import TypeVar
 
 from attrs import frozen
 
@@ -76,8 +75,6 @@ _MAXIMUM_PEERS = 32
 _lineage = check.typed(str, "16 hex digits", is_lineage)
 _proposal_id = check.typed(str, "the id of a bootstrap", is_proposal_id)
 _phase = check.converted(check.string, "a phase of a bootstrap", BootstrapPhase)
-
-_Record = TypeVar("_Record")
 
 
 @frozen(kw_only=True)
@@ -203,11 +200,11 @@ def read_node_id(e2d_directory: str) -> NodeID | None:
     return None if text is None else NodeID(text)
 
 
-def read_as(
+def read_as[Record](
     e2d_directory: str,
     name: str,
-    decode: Callable[[Mapping[str, object], str], _Record],
-) -> _Record | None:
+    decode: Callable[[Mapping[str, object], str], Record],
+) -> Record | None:
     """Read and decode one of e2d's JSON state files; None if there is none. Blocks."""
     record = read_record(e2d_directory, name)
     if record is None:

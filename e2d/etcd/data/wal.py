@@ -31,7 +31,6 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import cache, lru_cache
 from itertools import islice
-from typing import Generic, TypeVar
 
 from attrs import define, field, frozen
 
@@ -93,9 +92,6 @@ _WIRE_BYTES = 2
 _WIRE_FIXED32 = 5
 
 _MAXIMUM_NAMES = 10_000
-
-
-_T = TypeVar("_T")
 
 
 class WalError(Exception):
@@ -502,17 +498,17 @@ def _after_zeros(remainder: int) -> int:
 
 
 @define(eq=False, repr=False)
-class CachedLogReader(Generic[_T]):
+class CachedLogReader[T]:
     """
     Caches what a function reads from etcd's write-ahead log, until that log changes.
 
     :param read: gets the path of ``member/wal``.
     """
 
-    _read: Callable[[str], _T]
-    _cached: tuple[object, _T] | None = field(default=None, init=False)
+    _read: Callable[[str], T]
+    _cached: tuple[object, T] | None = field(default=None, init=False)
 
-    def __call__(self, path: str) -> _T | None:
+    def __call__(self, path: str) -> T | None:
         """Read the WAL, or reuse the result if it is unchanged; None without a WAL."""
         try:
             version = _log_version(path)

@@ -55,7 +55,7 @@ Counting polls leaves out any time in which e2d itself was stopped.
 _POLL_SECONDS = 0.5
 """Seconds between two checks that an adopted etcd runs, if there is no ``pidfd``."""
 
-OnExit = Callable[[Exit], None]
+type OnExit = Callable[[Exit], None]
 """A callback that is called once, with the exit status, when etcd has ended."""
 
 

@@ -16,7 +16,7 @@ from twisted.python.failure import Failure
 from e2d.interfaces import EtcdDenied, EtcdError
 from e2d.model import EtcdStatus
 
-Probe = Callable[[], Awaitable[EtcdStatus]]
+type Probe = Callable[[], Awaitable[EtcdStatus]]
 """Asks etcd for its status; raises `EtcdError` when there is no answer."""
 
 _TIMEOUT_SECONDS = 5.0

@@ -8,7 +8,6 @@ and older ones ignore them. Any other change needs a new format number.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 import msgpack
 
@@ -31,8 +30,6 @@ All MessagePack arrays have a first byte in this range, and so do some other val
 
 _MAXIMUM_NUMBER = (1 << 64) - 1
 _SCHEMES = ("http://", "https://")
-
-_T = TypeVar("_T")
 
 
 def pack(values: Sequence[object]) -> bytes:
@@ -124,7 +121,7 @@ class Cursor:
         """
         return next(self._values, default)
 
-    def pull_optional(self, read: Callable[..., _T], *arguments: object) -> _T | None:
+    def pull_optional[T](self, read: Callable[..., T], *arguments: object) -> T | None:
         """
         Read the next field of a received gossip record with ``read``; None if it is nil
         or missing.

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -111,8 +110,6 @@ _PHASES = {number: phase for phase, number in _PHASE_NUMBERS.items()}
 
 _NO_VALUE = 0
 """The number that encodes None in a field whose enum is encoded as a number."""
-
-_T = TypeVar("_T")
 
 
 def peer_state_values(state: PeerState) -> Sequence[object]:
@@ -230,10 +227,10 @@ def read_peer_state(value: object) -> PeerState:
 # -- writing ----------------------------------------------------------------------
 
 
-def _values_if_readable(
-    value: _T | None,
-    write: Callable[[_T], Sequence[object]],
-    read: Callable[[object], _T | None],
+def _values_if_readable[T](
+    value: T | None,
+    write: Callable[[T], Sequence[object]],
+    read: Callable[[object], T | None],
 ) -> Sequence[object] | None:
     """Encode a value with ``write``; None unless ``read`` would decode it unchanged."""
     if value is None:

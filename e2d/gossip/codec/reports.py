@@ -88,7 +88,7 @@ def decode_report(data: bytes) -> PeerReport:
     )
 
 
-ReportVersion = tuple[int, int]
+type ReportVersion = tuple[int, int]
 """The sort key of a node's reports: the SWIM incarnation, then the sequence number."""
 
 

@@ -18,7 +18,7 @@ Note [No packet is lost]
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, evolve, field
 
@@ -50,8 +50,6 @@ from e2d.model import (
 )
 from e2d.support.deadlines import TimedOut, within
 from e2d.support.services import PeriodicService, Repeater, start_logged
-
-_T = TypeVar("_T")
 
 ANSWER_SECONDS = 5.0
 """
@@ -219,9 +217,9 @@ class RingKeysService(PeriodicService):
             KeyRequest(operation=operation, lock_owner=lock_owner, name=name)
         )
 
-    async def _with_lock(
-        self, change: Callable[[bytes], Coroutine[Any, Any, _T]]
-    ) -> _T:
+    async def _with_lock[T](
+        self, change: Callable[[bytes], Coroutine[Any, Any, T]]
+    ) -> T:
         """Lock the gossip keys of all nodes, run a change, and always unlock them."""
         if self._busy:
             raise KeyChangeRefused(

@@ -181,7 +181,7 @@ def decode_status(data: bytes) -> StatusMessage:
     )
 
 
-_Fields = Mapping[str, object]
+type _Fields = Mapping[str, object]
 
 
 def _decode(data: bytes) -> _Fields:

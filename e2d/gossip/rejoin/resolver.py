@@ -87,7 +87,7 @@ class UnresolvedName:
 Resolution = ResolvedName | UnresolvedName
 
 
-_Hosts = tuple[str, ...]
+type _Hosts = tuple[str, ...]
 """The IP addresses of a host name."""
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Generic, TypeVar
 
 from attrs import field, frozen
 
@@ -43,20 +42,18 @@ from e2d.snapshots.stores.objects import (
     read_document,
 )
 
-_T = TypeVar("_T")
-
 MAX_LISTED = 200_000
 """The most log objects to list: those of two days without merging, in about 60 MB."""
 
 
 @frozen
-class StoredFile(Generic[_T]):
+class StoredFile[T]:
     """A manifest or heartbeat as it is stored."""
 
     content: bytes
-    _decode: Callable[[Sequence[bytes]], _T] = field(eq=False)
+    _decode: Callable[[Sequence[bytes]], T] = field(eq=False)
 
-    def decode(self, signers: Sequence[bytes] = ()) -> _T:
+    def decode(self, signers: Sequence[bytes] = ()) -> T:
         """
         Decode the file. If there are ``signers``, one of them must have signed it.
 
@@ -64,7 +61,7 @@ class StoredFile(Generic[_T]):
         """
         return self._decode(signers)
 
-    def if_valid(self, signers: Sequence[bytes] = ()) -> _T | None:
+    def if_valid(self, signers: Sequence[bytes] = ()) -> T | None:
         """Like `decode`, with None in place of an error."""
         with suppress(ArchiveError):
             return self._decode(signers)

@@ -60,7 +60,7 @@ from e2d.snapshots.reading.outline import Outline, outline_of
 from e2d.snapshots.reading.protection import unsigned_original
 from e2d.snapshots.stores.objects import read_document
 
-Heartbeats = Mapping[ClusterFolder, StoredFile[ClusterHeartbeat] | None]
+type Heartbeats = Mapping[ClusterFolder, StoredFile[ClusterHeartbeat] | None]
 """Each cluster's heartbeat; None for a cluster that has none."""
 
 _MAX_SNAPSHOTS_TO_LIST = 200

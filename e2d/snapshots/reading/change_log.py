@@ -49,7 +49,7 @@ _UNCHECKED = (
 _BATCH_BYTES = 1024 * 1024
 """The most bytes of log objects that one call in a thread replays together."""
 
-Wanted = Callable[[Header], bool]
+type Wanted = Callable[[Header], bool]
 
 _WAIT_POLL_SECONDS = 0.25
 

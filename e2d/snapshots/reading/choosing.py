@@ -6,7 +6,6 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from functools import cache, partial
-from typing import TypeVar
 
 from attrs import evolve, field, frozen
 
@@ -55,8 +54,6 @@ from e2d.snapshots.reading.unpacking import unpack
 from e2d.snapshots.stores.listing import all_catalogues
 from e2d.snapshots.stores.objects import keys_in
 from e2d.support.files import RunInPool
-
-_T = TypeVar("_T")
 
 _NOT_FOUND = Advice(
     "there is no snapshot {version} and no file of that name: see ",
@@ -168,7 +165,7 @@ class Backup:
         return None if name is None else name.folder
 
 
-async def _run_here(function: Callable[[], _T]) -> _T:
+async def _run_here[T](function: Callable[[], T]) -> T:
     return function()
 
 

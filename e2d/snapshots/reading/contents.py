@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import closing, suppress
 from datetime import datetime
 from functools import partial
-from typing import TypeVar
 
 from attrs import define, evolve, field
 
@@ -33,8 +32,6 @@ from e2d.snapshots.stores.listing import (
 )
 from e2d.snapshots.stores.read_ahead import NARROW, CallsAhead
 
-_T = TypeVar("_T")
-
 _MAX_MANIFESTS_READ = 2000
 """
 The most manifests that are read for one list of backups.
@@ -45,11 +42,11 @@ Reading them takes some seconds if a request takes 50 ms.
 READ_ATTEMPTS = 3
 """How often an object is asked for, where one error must not decide anything."""
 
-RevisionOf = Callable[[SnapshotName], Awaitable[Revision]]
+type RevisionOf = Callable[[SnapshotName], Awaitable[Revision]]
 """Reads the revision of a snapshot, which may be higher than its name says."""
 
 
-async def answer(question: Callable[[], _T]) -> _T:
+async def answer[T](question: Callable[[], T]) -> T:
     """
     Return the result of ``question``, a synchronous query about the backups. Whenever
     it needs data that has not been read yet, read that from the store and call it
@@ -69,7 +66,7 @@ async def answer(question: Callable[[], _T]) -> _T:
         table[key] = await table.read(key)
 
 
-async def with_retries(read: Callable[..., Awaitable[_T]], *arguments: object) -> _T:
+async def with_retries[T](read: Callable[..., Awaitable[T]], *arguments: object) -> T:
     """
     Return the result of a read from the store, which is tried `READ_ATTEMPTS` times.
 

@@ -63,7 +63,7 @@ _FRESH_SECONDS = 2.0
 _MAX_AGE_SECONDS = 365 * 24 * 3600.0
 """The greatest age of a heartbeat to believe: a store without times may give 1970."""
 
-_Times = Mapping[ClusterFolder, datetime]
+type _Times = Mapping[ClusterFolder, datetime]
 
 
 def _without_keys() -> Callable[[], Awaitable[SnapshotKeys]]:

@@ -50,7 +50,7 @@ class Weakness(Enum):
     )
 
 
-Warn = Callable[[str, Weakness], object]
+type Warn = Callable[[str, Weakness], object]
 """A callback that warns of a weakly protected backup, given its name and the flaw."""
 
 

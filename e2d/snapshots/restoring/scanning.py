@@ -22,7 +22,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import asynccontextmanager, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import frozen
 
@@ -40,9 +40,6 @@ from e2d.snapshots.restoring import patroni
 from e2d.snapshots.restoring.key_editor import KeySearch
 from e2d.snapshots.restoring.live_size import IndexSize, LiveSize
 from e2d.support.files import RunInPool, reader_of
-
-_R = TypeVar("_R")
-_T = TypeVar("_T")
 
 _ENDINGS = (*patroni.ENDINGS, KUBERNETES_SUFFIX)
 
@@ -155,9 +152,9 @@ def _feed(
         yield _STEP_BYTES + sum(len(row) for _revision, row in page)
 
 
-async def check_beside(
-    check: Coroutine[Any, Any, _R], step: Coroutine[Any, Any, _T]
-) -> tuple[_R, _T]:
+async def check_beside[R, T](
+    check: Coroutine[Any, Any, R], step: Coroutine[Any, Any, T]
+) -> tuple[R, T]:
     """
     Run a check beside a step, until both have ended, and return both results.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from attrs import define, field
 
@@ -28,8 +28,6 @@ from e2d.model.recovery import ORIGINAL
 from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.snapshots.stores.listing import PAGE, all_objects, backups_after
 from e2d.snapshots.stores.versions import folders_in, skim
-
-_T = TypeVar("_T")
 
 _MAX_REMEMBERED = 20_000
 """
@@ -124,7 +122,7 @@ class StoreAsOf:
         version = await self.version_of(ORIGINAL)
         return StoredObject(ORIGINAL, version.size_bytes or 0) if version else None
 
-    async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
+    async def read[T](self, name: str, consume: Callable[[BlockingReader], T]) -> T:
         """Read an object's past version, by calling ``consume`` in a thread."""
         version = await self.version_of(name)
         if version is None:
@@ -163,9 +161,7 @@ class StoreAsOf:
                 await anext(versions, None)
         return self._listed.get(name)
 
-    async def existing(
-        self, prefix: str, after: str
-    ) -> AsyncGenerator[ObjectVersion, None]:
+    async def existing(self, prefix: str, after: str) -> AsyncGenerator[ObjectVersion]:
         """
         Yield the bucket's objects that existed during the past period being viewed,
         each in its last version of that period. Only names that begin with ``prefix``

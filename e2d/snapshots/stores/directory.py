@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from tempfile import NamedTemporaryFile, mkstemp
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 
 from attrs import define, field, frozen
 
@@ -41,8 +41,6 @@ from e2d.support.files import (
     require_room_beside,
     sync_directory,
 )
-
-_T = TypeVar("_T")
 
 _LOST_AND_FOUND = "lost+found/"
 """A directory at the top of many file systems, which only root can read."""
@@ -115,7 +113,7 @@ class DirectoryStore:
 
         return await self.in_pool("read", look)
 
-    async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
+    async def read[T](self, name: str, consume: Callable[[BlockingReader], T]) -> T:
         """
         Read a file of the store, by calling ``consume`` with a reader in a thread.
         """
@@ -237,7 +235,7 @@ class DirectoryStore:
             return ()  # the first upload makes it
         return tuple(islice(_walk(self._names, self._root, "", after), limit))
 
-    async def in_pool(self, action: str, function: Callable[[], _T]) -> _T:
+    async def in_pool[T](self, action: str, function: Callable[[], T]) -> T:
         """
         Run a blocking function in a thread.
 
@@ -245,7 +243,7 @@ class DirectoryStore:
         :raises StoreError: the function raised ``OSError``.
         """
 
-        def work() -> _T:
+        def work() -> T:
             try:
                 return function()
             except OSError as error:
@@ -345,7 +343,7 @@ class _Upload:
         """
         return await self._store.in_pool("write", lambda: self._publish(_link))
 
-    def _publish(self, give_name: Callable[[str, str], _T]) -> _T:
+    def _publish[T](self, give_name: Callable[[str, str], T]) -> T:
         os.fsync(self._file.fileno())
         self._file.close()
         with self._names.changing(*os.path.split(self._path)):

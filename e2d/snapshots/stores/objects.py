@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager
 from io import BytesIO
 from threading import Event
-from typing import TypeVar
 
 from attrs import define
 
@@ -20,8 +19,6 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.support.files import RunInPool
-
-_T = TypeVar("_T")
 
 _PIECE_BYTES = 1024 * 1024
 
@@ -104,11 +101,11 @@ class _CancellableReader:
         return self._reader.read(size)
 
 
-async def read_in_pool(
+async def read_in_pool[T](
     run_in_pool: RunInPool,
     open_reader: Callable[[], BlockingReader],
-    consume: Callable[[BlockingReader], _T],
-) -> _T:
+    consume: Callable[[BlockingReader], T],
+) -> T:
     """
     Open an object and call ``consume`` with it, both in a thread; return the result.
 

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
-
-_K = TypeVar("_K")
-_T = TypeVar("_T")
 
 WIDE = 24
 """The number of concurrent store requests for a restore or a command."""
@@ -21,7 +18,7 @@ NARROW = 4
 BYTES_PER_CALL = 16 * 1024 * 1024 // WIDE
 
 
-class CallsAhead(Generic[_K, _T]):
+class CallsAhead[K, T]:
     """
     Prefetches from the snapshot store: runs a known sequence of calls concurrently,
     before their results are needed.
@@ -40,17 +37,17 @@ class CallsAhead(Generic[_K, _T]):
 
     def __init__(
         self,
-        call: Callable[[_K], Coroutine[Any, Any, _T]],
-        plan: Iterable[tuple[_K, int]],
+        call: Callable[[K], Coroutine[Any, Any, T]],
+        plan: Iterable[tuple[K, int]],
         width: int = WIDE,
     ) -> None:
         self._call = call
         self._plan = deque(plan)
         self._max_width = width
         self._width = 1
-        self._begun = deque[tuple[_K, int, Deferred[_T]]]()
+        self._begun = deque[tuple[K, int, Deferred[T]]]()
 
-    def is_next(self, key: _K) -> bool:
+    def is_next(self, key: K) -> bool:
         """Whether ``key`` is the argument of the next call in the plan."""
         upcoming = self._begun or self._plan
         if not upcoming:
@@ -58,14 +55,14 @@ class CallsAhead(Generic[_K, _T]):
         next_key = upcoming[0][0]
         return next_key == key
 
-    def has_succeeded(self, key: _K) -> bool:
+    def has_succeeded(self, key: K) -> bool:
         """Whether ``key`` is next, and `result` would return for it at once."""
         if not self._begun or not self.is_next(key):
             return False
         _key, _size, answer = self._begun[0]
         return answer.called and not isinstance(answer.result, Failure)
 
-    async def result(self, key: _K) -> _T:
+    async def result(self, key: K) -> T:
         """The result for ``key``: prefetched if next in the plan, else fetched now."""
         if not self.is_next(key):
             return await self._call(key)

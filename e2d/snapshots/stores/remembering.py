@@ -5,15 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from hashlib import md5
 from io import BytesIO
-from typing import TypeVar
 
 from attrs import define, field
 
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectPage
 from e2d.snapshots.stores.wrappers import LazyStore
 from e2d.support.files import RunInPool
-
-_T = TypeVar("_T")
 
 MAX_OBJECTS = 150
 """
@@ -64,7 +61,7 @@ class RememberingStore(LazyStore):
         """List one page below a prefix, and note which cached objects are unchanged."""
         return self._compare(await super().objects_below(prefix, name, limit))
 
-    async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
+    async def read[T](self, name: str, consume: Callable[[BlockingReader], T]) -> T:
         """Read an object, from the cache if a listing has shown it to be unchanged."""
         known = self._known.get(name)
         if self._is_last_reader:

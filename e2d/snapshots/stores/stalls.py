@@ -20,7 +20,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from math import inf
-from typing import TypeVar
 
 from attrs import define, field, frozen
 
@@ -32,8 +31,6 @@ from e2d.advice.failure import Cause
 from e2d.advice.problem import Problem
 from e2d.interfaces import IUpload, StoreError
 from e2d.support.repeats import RepeatFilter
-
-_T = TypeVar("_T")
 
 OUTAGE_SECONDS = 4.0
 """
@@ -110,12 +107,12 @@ class StallWatch:
         seconds = self._clock.seconds() - since
         return unanswered(self._url, seconds)
 
-    async def wait(
+    async def wait[T](
         self,
-        call: Awaitable[_T],
+        call: Awaitable[T],
         on_stall: Callable[[], object] = lambda: None,
         progress: Callable[[], int] = lambda: 0,
-    ) -> _T:
+    ) -> T:
         """
         Await a call to the snapshot store however long it takes, and report a stall.
 
@@ -135,12 +132,12 @@ class StallWatch:
             self._log.info("The snapshot store {url} answers again", url=self._url)
         return result
 
-    async def time(
+    async def time[T](
         self,
-        call: Awaitable[_T],
+        call: Awaitable[T],
         on_stall: Callable[[], object] = lambda: None,
         progress: Callable[[], int] = lambda: 0,
-    ) -> _T:
+    ) -> T:
         """
         Await a call to the snapshot store. If it stalls, report that and call
         ``on_stall``.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import TypeVar
 
 from attrs import define, field
 
@@ -25,8 +24,6 @@ from e2d.interfaces import (
 from e2d.interfaces.snapshot_store import IOldVersions
 from e2d.snapshots.stores.adapters import AdaptedStore
 from e2d.support.files import RunInPool
-
-_T = TypeVar("_T")
 
 
 @implementer(ISnapshotStore)
@@ -69,7 +66,7 @@ class LazyStore:
         """Return the snapshot that Go e2d wrote to the store, if any."""
         return await (await self._open()).store.original()
 
-    async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
+    async def read[T](self, name: str, consume: Callable[[BlockingReader], T]) -> T:
         """Read an object, by calling ``consume`` with a reader in a thread."""
         return await (await self._open()).store.read(name, consume)
 

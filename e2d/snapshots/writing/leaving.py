@@ -69,7 +69,7 @@ _NOT_MARKED = (
     " configuration might restore outdated data from it"
 )
 
-_Addresses = dict[str, object]
+type _Addresses = dict[str, object]
 """The address of each store as JSON, by `store_id`; None for an unknown address."""
 
 

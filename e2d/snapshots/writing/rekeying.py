@@ -46,7 +46,9 @@ from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL
 from e2d.snapshots.writing.heartbeats import STALL_SECONDS
 from e2d.support.files import NoRoom, require_room_beside
 
-_Progress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
+type _Progress = Callable[
+    [str, int, str], AbstractContextManager[Callable[[int], None]]
+]
 _Name = SnapshotName | LogName
 
 _DECLINED = "{}: it has no signature that can be checked, and signing it was declined"

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from datetime import datetime
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, evolve, field
 
@@ -50,8 +50,6 @@ from e2d.status.report import SnapshotReport
 from e2d.support.deadlines import cancel_timer, finishes_within
 from e2d.support.repeats import RepeatFilter
 from e2d.support.services import MAX_REST_SECONDS, Repeater, shielded
-
-_T = TypeVar("_T")
 
 POLL_SECONDS = 1.0
 """Seconds between checks of whether this node is responsible for snapshots."""
@@ -332,7 +330,9 @@ class SnapshotService(Service):
         last = state.last_snapshot
         return last is not None and await self._taker.is_stored(last, state)
 
-    async def _run_exclusively(self, work: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
+    async def _run_exclusively[T](
+        self, work: Callable[[], Coroutine[Any, Any, T]]
+    ) -> T:
         """
         Run one task of the snapshot service at a time, and none after the service has
         stopped.

@@ -5,15 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from threading import Thread
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.threads import deferToThreadPool
 from twisted.python.threadpool import ThreadPool
 
 from e2d.interfaces import IDaemonReactor
 from e2d.support.machine.heap import share_one_arena
-
-_T = TypeVar("_T")
 
 MAX_THREADS = 48
 """
@@ -83,7 +81,7 @@ class SnapshotThreads:
             minthreads=0, maxthreads=MAX_THREADS, name="snapshots"
         )
 
-    async def run(self, function: Callable[[], _T]) -> _T:
+    async def run[T](self, function: Callable[[], T]) -> T:
         """Call a blocking function in a thread of the pool, and return its result."""
         return await deferToThreadPool(self.reactor, self.threads, function)
 
@@ -98,7 +96,7 @@ class SnapshotThreads:
 class StoreThreads(SnapshotThreads):
     """A separate thread pool for calls to a snapshot store, since these may hang."""
 
-    async def run(self, function: Callable[[], _T]) -> _T:
+    async def run[T](self, function: Callable[[], T]) -> T:
         """
         Call a blocking function in a thread, unless it is cancelled while queued.
 

@@ -14,7 +14,7 @@ from e2d.undo.kubernetes.deletions import (
 )
 from e2d.undo.kubernetes.keys import CLAIMS, DEFINITIONS, JOBS, SERVICES
 
-_Index = dict[object, list[Deletion]]
+type _Index = dict[object, list[Deletion]]
 
 
 @frozen

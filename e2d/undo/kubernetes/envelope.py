@@ -30,7 +30,7 @@ _CBOR = b"\xd9\xd9\xf7"
 _VARINT = 0
 _HAS_LENGTH = 2
 
-_Fields = dict[int, tuple[str, Any]]
+type _Fields = dict[int, tuple[str, Any]]
 """
 A protobuf schema: each field's name and type, by number.
 

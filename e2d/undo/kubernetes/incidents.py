@@ -68,7 +68,7 @@ That is a hash, a number, or the five consonants that ``generateName`` adds.
 
 _LAST_WORD = re.compile(rb"(?<=[-.])[a-z]*$")
 
-Series = dict[bytes, list[Deletion]]
+type Series = dict[bytes, list[Deletion]]
 """The deletions of objects that regularly come and go, by the prefix of their keys."""
 
 

@@ -42,7 +42,7 @@ from e2d.undo.kubernetes.routine import MAX_OWNERS_DEEP
 
 _DATA = {b"secrets", b"configmaps"}
 
-Use = tuple[bytes, str, str]
+type Use = tuple[bytes, str, str]
 """What no two pods may share: a namespace, and the kind and name of something in it."""
 
 

@@ -16,6 +16,7 @@ never holds, to learn whether etcd would refuse its size.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Container, Iterable, Iterator, Sequence
+from itertools import batched
 
 from attrs import define, evolve, field
 
@@ -100,8 +101,7 @@ class Transactions:
         async def get(key: bytes) -> None:
             found[key] = await self._writer.get(key)
 
-        for start in range(0, len(keys), MAX_OPERATIONS):
-            part = keys[start : start + MAX_OPERATIONS]
+        for part in batched(keys, MAX_OPERATIONS):
             await for_each(part, get, READS_AT_ONCE)
             for key in part:
                 yield key, found.pop(key)

@@ -16,7 +16,7 @@ GO = (Path(__file__).parent.parent / "go-version").read_text().strip()
 
 # The tool, its command, the oldest version, and where to get it.
 _TOOLS = (
-    ("Python", (sys.executable, "-V"), "3.11", "name it, as in make PYTHON=python3.12"),
+    ("Python", (sys.executable, "-V"), "3.13", "name it, as in make PYTHON=python3.15"),
     (
         "Go",
         ("go", "version"),

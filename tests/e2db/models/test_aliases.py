@@ -54,14 +54,11 @@ class Node:
 class AliasTests(SynchronousTestCase):
     """The aliases are those of `SOURCE`, which is the module of the models."""
 
-    if sys.version_info < (3, 13):
-        skip = "type parameters have defaults from Python 3.13 on"
-
     def setUp(self) -> None:
         """Make the module."""
         self.module = sys.modules["aliases"] = ModuleType("aliases")
         self.addCleanup(sys.modules.pop, "aliases")
-        exec(SOURCE, vars(self.module))  # noqa: S102 - Python 3.11 lacks the syntax
+        exec(SOURCE, vars(self.module))  # noqa: S102 - a module of the test
 
     def model(self, hint: str, *bases: type) -> type:
         """A class with a key, and a field of this type."""

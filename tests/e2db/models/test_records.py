@@ -26,7 +26,7 @@ SECRET = "hunter2"
 
 
 @dataclass
-class Box(Generic[T]):
+class Box(Generic[T]):  # noqa: UP046 - as users may write it
     """Generic and recursive."""
 
     item: T
@@ -34,7 +34,7 @@ class Box(Generic[T]):
 
 
 @dataclass
-class Endless(Generic[T]):
+class Endless(Generic[T]):  # noqa: UP046 - as users may write it
     """Each level has another type."""
 
     inner: Endless[list[T]] | None

@@ -5,15 +5,13 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred
 
 from e2d.interfaces import DataDirectoryError
 from e2d.model import DataState
 from tests.etcd.on_disk import OnDisk
-
-T = TypeVar("T")
 
 
 class FirstStartCase(OnDisk):
@@ -24,12 +22,12 @@ class FirstStartCase(OnDisk):
         super().setUp()
         self.directory = self.make()
 
-    def now(self, work: Coroutine[Any, Any, T]) -> T:
+    def now[T](self, work: Coroutine[Any, Any, T]) -> T:
         """The result of a call."""
         result: T = self.successResultOf(Deferred.fromCoroutine(work))
         return result
 
-    def refused(self, work: Coroutine[Any, Any, T]) -> str:
+    def refused[T](self, work: Coroutine[Any, Any, T]) -> str:
         """The error of a call."""
         failure = self.failureResultOf(Deferred.fromCoroutine(work), DataDirectoryError)
         message = str(failure.value)

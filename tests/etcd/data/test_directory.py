@@ -6,7 +6,7 @@ import os
 import shutil
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve
 
@@ -43,8 +43,6 @@ from tests.etcd.on_disk import (
 )
 from tests.etcd.written_logs import ADD, REMOVE, WrittenLog, change
 
-T = TypeVar("T")
-
 
 class DataDirectoryContractTests(OnDisk, RestoredDataContract):
     """`DataDirectory` passes the contract suite."""
@@ -66,7 +64,7 @@ class DataDirectoryContractTests(OnDisk, RestoredDataContract):
 class IdentityTests(OnDisk):
     """The identity of a node is on its disk."""
 
-    def done(self, work: Coroutine[Any, Any, T]) -> T:
+    def done[T](self, work: Coroutine[Any, Any, T]) -> T:
         """The result of a call."""
         return self.successResultOf(Deferred.fromCoroutine(work))
 

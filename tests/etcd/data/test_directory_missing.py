@@ -6,7 +6,6 @@ import os
 import shutil
 from collections.abc import Awaitable
 from pathlib import Path
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -30,8 +29,6 @@ from tests.etcd.on_disk import (
     ORIGINAL,
     OnDisk,
 )
-
-T = TypeVar("T")
 
 
 class MountedOverTests(OnDisk):
@@ -139,7 +136,7 @@ class VanishedTests(OnDisk):
         self.assertIsInstance(self.examine(), HoldsMember)
         self.identity = self.now(self.directory.node_id())
 
-    def now(self, work: Awaitable[T]) -> T:
+    def now[T](self, work: Awaitable[T]) -> T:
         """The result of a call."""
         return self.successResultOf(Deferred.fromCoroutine(work))  # type: ignore[arg-type]
 
@@ -194,7 +191,7 @@ class VanishedTests(OnDisk):
 class OneLevelOffTests(OnDisk):
     """The node has run in the directory above, or in ``data/`` below."""
 
-    def now(self, work: Awaitable[T]) -> T:
+    def now[T](self, work: Awaitable[T]) -> T:
         """The result of a call."""
         return self.successResultOf(Deferred.fromCoroutine(work))  # type: ignore[arg-type]
 

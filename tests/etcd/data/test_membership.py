@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 from hypothesis import given
@@ -24,7 +25,6 @@ from tests.etcd.written_logs import (
     WrittenLog,
     change,
 )
-from tests.tarballs import extract
 
 
 class FixtureTests(SynchronousTestCase):
@@ -38,7 +38,7 @@ class FixtureTests(SynchronousTestCase):
     def setUp(self) -> None:
         """Given their data directories."""
         self.path = Path(self.mktemp())
-        extract(FIXTURE, self.path)
+        shutil.unpack_archive(FIXTURE, self.path, filter="data")
 
     def check(self, line: str) -> None:
         """Check that all three are voters, with their names and their URLs."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -16,10 +15,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.etcd.data.record_store import RecordStore, read_record
 from e2d.interfaces import DataDirectoryError
 
-T = TypeVar("T")
 
-
-def at_once(function: Callable[[], T]) -> Awaitable[T]:
+def at_once[T](function: Callable[[], T]) -> Awaitable[T]:
     """Run a function at once, in place of a thread pool."""
     return succeed(function())
 

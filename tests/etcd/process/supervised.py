@@ -7,7 +7,6 @@ import os
 from collections.abc import Callable
 from datetime import UTC, datetime
 from random import Random
-from typing import TypeVar
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
@@ -23,8 +22,6 @@ from e2d.model import ChildFailed, EtcdStatus, MemberID, Serving
 from e2d.support.services import Backoff
 from simulation.network.reactor import MemoryDaemonReactor, MemoryProcess
 from tests.etcd.samples import START, endpoint, settings, status
-
-T = TypeVar("T")
 
 DENIED = EtcdDenied("INVALID_ARGUMENT", "etcdserver: user name is empty")
 
@@ -89,7 +86,7 @@ class SupervisorTests(SynchronousTestCase):
             limits=SupervisionLimits(health_check_seconds=10.0, maximum_failures=3),
         )
 
-    def _now(self, function: Callable[[], T]) -> Deferred[T]:
+    def _now[T](self, function: Callable[[], T]) -> Deferred[T]:
         return succeed(None).addCallback(lambda _: function())
 
     async def _probe(self) -> EtcdStatus:

@@ -22,7 +22,6 @@ from e2d.model.etcd import line_text
 from tests.etcd.data.samples import FIXTURE
 from tests.etcd.on_disk import at_once
 from tests.etcd.samples import START, options, settings
-from tests.tarballs import extract
 
 BUNDLED = {(3, 5): "3.5", (3, 6): "3.6", (3, 7): "3.7"}
 INSTALLED = {
@@ -67,7 +66,7 @@ class ChooserTests(SynchronousTestCase):
     def give_data(self, line):
         """Write a member's data with this cluster version; its database."""
         unpacked = Path(self.mktemp())
-        extract(FIXTURE, unpacked)
+        shutil.unpack_archive(FIXTURE, unpacked, filter="data")
         source = unpacked / "3.5/member"
         shutil.copytree(source, self.record.parent, dirs_exist_ok=True)
         database = self.data / "member/snap/db"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from pathlib import Path
 
 from twisted.internet.defer import Deferred
@@ -12,7 +13,6 @@ from e2d.etcd.data import membership
 from e2d.model import Starting
 from tests.etcd.data.samples import FIXTURE
 from tests.etcd.process.supervised import SupervisorTests
-from tests.tarballs import extract
 
 
 class UncheckedDataTests(SupervisorTests):
@@ -22,7 +22,7 @@ class UncheckedDataTests(SupervisorTests):
         """Put it into the data directory."""
         super().setUp()
         samples = Path(self.mktemp())
-        extract(FIXTURE, samples)
+        shutil.unpack_archive(FIXTURE, samples, filter="data")
         self.member = (samples / "3.5/member").rename(Path(self.directory, "member"))
 
     def restart_problem(self, version: str) -> str:

@@ -7,7 +7,6 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -30,8 +29,6 @@ from tests.etcd.process.pidfds import provide_pidfd_open
 from tests.etcd.process.supervised import VERSION, SupervisorTests
 from tests.etcd.samples import START, status
 
-T = TypeVar("T")
-
 _EXISTING = evolve(START, state=InitialState.EXISTING)
 
 
@@ -44,7 +41,7 @@ class OverlapTests(SupervisorTests):
         self.held: list[Callable[[], None]] = []
         super().setUp()
 
-    def _now(self, function: Callable[[], T]) -> Deferred[T]:
+    def _now[T](self, function: Callable[[], T]) -> Deferred[T]:
         if not self.holding:
             return super()._now(function)
         done: Deferred[None] = Deferred()
@@ -272,7 +269,7 @@ class DiskTests(SupervisorTests):
         left = iter(range(number))
         work = self._now
 
-        def refuse(function: Callable[[], T]) -> Deferred[T]:
+        def refuse[T](function: Callable[[], T]) -> Deferred[T]:
             if next(left, None) is None and not self.refused:
                 self.refused = True
                 return work(self._fail)

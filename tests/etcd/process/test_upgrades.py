@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 from attrs import evolve
@@ -16,7 +17,6 @@ from e2d.support.editing import edit_database
 from tests.etcd.data.samples import FIXTURE
 from tests.etcd.on_disk import locked_database
 from tests.etcd.process.data_formats import ALONE, three
-from tests.tarballs import extract
 
 MEMBERS = V2Content(member_requests=True)
 
@@ -144,7 +144,7 @@ class WrittenTests(SynchronousTestCase):
     def setUp(self) -> None:
         """Given their data directories."""
         self.path = Path(self.mktemp())
-        extract(FIXTURE, self.path)
+        shutil.unpack_archive(FIXTURE, self.path, filter="data")
 
     def check(self, name: str, minor: int, **changes: object) -> None:
         """The format of each minor version's data."""

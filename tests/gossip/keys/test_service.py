@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable
 from random import Random
-from typing import TypeVar
 
 from twisted.internet.defer import Deferred
 from twisted.logger import LogEvent, globalLogPublisher
@@ -20,8 +19,6 @@ from e2d.model import KeyName, KeySurvey, name_key
 from tests.gossip.key_nodes import GRACE, KeyNode, KeyRing
 from tests.options import LONG, examples, slow
 
-T = TypeVar("T")
-
 A, B, C = (bytes([number]) * 32 for number in (1, 2, 3))
 
 
@@ -34,11 +31,11 @@ class KeyChangesTests(SynchronousTestCase):
         self.nodes = [self.ring.add(A) for _ in range(3)]
         self.first = self.nodes[0].changes
 
-    def done(self, work: Awaitable[T]) -> T:
+    def done[T](self, work: Awaitable[T]) -> T:
         """It is done at once."""
         return self.successResultOf(Deferred.fromCoroutine(work))  # type: ignore[arg-type]
 
-    def refused(self, work: Awaitable[T]) -> str:
+    def refused[T](self, work: Awaitable[T]) -> str:
         """The reason for a refusal."""
         failure = self.failureResultOf(
             Deferred.fromCoroutine(work),  # type: ignore[arg-type]

@@ -6,7 +6,6 @@ import os
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TypeVar
 
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.task import Clock
@@ -20,8 +19,6 @@ OWN = Address("10.0.0.1", 7980)
 N2 = Address("10.0.0.2", 7980)
 N3 = Address("10.0.0.3", 7980)
 NOW = datetime(2026, 3, 1, 12, tzinfo=UTC)
-
-T = TypeVar("T")
 
 
 class PeerCacheFileTests(SynchronousTestCase):
@@ -46,7 +43,7 @@ class PeerCacheFileTests(SynchronousTestCase):
         level = getattr(event.get("log_level"), "name", "")
         self.lines.append((level, formatEvent(event)))
 
-    def run_in_pool(self, function: Callable[[], T]) -> Awaitable[T]:
+    def run_in_pool[T](self, function: Callable[[], T]) -> Awaitable[T]:
         """A pool whose thread may be busy."""
         self.pool_calls += 1
         if self.pool_works is None:

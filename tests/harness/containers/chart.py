@@ -20,7 +20,6 @@ from tests.harness.kubernetes.control_plane import Kubernetes
 from tests.harness.nodes.releases import PREVIOUS, old_source
 from tests.harness.packaging.environments import Outcome, must, run
 from tests.packaging.tree import ROOT
-from tests.tarballs import extract
 
 CHART = str(ROOT / "deploy/helm/e2d")
 AGENT_CHART = f"{CHART}-agent"
@@ -108,7 +107,7 @@ def chart_of_1_6(directory: Path, name: str = "e2d") -> str:
     tree = f"{PREVIOUS}:deploy/helm/{name}"
     if run("git", "archive", "-o", archive, tree, cwd=ROOT).code != 0:
         raise SkipTest(f"needs a clone with the commit {PREVIOUS}")
-    extract(archive, chart)
+    shutil.unpack_archive(archive, chart, filter="data")
     return str(chart)
 
 

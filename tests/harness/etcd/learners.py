@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from datetime import UTC, datetime
 from pathlib import Path
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
 
@@ -29,8 +29,6 @@ from tests.harness.etcd.etcds import EtcdLine, Etcds, Node
 from tests.harness.watching import until
 from tests.options import scaled
 
-T = TypeVar("T")
-
 HEAD_BYTES = 80
 """The three records that a new log starts with."""
 
@@ -42,7 +40,7 @@ SNAPSHOTS = {
 """How a leader is told to send a snapshot instead of old entries; 3.4 cannot be."""
 
 
-def at_once(function: Callable[[], T]) -> Awaitable[T]:
+def at_once[T](function: Callable[[], T]) -> Awaitable[T]:
     """A pool that has no threads."""
     return succeed(function())
 
@@ -69,7 +67,7 @@ class OnOneDisk(TestCase):
             lock=self.lock,
         )
 
-    def done(self, work: Coroutine[Any, Any, T]) -> T:
+    def done[T](self, work: Coroutine[Any, Any, T]) -> T:
         """What it returns."""
         result: T = self.successResultOf(Deferred.fromCoroutine(work))
         return result

@@ -7,7 +7,7 @@ import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, wraps
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 from zlib import crc32
 
 from twisted.trial.unittest import SkipTest
@@ -25,7 +25,6 @@ __all__ = [
     "on_newest_line",
 ]
 
-C = TypeVar("C", bound=type)
 
 BUILT = "3.7"
 """What ``scripts/fetch-etcd`` builds: no test is skipped for want of it."""
@@ -108,7 +107,7 @@ def line_at_hand(name: str) -> EtcdLine:
     return found[0]
 
 
-def on_each_line(cls: C) -> C:
+def on_each_line[C: type](cls: C) -> C:
     """
     Make of each ``test_x(self, etcd)`` one ``test_x_3_5(self)`` a line.
 
@@ -117,7 +116,7 @@ def on_each_line(cls: C) -> C:
     return on_each(lines(), cls)
 
 
-def on_newest_line(cls: C) -> C:
+def on_newest_line[C: type](cls: C) -> C:
     """
     As ``on_each_line``, but for the newest alone.
 
@@ -135,7 +134,7 @@ def on_newest_line(cls: C) -> C:
     return on_each([at_hand[chosen]], cls)
 
 
-def on_each(every: Sequence[Line], cls: C) -> C:
+def on_each[C: type](every: Sequence[Line], cls: C) -> C:
     """Make of each ``test_x(self, line)`` one ``test_x_3_5(self)`` a line."""
     for name in [each for each in vars(cls) if each.startswith("test")]:
         method = getattr(cls, name)

@@ -7,7 +7,7 @@ import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from twisted.internet import reactor  # noqa: TID251 - real processes need the real one
 from twisted.internet.defer import Deferred
@@ -34,14 +34,13 @@ from tests.harness.watching import PATIENCE, arguments_of
 
 __all__ = ["REACTOR", "ScratchTestCase", "eventually", "processes_in"]
 
-T = TypeVar("T")
 
 REACTOR = cast("IDaemonReactor", reactor)
 
 _FAST = {"heartbeat-interval": "20", "election-timeout": "200", "bcrypt-cost": "4"}
 
 
-async def eventually(call: Callable[[], Awaitable[T]]) -> T:
+async def eventually[T](call: Callable[[], Awaitable[T]]) -> T:
     """Repeat a call until etcd answers it with something that is true."""
     deadline = REACTOR.seconds() + PATIENCE
     while REACTOR.seconds() < deadline:

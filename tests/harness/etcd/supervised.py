@@ -7,7 +7,6 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 from random import Random
-from typing import TypeVar
 
 from attrs import define, field
 
@@ -42,8 +41,6 @@ from e2d.model import (
 from e2d.support.machine.clock import wall_clock
 from tests.harness.ports import free_block
 from tests.options import scaled
-
-T = TypeVar("T")
 
 PORTS = 5
 
@@ -138,7 +135,7 @@ class Node:
         self.supervisors.append(supervisor)
         return supervisor
 
-    def run_in_pool(self, function: Callable[[], T]) -> Deferred[T]:
+    def run_in_pool[T](self, function: Callable[[], T]) -> Deferred[T]:
         """In the reactor's own threads."""
         pool = self.reactor.getThreadPool()
         return deferToThreadPool(self.reactor, pool, function)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import itertools
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import asdict, field, frozen
 
@@ -32,7 +32,6 @@ __all__ = [
     "PeerSettings",
 ]
 
-T = TypeVar("T")
 
 _POLL_SECONDS = 0.05
 _STATES = frozenset({"alive", "suspect", "dead", "left"})
@@ -266,7 +265,7 @@ class CommandedPeer(Observed):
             within,
         )
 
-    async def _until(
+    async def _until[T](
         self, what: str, answer: Callable[[Iterable[Member]], T | None], seconds: float
     ) -> T:
         deadline = self._reactor.seconds() + seconds

@@ -11,7 +11,6 @@ from __future__ import annotations
 import subprocess
 from functools import cache, partial
 from pathlib import Path
-from typing import TypeVar
 
 from attrs import frozen
 
@@ -31,7 +30,6 @@ __all__ = [
     "on_newest_peer",
 ]
 
-C = TypeVar("C", bound=type)
 
 _ROOT = Path(__file__).resolve().parents[3]
 _LABELS_SINCE = (0, 3)
@@ -100,12 +98,12 @@ def newest_peer() -> PeerLine:
     return newest if newest.has_labels else PeerLine("0.7", None)
 
 
-def on_each_peer(cls: C) -> C:
+def on_each_peer[C: type](cls: C) -> C:
     """Make of each ``test_x(self, line)`` one ``test_x_0_2(self)`` a line."""
     return on_each(find_peers(), cls)
 
 
-def on_newest_peer(cls: C) -> C:
+def on_newest_peer[C: type](cls: C) -> C:
     """As ``on_each_peer``, but for the newest alone unless ``E2D_LONG`` is set."""
     return on_each(find_peers() if LONG else find_peers()[-1:], cls)
 

@@ -11,7 +11,6 @@ import secrets
 from collections.abc import Awaitable, Callable, Iterable
 from itertools import count
 from random import Random, SystemRandom
-from typing import TypeVar
 
 from attrs import define, evolve, field
 
@@ -45,7 +44,6 @@ from tests.harness.gossip.ourpeer_options import (
 
 __all__ = ["Refused", "RunningPeer"]
 
-T = TypeVar("T")
 
 _GONE = frozenset({MemberState.DEAD, MemberState.LEFT})
 _CHECKSUMS_SINCE = 5
@@ -318,7 +316,7 @@ class RunningPeer:
     def _log(self, event: Options) -> None:
         self._news.log(event)
 
-    async def _run_in_pool(self, function: Callable[[], T]) -> T:
+    async def _run_in_pool[T](self, function: Callable[[], T]) -> T:
         pool = self._reactor.getThreadPool()
         return await deferToThreadPool(self._reactor, pool, function)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet import reactor  # noqa: TID251 - real processes need the real one
 from twisted.internet.defer import Deferred
@@ -19,7 +19,6 @@ from tests.harness.watching import PATIENCE
 
 __all__ = ["PeerTestCase", "see_each_other"]
 
-P = TypeVar("P", bound=Observed)
 
 NOTHING: Mapping[str, Any] = {}
 
@@ -106,7 +105,7 @@ class PeerTestCase(TestCase):
         for each in peers:
             await each.kill()
 
-    async def _ready(self, observed: P) -> P:
+    async def _ready[P: Observed](self, observed: P) -> P:
         self.addCleanup(self._end, observed)
         await observed.event("ready", within=PATIENCE)
         return observed

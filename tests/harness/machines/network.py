@@ -16,7 +16,6 @@ first address, and what it sends comes from the second; it does not reach itself
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
 import shutil
 import subprocess
@@ -42,7 +41,6 @@ __all__ = [
 
 _NUMBERS = count(1)
 _NFT = ROOT / "build/nft/usr"
-_CLONE_NEWNET = 0x40000000
 
 
 @cache
@@ -137,19 +135,12 @@ def in_namespace(path: Path) -> Iterator[None]:
         try:
             yield
         finally:
-            _set_namespace(here.fileno())
+            os.setns(here, os.CLONE_NEWNET)
 
 
 def _enter(path: Path) -> None:
     with path.open() as there:
-        _set_namespace(there.fileno())
-
-
-def _set_namespace(number: int) -> None:
-    """As ``os.setns``, which Python has from 3.12 on."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.setns(number, _CLONE_NEWNET) != 0:
-        raise OSError(ctypes.get_errno(), "setns")
+        os.setns(there, os.CLONE_NEWNET)
 
 
 _KEEPER = """

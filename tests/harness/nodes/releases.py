@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -13,7 +14,6 @@ from twisted.trial.unittest import SkipTest
 
 from tests.harness.nodes.daemon import Daemon
 from tests.packaging.tree import ROOT
-from tests.tarballs import extract
 
 __all__ = [
     "LAST",
@@ -63,7 +63,7 @@ def old_source(release: str) -> Path:
             raise SkipTest(
                 f"needs git, and a clone with the commit {release}"
             ) from None
-        extract(archive, unpacked)
+        shutil.unpack_archive(archive, unpacked, filter="data")
         with suppress(OSError):  # another test was faster
             unpacked.rename(source)
     return source

@@ -21,7 +21,6 @@ from unittest import SkipTest
 from tests.harness.packaging.environments import run
 from tests.options import LONG, scaled
 from tests.packaging.tree import ROOT
-from tests.tarballs import extract
 
 __all__ = ["HOST", "bundle_folder", "dist_file", "old_deb", "unavailable"]
 
@@ -108,7 +107,7 @@ def _unpack_release(commit: str, tree: Path) -> None:
     archive = tree / "source.tar"
     if run("git", "archive", "-o", archive, commit, cwd=ROOT).code != 0:
         raise SkipTest(f"needs git, and a clone with the commit {commit}")
-    extract(archive, tree)
+    shutil.unpack_archive(archive, tree, filter="data")
     (tree / "scripts/etcds").symlink_to(bundle_folder() / "runtime/libexec/e2d/etcd")
     (tree / "scripts/build-etcd").write_text(_COPY_ETCD)
     (tree / "build/bundle-cache").mkdir(parents=True)

@@ -14,7 +14,6 @@ from email.utils import format_datetime
 from functools import cache
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Event, Thread
-from typing import TypeAlias
 from urllib.parse import unquote, urlsplit
 
 from attrs import define, field
@@ -127,7 +126,7 @@ class _Handler(BaseHTTPRequestHandler):
         """Nobody reads it."""
 
 
-Fault: TypeAlias = Callable[[_Handler], None]
+type Fault = Callable[[_Handler], None]
 
 
 def forward(asked: _Handler) -> None:

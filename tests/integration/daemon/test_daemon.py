@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import signal
 import socket
 from collections.abc import Iterator
@@ -19,7 +20,6 @@ from tests.harness.etcd.lines import number, on_each_line, on_newest_line
 from tests.harness.nodes.daemon import E2D, TWISTD, Daemon, DaemonTestCase
 from tests.harness.ports import free_ports, give_back, take
 from tests.harness.watching import get, is_running, until
-from tests.tarballs import extract
 
 FIXTURES = Path(__file__).parents[2] / "fixtures" / "original"
 PEER_PORT = 2380
@@ -423,7 +423,7 @@ class TakeoverTests(DaemonTestCase):
         self.addCleanup(give_back, PEER_PORT)
         node = self.daemon(etcd)
         unpack(node.root)
-        extract(FIXTURES / "pki.tar.gz", node.root)
+        shutil.unpack_archive(FIXTURES / "pki.tar.gz", node.root, filter="data")
         address = f"127.0.0.71:{node.client}"
         node.configure(
             apiVersion="e2d.crit.sh/v1alpha1",

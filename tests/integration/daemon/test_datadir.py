@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
 from pathlib import Path
 from random import Random
-from typing import TypeVar
 
 from twisted.internet.defer import Deferred, succeed
 
@@ -24,13 +23,11 @@ from tests.harness.etcd.bare import ROOT, BareEtcd, binary
 from tests.harness.watching import until
 from tests.options import scaled
 
-T = TypeVar("T")
-
 HEAD_BYTES = 80
 """The three records that a new log starts with."""
 
 
-def at_once(function: Callable[[], T]) -> Awaitable[T]:
+def at_once[T](function: Callable[[], T]) -> Awaitable[T]:
     """A pool that has no threads."""
     return succeed(function())
 

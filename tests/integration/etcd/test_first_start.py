@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable, Coroutine
 from itertools import count
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve
 
@@ -32,8 +32,6 @@ from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.learners import HEAD_BYTES, SNAPSHOTS, Learner, OnOneDisk
 from tests.harness.etcd.lines import lines, on_each, on_each_line
 from tests.harness.watching import until
-
-T = TypeVar("T")
 
 WITHDRAWN = BootstrapRecord(withdrawn=(FOUNDING.proposal_id,))
 NEXT_SEAT = evolve(JOINING, member_id=MemberID(0xA2))
@@ -58,7 +56,9 @@ class KilledAtEveryStepTests(OnOneDisk):
                 record.unlink()
         self.done(self.make().node_id())
 
-    def is_killed(self, step: int, work: Callable[[], Coroutine[Any, Any, T]]) -> bool:
+    def is_killed[T](
+        self, step: int, work: Callable[[], Coroutine[Any, Any, T]]
+    ) -> bool:
         """
         Do it in a child that dies right before so many a step.
 
@@ -76,7 +76,7 @@ class KilledAtEveryStepTests(OnOneDisk):
         self.assertIn(code, (0, KILLED))
         return code == KILLED
 
-    def every_kill(
+    def every_kill[T](
         self,
         given: Callable[[], None],
         work: Callable[[], Coroutine[Any, Any, T]],

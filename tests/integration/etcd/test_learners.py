@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from twisted.internet import reactor  # noqa: TID251 - real sockets need a real one
 from twisted.internet.defer import Deferred
@@ -20,8 +19,6 @@ from tests.harness.cases import TestCase
 from tests.harness.etcd.etcds import EtcdLine, Etcds, Node
 from tests.harness.etcd.lines import on_each_line
 from tests.options import scaled
-
-T = TypeVar("T")
 
 PATIENCE = scaled(60)
 SNAPSHOTS = ("--snapshot-count=20", "--snapshot-catchup-entries=5")
@@ -75,7 +72,7 @@ class GrownTests(TestCase):
             )
         return self.clients["own"]
 
-    async def insist(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def insist[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Until etcd does it: it counts who was connected five seconds ago."""
         end = reactor.seconds() + PATIENCE
         while True:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from random import Random
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -34,10 +33,8 @@ QUICK = evolve(
     stream_timeout=10.0,
 )
 
-_T = TypeVar("_T")
 
-
-async def at_once(function: Callable[[], _T]) -> _T:
+async def at_once[T](function: Callable[[], T]) -> T:
     """There is little to decode here."""
     return function()
 

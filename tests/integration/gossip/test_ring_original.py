@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from random import Random
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -57,8 +56,6 @@ from tests.harness.ports import free_ports
 from tests.harness.watching import PATIENCE
 from tests.options import scaled
 
-T = TypeVar("T")
-
 KEY = bytes(range(32))
 QUICK = evolve(
     LOCAL,
@@ -81,7 +78,7 @@ OURS = Announcement(
 )
 
 
-async def at_once(function: Callable[[], T]) -> T:
+async def at_once[T](function: Callable[[], T]) -> T:
     """There is little to decode here."""
     return function()
 

@@ -127,7 +127,7 @@ class MakeVenvTests(ScriptTestCase):
         self.command("python3", 'test "$1" = --version && echo Python 3.9.2')
         done = self.run_here(ROOT / "scripts" / "make-venv", self.directory / "venv")
         self.assertEqual(done.code, 1)
-        self.assertIn("Python 3.9.2 is too old, 3.11 is needed", done.err)
+        self.assertIn("Python 3.9.2 is too old, 3.13 is needed", done.err)
 
 
 class MakefileTests(SynchronousTestCase):

@@ -51,6 +51,6 @@ class WorkflowTests(SynchronousTestCase):
         named = {name for text in scheduled[1:] for name in json.loads(text) if name}
         parts = {f"test-long-{part}" for part in long_parts().keys() - {"debian"}}
         others = {"test-release", "deb-test", "coverage", "fuzz"}
-        pythons = {"test-full PYTHON=python3.11", "test-full PYTHON=python3.15"}
+        pythons = {"test-full PYTHON=python3.13", "test-full PYTHON=python3.15"}
         self.assertEqual(named, parts | others | pythons)
         must(run("make", "-C", ROOT, "--dry-run", "test-full", *parts, *others))

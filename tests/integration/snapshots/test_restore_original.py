@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import gzip
+import shutil
 
 from tests.etcd.original import FIXTURES
 from tests.harness.nodes.clusters import FORMING
 from tests.harness.snapshots.restores import RestoreTestCase, save
 from tests.options import long
-from tests.tarballs import extract
 
 
 @long
@@ -42,7 +42,7 @@ class FormatTests(RestoreTestCase):
         file.write_bytes(content)
         cluster = self.backed_up(snapshot=snapshot, recovery={"after": "3s"})
         node = cluster.add("n1", requiredClusterSize=1, discovery=None)
-        extract(FIXTURES / "pki.tar.gz", node.root)
+        shutil.unpack_archive(FIXTURES / "pki.tar.gz", node.root, filter="data")
         pki = node.root / "pki"
         node.configure(apiVersion="e2d.crit.sh/v1alpha1")
         node.configure(caCert=f"{pki}/ca.crt", caKey=f"{pki}/ca.key")

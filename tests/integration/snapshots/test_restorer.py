@@ -22,7 +22,6 @@ from tests.harness.etcd.scratch import (
 )
 from tests.options import long
 from tests.snapshots.released import unpack
-from tests.tarballs import extract
 
 
 class BackupTests(ScratchTestCase):
@@ -88,7 +87,7 @@ class OtherSnapshotTests(ScratchTestCase):
     async def original(self, etcd: EtcdLine, content: bytes) -> None:
         """Go e2d's file and CA restore it, with no option for snapshots."""
         self.configure(etcd)
-        extract(FIXTURES / "pki.tar.gz", self.root)
+        shutil.unpack_archive(FIXTURES / "pki.tar.gz", self.root, filter="data")
         tools = self.tools()
         (self.root / "etcd.snapshot").write_bytes(content)
         self.settings |= {

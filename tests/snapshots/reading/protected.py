@@ -1,6 +1,7 @@
 """A test case with stores that secrets protect."""
 
 import json
+import shutil
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -13,7 +14,6 @@ from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.snapshots.writing.rekeying import Rekeyer
 from tests.snapshots.saved import at_once
 from tests.snapshots.writing.changes.logged import result
-from tests.tarballs import extract
 
 RELEASED = Path(__file__).parents[2] / "fixtures/released"
 
@@ -28,7 +28,7 @@ class StoreCase(SynchronousTestCase):
     def use(self, name, fixture="secret-files-1"):
         """Unpack a store, and configure its secret."""
         root = Path(self.mktemp()).absolute()
-        extract(RELEASED / f"{fixture}.tar.xz", root)
+        shutil.unpack_archive(RELEASED / f"{fixture}.tar.xz", root, filter="data")
         self.root = root / name
         self.secret = self.root / "secret"
         self.store = DirectoryStore(

@@ -7,7 +7,7 @@ import json
 import shutil
 from collections.abc import Callable, Coroutine
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import yaml
 
@@ -30,8 +30,6 @@ from tests.archive.samples import DATABASE, SNAPSHOT
 from tests.options import slow
 from tests.snapshots.released import REVISIONS, unpack
 from tests.snapshots.saved import at_once
-
-T = TypeVar("T")
 
 
 class FetchingTestCase(SynchronousTestCase):
@@ -64,7 +62,7 @@ class FetchingTestCase(SynchronousTestCase):
             self._keys = keys
         return keys
 
-    def done(self, work: Coroutine[Any, Any, T]) -> T:
+    def done[T](self, work: Coroutine[Any, Any, T]) -> T:
         """The result of a coroutine."""
         return self.successResultOf(Deferred.fromCoroutine(work))
 

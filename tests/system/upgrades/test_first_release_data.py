@@ -9,7 +9,6 @@ from tests.harness.etcd.lines import line_at_hand
 from tests.harness.nodes.cluster_node import Places
 from tests.harness.nodes.clusters import FORMING, POLL, ClusterTestCase
 from tests.harness.watching import until
-from tests.tarballs import extract
 
 FIXTURE = Path(__file__).parents[2] / "fixtures/released/three-nodes-1.tar.xz"
 """
@@ -41,7 +40,7 @@ class FirstReleaseTests(ClusterTestCase):
             )
         )
         stored = Path(self.mktemp())
-        extract(FIXTURE, stored)
+        shutil.unpack_archive(FIXTURE, stored, filter="data")
         for node in nodes:
             shutil.move(stored / node.name, node.data)
             node.configure(overrideName=None)

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from datetime import datetime
 from functools import partial
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve, field, frozen
 
@@ -64,8 +64,6 @@ from e2d.support.deadlines import calling_later
 from e2d.support.files import RunInPool, database_in, explain_error
 from e2d.support.services import Repeater
 from e2d.support.thread_calls import ThreadCalls
-
-_T = TypeVar("_T")
 
 _MAX_CAUSE_CHARACTERS = 200
 """Leaves room for the advice in the recorded reason of a skip."""
@@ -310,7 +308,7 @@ class Drill:
             return str(error)
         return None
 
-    async def _within_limits(self, title: str, work: Coroutine[Any, Any, _T]) -> _T:
+    async def _within_limits[T](self, title: str, work: Coroutine[Any, Any, T]) -> T:
         try:
             return await self._watched(Deferred.fromCoroutine(work))
         except OSError as error:
@@ -321,7 +319,7 @@ class Drill:
             prefix = "" if is_titled else f"{title}: "
             raise JobFailed(Problem.of(error).after(prefix)) from error
 
-    async def _watched(self, working: Deferred[_T]) -> _T:
+    async def _watched[T](self, working: Deferred[T]) -> T:
         """Await a drill's work; cancel it on timeout, or if disk or memory runs low."""
         reasons: list[Exception] = []
 

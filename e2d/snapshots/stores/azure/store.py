@@ -14,7 +14,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from itertools import chain, islice
 from threading import Lock
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import obstore
 from attrs import define, field
@@ -43,8 +43,6 @@ from e2d.snapshots.stores.listing import all_objects
 from e2d.snapshots.stores.objects import PieceReader, read_in_pool
 from e2d.snapshots.stores.stalls import OUTAGE_SECONDS
 from e2d.support.files import RunInPool
-
-_T = TypeVar("_T")
 
 _BLOCK_BYTES = 1024 * 1024
 """
@@ -192,7 +190,7 @@ class AzureStore:
         """Return None: Azure has no snapshot of Go e2d, which could not write there."""
         return None
 
-    async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
+    async def read[T](self, name: str, consume: Callable[[BlockingReader], T]) -> T:
         """
         Download a blob, by calling ``consume`` with a reader in a thread.
 
@@ -254,8 +252,8 @@ class AzureStore:
         """Make the next request to Azure read the credentials again."""
         self._client = None
 
-    async def _ask(self, action: str, question: Callable[[Client], _T]) -> _T:
-        def work() -> _T:
+    async def _ask[T](self, action: str, question: Callable[[Client], T]) -> T:
+        def work() -> T:
             with self._translating(action):
                 return question(self._connect())
 

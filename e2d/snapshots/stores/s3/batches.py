@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import batched
 
 from botocore.exceptions import ClientError
 from botocore.parsers import ResponseParserError
@@ -30,8 +31,7 @@ async def delete_batches(
     keys = [place.prefix + name for name in names]
     gone: set[str] = set()
     with suppress(StoreError):  # a firewall may drop only this kind of request
-        for start in range(0, len(keys), MAX_BATCH):
-            batch = keys[start : start + MAX_BATCH]
+        for batch in batched(keys, MAX_BATCH):
             gone |= await ask("remove objects", partial(_delete, place.bucket, batch))
     return {name for name in names if place.prefix + name in gone}
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from io import BytesIO
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol
 from urllib.parse import urlsplit
 
 from attrs import define, evolve, field, frozen
@@ -31,7 +31,7 @@ from e2d.snapshots.stores.s3.session import open_session
 from e2d.snapshots.stores.stalls import OUTAGE_SECONDS
 from e2d.support.aws_sessions import configured_s3_endpoint
 
-Client: TypeAlias = Any
+type Client = Any
 """An S3 client. It is untyped, because botocore makes its classes at run time."""
 
 _DEFAULT_KEY = "etcd.snapshot"
@@ -241,8 +241,6 @@ def _request_encryption(client: Client, options: S3Options) -> None:
         client.meta.events.register(f"provide-client-params.s3.{operation}", add)
 
 
-_T = TypeVar("_T")
-
 _PART_BYTES = 8 * 1024 * 1024
 _MAX_PARTS = 10_000
 """
@@ -267,7 +265,7 @@ the other.
 class S3Call(Protocol):
     """A callable that runs a function with the S3 client in a thread: `S3Store.ask`."""
 
-    async def __call__(self, action: str, question: Callable[[Client], _T], /) -> _T:
+    async def __call__[T](self, action: str, question: Callable[[Client], T], /) -> T:
         """Call ``question`` with the S3 client; raise `StoreError` if that fails."""
         ...
 

@@ -52,7 +52,7 @@ class _RangeIgnored(Exception):
     """The server ignored a ``Range`` header, and sent other bytes (RFC 9110, 14.2)."""
 
 
-def download(get: Callable[..., Any], ranging: Lock) -> Generator[bytes, None, None]:
+def download(get: Callable[..., Any], ranging: Lock) -> Generator[bytes]:
     """
     Download an S3 object: yield an empty chunk once it is open, and then its content.
 
@@ -97,9 +97,7 @@ def _is_refusal(error: Exception) -> bool:
     return status not in TEMPORARY_STATUSES
 
 
-def _in_ranges(
-    get: Callable[..., Any], start: int, end: int
-) -> Generator[bytes, None, None]:
+def _in_ranges(get: Callable[..., Any], start: int, end: int) -> Generator[bytes]:
     """
     Download a part of an object in parallel ranges, and yield the bytes in order.
 

@@ -7,7 +7,7 @@ import re
 from contextlib import suppress
 from datetime import datetime
 from functools import cache, partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import boto3
 from botocore.config import Config
@@ -25,7 +25,7 @@ from e2d.config.sections.snapshot import Snapshots
 from e2d.snapshots.stores.s3.retries import OutageRetries
 from e2d.support.aws_sessions import create_session
 
-Session: TypeAlias = Any
+type Session = Any
 
 _REGION_OF_ZONE = re.compile(r"[a-z]{2,8}(-[a-z]{1,16}){1,3}-[0-9]{1,2}")
 """

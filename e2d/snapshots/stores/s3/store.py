@@ -15,7 +15,7 @@ from enum import Enum, auto
 from functools import partial
 from http import HTTPStatus
 from threading import Lock
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field
 from botocore.exceptions import (
@@ -58,8 +58,6 @@ from e2d.snapshots.stores.s3.notices import BucketNotices
 from e2d.snapshots.stores.s3.session import shared_loader
 from e2d.snapshots.stores.s3.versions import BucketVersions
 from e2d.support.files import RunInPool
-
-_T = TypeVar("_T")
 
 _MAX_CONFLICTS = 5
 """
@@ -159,12 +157,12 @@ class S3Store:
         self._ranging.acquire(blocking=False)
         return self
 
-    async def read(
+    async def read[T](
         self,
         name: str,
-        consume: Callable[[BlockingReader], _T],
+        consume: Callable[[BlockingReader], T],
         version: str | None = None,
-    ) -> _T:
+    ) -> T:
         """
         Download an object, by calling ``consume`` with a reader in a thread.
 
@@ -172,7 +170,7 @@ class S3Store:
         """
         key = self._request_key(name) | ({"VersionId": version} if version else {})
 
-        def content() -> Generator[bytes, None, None]:
+        def content() -> Generator[bytes]:
             with self._using_client(f"read {name}") as client:
                 yield from download(partial(client.get_object, **key), self._ranging)
 
@@ -182,7 +180,7 @@ class S3Store:
             next(pieces)
             return PieceReader(pieces)
 
-        def consume_and_close(reader: BlockingReader) -> _T:
+        def consume_and_close(reader: BlockingReader) -> T:
             with closing(pieces):
                 return consume(reader)
 
@@ -264,7 +262,7 @@ class S3Store:
         """
         return self._versions.landmarks()
 
-    async def ask(self, action: str, question: Callable[[Client], _T]) -> _T:
+    async def ask[T](self, action: str, question: Callable[[Client], T]) -> T:
         """
         Call a function with the S3 client in a thread; raise `StoreError` on failure.
 
@@ -272,7 +270,7 @@ class S3Store:
         :param question: called with the client.
         """
 
-        def work() -> _T:
+        def work() -> T:
             with self._using_client(action) as client:
                 return question(client)
 

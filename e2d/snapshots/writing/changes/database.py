@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from itertools import groupby
-from typing import TypeVar
 
 from attrs import define
 
@@ -19,8 +18,6 @@ from e2d.interfaces import EtcdRefused, IChangeSource
 from e2d.model import LeaseID
 from e2d.model.changes import Change, Changes, TakeChanges
 from e2d.support.files import RunInPool, reader_of
-
-_T = TypeVar("_T")
 
 
 @implementer(IChangeSource)
@@ -98,10 +95,10 @@ class DatabaseChanges:
         pairs = await self._read(lambda database: dict(database.pairs(b"auth")))
         return AuthState.of_bucket(pairs)
 
-    async def _read(self, question: Callable[[Database], _T]) -> _T:
+    async def _read[T](self, question: Callable[[Database], T]) -> T:
         return await self._run_in_pool(partial(self._ask, question))
 
-    def _ask(self, question: Callable[[Database], _T]) -> _T:
+    def _ask[T](self, question: Callable[[Database], T]) -> T:
         """
         Run a query on the database file, and fail if etcd wrote to it meanwhile.
 

@@ -59,7 +59,7 @@ during the copying.
 
 _Name = SnapshotName | LogName
 
-ProgressBar = Callable[[int], AbstractContextManager[Callable[[int], None]]]
+type ProgressBar = Callable[[int], AbstractContextManager[Callable[[int], None]]]
 
 
 @define(eq=False, repr=False)

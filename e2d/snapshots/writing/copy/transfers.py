@@ -30,7 +30,7 @@ HELD_BYTES = 8 * 1024 * 1024
 _STREAM_WEIGHT = 4
 """How many in-memory transfers need about as much memory as one streamed transfer."""
 
-Check = Callable[[Iterator[bytes]], Iterator[bytes]]
+type Check = Callable[[Iterator[bytes]], Iterator[bytes]]
 """
 A filter that yields an object's chunks, and raises `ArchiveError` on damage, perhaps
 only after the last chunk.

@@ -8,7 +8,6 @@ import tempfile
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from e2d.rpc.channel import open_channel
@@ -23,8 +22,6 @@ from tests.harness.snapshots.steady_writes import SteadyWriter
 from tests.harness.watching import until
 from tests.options import scaled
 from tests.packaging.tree import ROOT
-
-T = TypeVar("T")
 
 SIZE = 3
 
@@ -89,7 +86,7 @@ class Fleet:
         for instance in self.group.instances:
             (self.logs / f"{instance.name}.log").write_text(instance.log())
 
-    def wait(self, what: str, condition: Callable[[], T | None]) -> T:
+    def wait[T](self, what: str, condition: Callable[[], T | None]) -> T:
         """Wait for a condition, unless the group fails or a call is refused."""
 
         def look() -> T | None:

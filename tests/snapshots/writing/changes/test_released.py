@@ -1,5 +1,6 @@
 """The first format of the change log opens."""
 
+import shutil
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -11,7 +12,6 @@ from tests.archive.bbolt.databases import rows_of
 from tests.snapshots.saved import at_once
 from tests.snapshots.writing.changes.cases import sealing
 from tests.snapshots.writing.changes.logged import result
-from tests.tarballs import extract
 
 FIXTURE = Path(__file__).parents[3] / "fixtures/released/change-log-1.tar.xz"
 """Of etcd 3.5.16, encrypted and signed with a secret of 32 bytes 0xAB."""
@@ -23,7 +23,7 @@ class ReleasedTests(SynchronousTestCase):
     def test_fetch(self) -> None:
         """It has a put with a lease, a delete, and a put."""
         root, output = Path(self.mktemp()).absolute(), self.mktemp()
-        extract(FIXTURE, root)
+        shutil.unpack_archive(FIXTURE, root, filter="data")
         store = DirectoryStore("file://", str(root), None, at_once)
         fetcher = SnapshotFetcher(store, sealing(b"\xab"))
         backup, _ = result(fetcher.choose_point(None))
