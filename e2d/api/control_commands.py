@@ -264,13 +264,12 @@ def wait_commands(
 def reservation_commands(
     reserve: Callable[[int], Awaitable[str | None]],
     withdraw: Callable[[int], Awaitable[None]],
-    warning: Callable[[], str | None] = lambda: None,
 ) -> dict[str, Command]:
     """The control commands of ``e2d wait --reserve``."""
 
     async def take(body: bytes, _by: str) -> Document:
         reason = await reserve(parse_caller(body))
-        return dict(to_json(WaitAnswer(reason, warning=warning())))
+        return dict(to_json(WaitAnswer(reason)))
 
     async def give_back(body: bytes, _by: str) -> Document:
         await withdraw(parse_caller(body))

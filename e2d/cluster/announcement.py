@@ -190,7 +190,7 @@ def own_state(
         member = before.member
     # Then another node writes the heartbeat: a cluster without one looks lost.
     hides_store = observation.store_fails and observation.quorum
-    hides_store |= has_minority_store(situation)  # older nodes then skip it, too
+    hides_store |= has_minority_store(situation)
     hides_store |= gives_way(situation, snapshot_interval(situation))
     return PeerState(
         data=data,
@@ -210,9 +210,6 @@ def own_state(
         seen_positions=observation.seen_positions,
         voter_list=_voter_list_to_report(situation, data, before),
         recovery=state_to_report(situation),
-        follows_restarts=True,
-        knows_clones=True,
-        knows_reservations=True,
         confirmations=observation.confirmations,
         trust=None if observation.ca_file is None else observation.ca_file.report,
         instance_id=observation.instances.own_id,

@@ -20,7 +20,6 @@ from attrs import asdict, evolve, field, frozen
 
 from e2d import fields as check
 from e2d.advice import older
-from e2d.advice.encoding import encode_commands
 from e2d.advice.problem import Problem
 from e2d.cluster.key_text import cited, count, operator, word
 from e2d.cluster.restarts.record import RESTART, RestartRecord, read_restart
@@ -451,8 +450,6 @@ def encode_drill(drill: DrillRecord) -> bytes:
         for key, value in asdict(drill).items()
         if key != "own"
     }
-    if commands := encode_commands(drill.problem or ""):
-        record["commands"] = commands  # for e2d 1.3 and earlier
     return _encode(record)
 
 

@@ -75,11 +75,6 @@ class Peer:
         return self.alive and self.state is not None and self.state.paused
 
     @property
-    def is_before_1_4(self) -> bool:
-        """Whether the peer is known to run e2d 1.3 or older."""
-        return self.state is not None and self.state.confirmations is None
-
-    @property
     def status(self) -> NodeStatus | None:
         """The status that the peer announces by gossip."""
         return self.meta.status

@@ -155,11 +155,6 @@ class Membership:
         return frozenset(view.member_id for view in self.members)
 
     @property
-    def has_old_voter(self) -> bool:
-        """Whether a voter runs e2d 1.3 or older, which obeys unconfirmed keys."""
-        return any(view.peer and view.peer.is_before_1_4 for view in self.voters)
-
-    @property
     def learners(self) -> tuple[MemberView, ...]:
         """The members that do not vote."""
         return tuple(view for view in self.members if not view.voter)

@@ -14,7 +14,6 @@ from e2d.cluster.restarts.record import Task
 from e2d.cluster.restarts.reservation import has_rebooted, reserved_by
 from e2d.cluster.restarts.rules import restart_obstacle, restart_record
 from e2d.cluster.situation import Situation
-from e2d.cluster.wording import list_names
 from e2d.convergence.membership_changes import StepRefused, or_refuse
 from e2d.convergence.restarts import RestartRunner
 from e2d.convergence.waiting import NodeChecks
@@ -95,21 +94,6 @@ class Reservations:
                 )
             self._log.info("The turn to stop was given back unused")
             self._loop.wake()
-
-    def warning(self) -> str | None:
-        """Name the nodes whose e2d is too old to know reservations, if any."""
-        situation = self._loop.last_situation()
-        older = sorted(
-            peer.name
-            for peer in (situation.peers if situation else ())
-            if peer.alive and peer.state and not peer.state.knows_reservations
-        )
-        if not older:
-            return None
-        return (
-            f"e2d 1.2 or older runs on {list_names(older)}, where safe-to-stop may"
-            " ignore the turn: reboot such nodes separately"
-        )
 
     async def _take(self, situation: Situation, caller: int) -> str | None:
         if caller in self._withdrawn:

@@ -5,8 +5,8 @@ Note [Two keys for a restart]
 -----------------------------
 One transaction takes two locks, each a key in etcd. The lock in ``/.e2d/restart`` keeps
 other restarts out. It has no lease, so it holds for however long its node is down or is
-suspended. The `ChangeLock` keeps changes of the membership out, also those of an older
-e2d. This second lock expires, so that a member that never comes back can be replaced.
+suspended. The `ChangeLock` keeps changes of the membership out. This second lock
+expires, so that a member that never comes back can be replaced.
 """
 
 from __future__ import annotations

@@ -3,8 +3,7 @@ Finds clients in etcd's log that are refused again and again because of a certif
 
 Note [Anybody can be refused]
     A stranger can cause these lines. So only the address is taken from them, and the
-    warning has no part in the verdict. It is not gossiped either: e2d 1.2 would count
-    the unknown code as a failure.
+    warning has no part in the verdict, and is not gossiped.
 """
 
 from __future__ import annotations

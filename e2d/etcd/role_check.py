@@ -51,9 +51,6 @@ class RoleCheck(InterruptibleService):
             names = [ascii(name[:64]).replace("`", "?") for name in self._writers]
             roles = "role" if len(names) == 1 else "roles"
             text = f"the etcd {roles} {list_names(names)} may write {_KEYS}"
-            last = self._loop.last_situation()
-            if last and last.membership and last.membership.has_old_voter:
-                text += ", and so remove voters as long as one runs e2d 1.3 or older"
             yield StatusWarning(
                 Code.WIDE_ROLE,
                 text,

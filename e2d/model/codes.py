@@ -194,12 +194,12 @@ class Code(Enum):
     OPEN_PEER_PORT = "E2D-W56", _setting()
     PUBLIC_KEYS = "E2D-W59", _setting()
     APPEND_ONLY = "E2D-W61", _setting(is_relayed=True)
-    # Each node checks the roles itself, and e2d 1.3 would take this for a failure.
+    # Each node checks the roles itself.
     WIDE_ROLE = "E2D-W71", _setting(is_gossiped=False)
     RUNNING_OUT = "E2D-W75", _setting(in_headline=True, is_relayed=True, is_logged=True)
-    # Each node compares the settings itself, and e2d 1.4 would take this for a failure.
+    # Each node compares the settings itself.
     SETTINGS_DIFFER = "E2D-W78", _setting(is_gossiped=False, is_logged=True)
-    # Each node knows this itself, and e2d 1.5 would take it for a failure.
+    # Each node knows this itself.
     CA_STEP_DONE = "E2D-W82", _setting(is_gossiped=False)
     # Each node finds this itself, and may have acknowledged it.
     STORE_DROPPED = (

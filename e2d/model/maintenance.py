@@ -136,7 +136,7 @@ class MaintenanceReport:
         """
         Decode a gossiped maintenance report.
 
-        :return: None if it is invalid: the sender then counts as an older e2d.
+        :return: None if it is invalid.
         """
         match values:
             case [int(quota), bool(stops), bool(room), bool(ready), restart, *_] if (

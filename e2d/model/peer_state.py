@@ -42,10 +42,10 @@ class Confirmation:
         return [self.serial, self.cluster_id, self.member_id, self.value]
 
 
-def read_confirmations(values: object) -> tuple[Confirmation, ...] | None:
-    """Decode confirmations, without the invalid ones; None if this is no list."""
+def read_confirmations(values: object) -> tuple[Confirmation, ...]:
+    """Decode confirmations, without the invalid ones."""
     if not isinstance(values, list):
-        return None
+        return ()
     return tuple(filter(None, map(_confirmation, values[:MAX_CONFIRMATIONS])))
 
 
@@ -185,7 +185,7 @@ class ChangeLogState:
     :param users_seconds: for how long a change of etcd's users, roles or authentication
         may have been without a snapshot, as in `e2d.model.summary.LossCost`.
     :param unrestorable: why the configured keys do not open the newest backup.
-    :param is_on: False if the log is switched off. An older e2d ignores such a report.
+    :param is_on: False if the log is switched off.
     :param users_unknown: whether e2d cannot find out if users or roles have changed.
     """
 
@@ -208,7 +208,7 @@ class ChangeLogState:
         """
         Decode another node's report on the change log.
 
-        :return: None if it is invalid: the sender then counts as an older e2d.
+        :return: None if it is invalid.
         """
         if not isinstance(values, list) or not values:
             return None
@@ -247,27 +247,23 @@ class PeerState:
         since etcd denies it or its data directory is gone.
     :param max_learners: how many learners its etcd allows in the cluster.
     :param recovery: what it knows of recoveries; None: nothing.
-    :param follows_restarts: whether its e2d knows rolling restarts.
     :param trust: its CA, and its part in a rotation; None: no TLS, or not known.
     :param instance_id: the id of the node's machine, as discovered since its e2d
         started.
-    :param maintenance: its quota, and whether it can defragment; None: an older e2d.
-    :param change_log: the state of the sender's change log; None from an older e2d, or
-        if the log is switched off.
-    :param summary: the sender's status, for other nodes to display; None from an older
-        e2d.
-    :param knows_clones: whether its e2d follows ``recover --keep`` beside a clone.
-    :param knows_reservations: whether its e2d respects another node's turn to stop.
-    :param confirmations: the confirmed values of e2d's keys; None from an older e2d.
+    :param maintenance: its quota, and whether it can defragment.
+    :param change_log: the state of the sender's change log, if it has one.
+    :param summary: the sender's status, for other nodes to display; None if the report
+        would be too long with it.
+    :param confirmations: the confirmed values of e2d's keys.
     :param ignores_new_clients: whether its etcd answers only on old connections.
     :param copies_database: whether its etcd is receiving a snapshot or defragmenting.
-    :param settings: its values of the shared keys; none from e2d 1.4 or older.
+    :param settings: its values of the shared keys.
     :param only_line: the minor version of its etcd, or `LINE_PENDING`; None if it can
         choose among several, or has none that works.
     :param admission: sent by the coordinator while it refuses a node.
-    :param store_id: as in `e2d.cluster.policy.Policy`; None from e2d 1.4 or older.
+    :param store_id: as in `e2d.cluster.policy.Policy`.
     :param spares: the nodes that wait only because the cluster has all its members;
-        sent by the coordinator, except by e2d 1.5 or older.
+        sent by the coordinator.
     :param data_end: where its data ends, until etcd serves; None from e2d 1.6.
     """
 
@@ -285,15 +281,12 @@ class PeerState:
     cannot_act: bool = False
     max_learners: int = 1
     recovery: RecoveryState | None = None
-    follows_restarts: bool = False
     trust: TrustReport | None = None
     instance_id: str | None = None
     maintenance: MaintenanceReport | None = None
     change_log: ChangeLogState | None = None
     summary: NodeSummary | None = None
-    knows_clones: bool = False
-    knows_reservations: bool = False
-    confirmations: tuple[Confirmation, ...] | None = None
+    confirmations: tuple[Confirmation, ...] = ()
     ignores_new_clients: bool = False
     copies_database: bool = False
     settings: tuple[Setting, ...] = ()

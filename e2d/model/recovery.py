@@ -49,8 +49,8 @@ class SnapshotSource:
 
     :param name: the name of the backup's files in the store, without their suffix; or
         ``original`` for the snapshot of Go e2d; or `GIVEN_FILE`. If the change log is
-        to be replayed, ``@`` and the last revision in 20 digits follow. Nodes with an
-        older e2d pass such a name on unchanged, and names still sort from old to new.
+        to be replayed, ``@`` and the last revision in 20 digits follow. Names sort
+        from old to new.
     """
 
     name: str
@@ -200,8 +200,7 @@ class FailureCause:
     :param lacks_key: whether a decryption key is missing, which older backups need too.
     :param before_gap: if the change log has a gap, the command-line arguments that
         restore the last revision before it.
-    :param nearest: for other damage, the arguments that restore a nearby revision. They
-        are kept separate because e2d 1.1 refuses a snapshot version in ``before_gap``.
+    :param nearest: for other damage, the arguments that restore a nearby revision.
     :param setting: what the remedy changes without naming it; see `e2d.advice.chart`.
     """
 
@@ -256,8 +255,7 @@ class RestoreProposal:
     :param assumed: whether the old cluster is only assumed to be gone, because voters
         are unreachable or an operator or discovery says so. It could come back.
     :param instances: the ids that the discovery provider has for the nodes' machines.
-        Equality ignores them, since an older e2d leaves them out when it agrees to a
-        proposal.
+        Equality ignores them.
     :param as_of: the time up to which the restored data has all writes, if known.
         Equality ignores it, too.
     :param was_encrypted: as in `RestoredData`. Equality ignores it, too.
@@ -340,8 +338,7 @@ class RecoveryOrder:
     :param now: whether not to wait for the old cluster's heartbeat.
     :param chosen: whether the operator chose that cluster, even if a backup is newer.
     :param problem: why the order before was given up, for `OrderKind.STOP`.
-    :param cause: the cause of ``problem``. It is not compared, since an older e2d drops
-        it.
+    :param cause: the cause of ``problem``. It is not compared.
     """
 
     order_id: str

@@ -110,7 +110,7 @@ class TrustReport:
     :param loaded: False while its etcd runs with other CAs than the CA file has.
     :param problem: why the node cannot carry out the rotation, and what to do.
     :param named: whether its peer certificate has the common name `PEER_NAME`, and a
-        rotation keeps that name; None up to e2d 1.1.
+        rotation keeps that name.
     :param all_named: whether the node knows that all members' certificates have that
         name.
     :param uses_other_name: whether the certificate that is in use now lacks that name.
@@ -121,7 +121,7 @@ class TrustReport:
     stage: Stage | None = None
     loaded: bool = True
     problem: str | None = None
-    named: bool | None = None
+    named: bool = False
     all_named: bool = False
     uses_other_name: bool = False
 
@@ -148,16 +148,15 @@ class TrustReport:
         if not isinstance(values, list):
             return None
         try:
-            issuer, order, stage, loaded, problem, *later = values
-            padded = [*later, None, None, None]  # an older e2d sends fewer values
-            named, all_named, uses_other_name, *_ = padded
+            issuer, order, stage, loaded, problem, *names = values
+            named, all_named, uses_other_name, *_ = names
             return cls(
                 issuer=None if issuer is None else read_ca_id(issuer),
                 order=None if order is None else RotationOrder.from_values(order),
                 stage=None if stage is None else Stage(stage),
                 loaded=loaded is True,
                 problem=_line(problem),
-                named=named if isinstance(named, bool) else None,
+                named=named is True,
                 all_named=all_named is True,
                 uses_other_name=uses_other_name is True,
             )
@@ -186,8 +185,6 @@ class CAFile:
         restart.
     :param requires_name: whether e2d has made the running etcd require the common name
         `PEER_NAME` in peer certificates.
-    :param once_named: the ids of the nodes whose peer certificate had that name when
-        they last reported.
     """
 
     report: TrustReport
@@ -196,4 +193,3 @@ class CAFile:
     defect: str | None = None
     examined: bool = True
     requires_name: bool = False
-    once_named: frozenset[str] = frozenset()

@@ -123,9 +123,7 @@ def make_commands(
         **control_commands.restart_commands(orders(task=Task.RESTART)),
         **control_commands.defrag_commands(orders(task=Task.DEFRAG)),
         **control_commands.wait_commands(checks.by_condition()),
-        **control_commands.reservation_commands(
-            stops.reserve, stops.withdraw, stops.warning
-        ),
+        **control_commands.reservation_commands(stops.reserve, stops.withdraw),
         **control_commands.key_commands(gossip.keys if gossip else None),
         **control_commands.rotation_commands(rotation.rotator if rotation else None),
         **control_commands.snapshot_commands(

@@ -247,12 +247,10 @@ class OutputTests(SynchronousTestCase):
         self.assertEqual(advised(read.problem)["config"], ODD_PATH)
 
     def test_stored_forms(self):
-        """Commands are stored in this form. Those in etcd are for older nodes only."""
+        """A summary keeps its commands. Etcd's keys do not."""
         text = Advice("run ", Command("e2d resume"))
         restart = encode_restart(RestartRecord(generation=1, ended=text))
         drill = encode_drill(DrillRecord(generation=1, problem=text))
-        for stored in (restart, drill):
-            self.assertIn(b'"commands": [[4, ["e2d", "resume"], [], 0]]', stored)
         summary = NodeSummary(ready=True, outlooks=(("a1", text),)).values()
         read = NodeSummary.from_values(json.loads(json.dumps(summary))).outlooks[0][1]
         self.assertEqual(advised(read)["config"], ODD_PATH)

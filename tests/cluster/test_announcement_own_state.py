@@ -86,9 +86,6 @@ class OwnStateTests(SynchronousTestCase):
         self.assertEqual(
             said(seen, policy=policy, invitation=offer),
             PeerState(
-                follows_restarts=True,
-                knows_clones=True,
-                knows_reservations=True,
                 confirmations=(),
                 data=DataKind.EMPTY,
                 member=None,

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from attrs import evolve
-
 from twisted.internet.defer import Deferred
 
 from e2d.cluster.etcd_keys import CHANGE, SIZE, SizeInForce, removal_request_key
-from e2d.model import Announcement, format_id
+from e2d.model import format_id
 from e2d.snapshots.writing.duties import SnapshotDuties
 from tests.convergence.requests import RequestsCase
 from tests.options import slow, thorough
@@ -118,22 +116,6 @@ class UnconfirmedTests(ConfirmedCase):
         plan = self.nodes[self.first].view.report().plan
         self.assertEqual(plan.code, "E2D-H20")
         self.assertIn("`e2d etcdctl del /.e2d/change`", plan.remedy)
-
-    def test_beside_an_older_node(self) -> None:
-        """Its commands cannot be told from a client's writes, so they all count."""
-        ring = self.nodes[self.followers[0]].membership
-        announce = type(ring).announce
-
-        def as_older(sender: object, said: Announcement) -> None:
-            if sender is ring and said.state is not None:
-                said = evolve(said, state=evolve(said.state, confirmations=None))
-            announce(sender, said)  # type: ignore[arg-type]  # it is the method's self
-
-        self.patch(type(ring), "announce", as_older)
-        self.run_for(6)
-        self.write(SIZE, ONE)
-        self.run_for(30)
-        self.assertEqual(len(self.voters()), 1)
 
 
 @thorough

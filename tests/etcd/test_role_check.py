@@ -2,18 +2,15 @@
 
 from types import SimpleNamespace
 
-from attrs import evolve
-
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.situation import Situation
 from e2d.etcd.role_check import INTERVAL_SECONDS, MAX_ROLES, RoleCheck
 from e2d.interfaces import EtcdUnavailable
-from e2d.model import DataKind
 from e2d.model.codes import is_setting
 from e2d.rpc import methods
-from tests.cluster.builders import THREE, cluster, holder, member_ref, says, with_node
+from tests.cluster.builders import THREE, cluster
 
 READ, WRITE, READWRITE = range(3)
 
@@ -76,15 +73,6 @@ class RoleCheckTests(SynchronousTestCase):
         (warning,) = self.check.warnings()
         self.assertTrue(is_setting(warning.code.value))
         self.assertTrue(warning.is_choice)
-
-    def test_old_voter(self) -> None:
-        """Only beside an e2d that confirms no keys can such a role remove voters."""
-        self.roles["app"] = [(WRITE, b"/", b"0")]
-        for upgraded in (2, 3):
-            self.assertIn("remove voters", self.after(0))
-            state = evolve(says(DataKind.HOLDS, member_ref(upgraded)), confirmations=())
-            self.seen = with_node(self.seen, holder(upgraded), state)
-        self.assertNotIn("remove voters", self.after(0))
 
     def test_harmless_roles(self) -> None:
         """Reading is harmless, and so are the ranges just beside e2d's."""

@@ -243,15 +243,6 @@ class TurnTests(SynchronousTestCase):
         lagging = Situation(evolve(seen, status=own, answers=ahead), situation.policy)
         self.assertEqual(reservation_conditions(lagging), ())
 
-    @thorough
-    def test_older_nodes(self) -> None:
-        """Only nodes that do not know reservations are named in a warning."""
-        self.assertIsNone(daemon(Reboots(3).hosts[0]).reservations.warning())
-        older = ("cluster.announcement", "reservations=True", "reservations=False")
-        first, second, _ = Reboots(3, parts=changed(older)).hosts
-        name = daemon(second).view.report().node.name
-        self.assertIn(name, str(daemon(first).reservations.warning()))
-
     def test_two_commands(self) -> None:
         """Neither gives back a turn that the other relies on."""
         cluster, holder, _ = self.reserved()

@@ -14,14 +14,7 @@ from simulation.cluster.scenario import unconverged
 from simulation.cluster.simulation import keys_of
 from simulation.swim.simulation import PropertyViolated
 from tests.options import LONG, examples, slow, thorough
-from tests.simulation.changed import Edit
 from tests.simulation.rolling import ALL_WANT, FAULTS, NO_LOCK, Roll, changed, daemon
-
-OLDER: Edit = (
-    "cluster.announcement",
-    "follows_restarts=True",
-    "follows_restarts=False",
-)
 
 
 def roll_with_faults(seed: int, parts: DaemonParts) -> None:
@@ -167,15 +160,3 @@ class OrderTests(SynchronousTestCase):
         roll.simulation.kill(roll.hosts[2])
         roll.run(40.0)
         self.failureResultOf(roll.order(), ClusterChangeRefused)
-
-    @slow
-    def test_older(self) -> None:
-        """A node that does not say that it follows is left out."""
-        roll = Roll(3)
-        roll.simulation.kill(roll.hosts[2])
-        roll.simulation.parts = changed(OLDER)
-        roll.simulation.start(roll.hosts[2])
-        roll.run(20.0)
-        roll.order()
-        self.assertEqual(len(roll.reach("done").skipped), 1)
-        self.assertCountEqual(roll.stopped, roll.hosts[:2])

@@ -32,7 +32,7 @@ class Agent:
     :param member_id: the id of the member that the agent reads from.
     :param fails: whether it tries to write backups, and cannot; or gives way.
     :param gives_way: whether it leaves them to an agent with more cautious settings.
-    :param settings: those that have a cautious value; none from e2d 1.5 or older.
+    :param settings: those that have a cautious value.
     """
 
     name: str

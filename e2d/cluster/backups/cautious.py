@@ -5,8 +5,8 @@ Note [Giving way]
 
 One ranking serves all duties: the keys in the order of `Cautious`. A node gives way if
 one that ranks higher is willing to write. It then reports no store, as if that failed,
-and an agent reports a failure. So older nodes skip it too, and all count the same
-turns. The best of the willing nodes never gives way, whatever values it lacks.
+and an agent reports a failure. So all nodes skip it, and count the same turns. The
+best of the willing nodes never gives way, whatever values it lacks.
 
 Only encryption is never given up for a willing node, since a backup in the clear cannot
 be taken back. Nor does time end it. After an encrypted snapshot, ``false`` only counts

@@ -15,7 +15,6 @@ from math import inf
 from e2d.advice.problem import Problem
 from e2d.cluster.backups.snapshots import has_turn
 from e2d.cluster.conditions import Condition, HeartbeatIsWritten
-from e2d.cluster.diagnosis.settings import NO_STORE_MARKS
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.two_clusters import RESTING_SECONDS
 from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
@@ -49,7 +48,7 @@ def writer_conditions(situation: Situation) -> Sequence[Condition]:
             view.peer.name
             for view in membership.voters
             if not view.local and view.peer and membership.can_coordinate(view)
-            if view.state and view.state.store not in NO_STORE_MARKS
+            if view.state and view.state.store is not None
         ]
     else:
         return ()

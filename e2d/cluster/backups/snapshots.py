@@ -24,7 +24,6 @@ from e2d.cluster.backups.cautious import (
 from e2d.cluster.backups.writers import is_fit, writers
 from e2d.cluster.conditions import ChangesUnsaved, Condition
 from e2d.cluster.diagnosis.settings import (
-    NO_STORE_MARKS,
     has_minority_store,
 )
 from e2d.cluster.etcd_keys import LastSnapshot
@@ -190,7 +189,7 @@ def has_store(view: MemberView) -> bool:
     Whether a member's node has a snapshot store. This node, and a node that has not
     reported, are assumed to have one.
     """
-    return view.local or view.state is None or view.state.store not in NO_STORE_MARKS
+    return view.local or view.state is None or view.state.store is not None
 
 
 def snapshots_are_late(observation: Observation, interval: float) -> str | None:

@@ -14,7 +14,6 @@ from e2d.advice.problem import Problem
 from e2d.cluster.backups.change_log import snapshot_interval
 from e2d.cluster.backups.snapshots import has_turn
 from e2d.cluster.conditions import Condition, StoredVotersBehind
-from e2d.cluster.diagnosis.settings import NO_STORE_MARKS
 from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import list_names
@@ -53,7 +52,7 @@ def stored_voters_warnings(situation: Situation) -> Iterable[Problem]:
     was_read = situation.recovery.store.asked_at >= since + HEARTBEAT_SECONDS
     # A voter stops reporting its store while its heartbeats fail.
     others_write = any(
-        peer.state and peer.state.store not in NO_STORE_MARKS
+        peer.state and peer.state.store is not None
         for peer in situation.peers
         if peer.alive and peer.member_id in _voter_ids(observation.members)
     )

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Mapping
 
 from attrs import frozen
 
-from e2d.cluster.diagnosis.settings import NO_STORE_MARKS
 from e2d.cluster.etcd_keys import same_stores
 from e2d.cluster.membership.members import MemberView
 from e2d.cluster.situation import Membership, Situation
@@ -69,7 +68,7 @@ def _other_voters(situation: Situation, own: dict[str, Setting]) -> Iterable[Wri
         peer = view.peer or by_member.get(view.member_id)
         if view.local or peer is None or not (peer.state and peer.state.settings):
             continue
-        offers_store = peer.state.store not in NO_STORE_MARKS
+        offers_store = peer.state.store is not None
         has_store = offers_store or peer.state.store_id in own_stores
         is_fit_now = membership.can_coordinate(view) and is_fit(view, membership)
         yield Writer(

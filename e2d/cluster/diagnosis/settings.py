@@ -22,13 +22,6 @@ from e2d.model.summary import Difference, Setting, SettingValue
 
 STORE_KEYS = ("snapshot.file", "snapshot.s3.endpoint")
 
-NO_STORE_MARKS = {None, "snapshot.file"}
-"""
-The gossiped store identifiers which mean that a node takes no snapshots.
-
-An older e2d sent ``snapshot.file`` for any store.
-"""
-
 ROLLOUT_SECONDS = 600.0
 """
 Seconds for which nodes may differ in the same way before that is a warning.
@@ -148,21 +141,13 @@ def _votes(situation: Situation) -> Counter[str | None]:
         else _store_of(view, situation.policy)
         for view in voters
     )
-    return Counter(
-        _one_name(store, keys) for store in stores if store not in NO_STORE_MARKS
-    )
+    return Counter(_one_name(store, keys) for store in stores if store)
 
 
 def _store_of(view: MemberView, policy: Policy) -> str | None:
-    """A voter's store. e2d 1.4 and older tell only a mark of its URL."""
-    state = view.state
     if view.local:
         return policy.store_id
-    if state is None:
-        return None
-    return state.store_id or (
-        policy.store_id if state.store == policy.store else state.store
-    )
+    return None if view.state is None else view.state.store_id
 
 
 def has_dropped_store(situation: Situation) -> bool:

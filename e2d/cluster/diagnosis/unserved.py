@@ -13,7 +13,6 @@ from e2d.advice.failure import RAISE_OPEN_FILES
 from e2d.advice.problem import Problem
 from e2d.cluster.conditions import Behind
 from e2d.cluster.membership.members import title
-from e2d.cluster.peers import Peer
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Plan, Step, Wait
 from e2d.model.codes import Code
@@ -48,10 +47,10 @@ def stalled_warnings(membership: Membership) -> Iterator[Problem]:
     for view in membership.members:
         if not view.stalled or view.answer is None:
             continue
-        if not _reports_copies(view.peer):
+        if view.state is None:
             yield Problem(
-                f"{title(view.member)} is behind, and its e2d is too old or unreachable"
-                " to tell whether it is receiving a snapshot or being defragmented",
+                f"{title(view.member)} is behind, and may be receiving a snapshot or"
+                " being defragmented: its e2d, which could tell, is unreachable",
                 "if neither, check its link to the leader (MTU, firewalls) and its"
                 " disk",
             )
@@ -65,13 +64,6 @@ def stalled_warnings(membership: Membership) -> Iterator[Problem]:
                 f"{title(view.member)} answers, but gets no entries from the leader",
                 "check the link between them: its MTU, and firewalls on the peer port",
             )
-
-
-def _reports_copies(peer: Peer | None) -> bool:
-    """Whether a node would report a growing copy of its database."""
-    state = peer.state if peer else None
-    # `copies_database` is False if it is absent. Both fields are new in e2d 1.4.
-    return state is not None and state.confirmations is not None
 
 
 def explain_no_new_clients(decided: Step | Plan, situation: Situation) -> Step | Plan:

@@ -303,9 +303,7 @@ def own_report(situation: Situation) -> MaintenanceReport:
 
 
 def report_of(view: MemberView, membership: Membership) -> MaintenanceReport | None:
-    """
-    The maintenance report of a member's node; None if unreachable or an older e2d.
-    """
+    """The maintenance report of a member's node; None if it is unreachable."""
     if view.local:
         return own_report(membership.situation)
     return None if view.state is None else view.state.maintenance

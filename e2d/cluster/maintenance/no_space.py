@@ -254,7 +254,7 @@ def _obstacle(membership: Membership) -> str | None:
     if not observation.only_full:
         return "etcd has raised another alarm too, which an operator must clear first"
     keys = observation.keys
-    # An older e2d confirms no lock, so a restart gets no further before the repair.
+    # An unreachable node confirms no lock, so a restart gets no further for now.
     can_restart = all(report_of(view, membership) for view in membership.voters)
     restarts = can_restart and keys and keys.restart.unstored
     restarts = restarts and restart_under_way(observation)

@@ -7,9 +7,9 @@ Any client that may write below ``/`` can write the target size or a removal req
 the node that takes a command also confirms the value, on its disk and in gossip. All
 nodes copy the newest confirmation of each key, which so outlives that node.
 
-A removal needs both the key and its confirmation. A confirmation may be outdated, for
-example after a downgrade, so it removes nothing by itself. Nor is it written back to
-the key: the key may only be ahead of gossip.
+A removal needs both the key and its confirmation. A confirmation may be outdated, so
+it removes nothing by itself. Nor is it written back to the key: the key may only be
+ahead of gossip.
 
 See "A key is not an order" in docs/internals/safety.rst.
 """
@@ -94,7 +94,7 @@ class ConfirmedKeys:
     def _collect(self, membership: Membership, saved: Iterable[Confirmation]) -> None:
         known = [*self._newest.values(), *saved]
         for peer in membership.peers:
-            known += (peer.state and peer.state.confirmations) or ()
+            known += peer.state.confirmations if peer.state else ()
         self._cluster_id = membership.cluster_id
         subjects = membership.member_ids | {_OF_SIZE}
         self._newest = {
@@ -105,22 +105,13 @@ class ConfirmedKeys:
         }
 
     def _confirm_unasked(self, membership: Membership) -> None:
-        """Confirm the keys for which no node can have taken a command."""
-        keys = membership.keys
+        """Confirm a target size for which no node can have taken a command."""
         revision = membership.status.revision
-        stored = _among(keys.size, membership)
+        stored = _among(membership.keys.size, membership)
         confirmed = self._size(membership)
-        # An older e2d takes commands without confirming them, and obeys any key.
-        has_older = membership.has_old_voter
-        for member_id in membership.member_ids if has_older else ():
-            request = keys.removal_requests.get(member_id)
-            if _word(request) != self._value(member_id):
-                self.confirm_request(member_id, request, revision)
         if stored is None or stored == confirmed:
             return
-        if has_older:
-            self.confirm_size(stored, revision)
-        elif confirmed is None:
+        if confirmed is None:
             # The first size counts. The earlier a node saw it, the higher the serial.
             self.confirm_size(_without_surplus(stored, membership), -revision)
         elif stored == agreed_size(membership, confirmed):

@@ -114,7 +114,7 @@ def size_warning(membership: Membership) -> str | None:
     """
     A warning that the configured size is not the target size; None if it is.
 
-    Nodes that differ have the warning about settings, unless an older one tells none.
+    Nodes that differ have the warning about settings instead.
     """
     keys = membership.observation.keys
     if keys is None or keys.size is None:
@@ -122,10 +122,9 @@ def size_warning(membership: Membership) -> str | None:
     configured = _configured_sizes(membership)
     if set(configured.values()) <= {keys.size.size}:
         return None
-    states = (peer.state for peer in membership.peers if peer.alive and peer.state)
-    if len(set(configured.values())) > 1 and all(state.settings for state in states):
+    if len(set(configured.values())) > 1:
         return None
-    if is_chart_pod(membership.policy.peer_url) and len(set(configured.values())) == 1:
+    if is_chart_pod(membership.policy.peer_url):
         replicas = membership.policy.required_size
         return Advice(
             f"the cluster's target size is {keys.size.size}, but the Helm value"

@@ -1,8 +1,8 @@
 """
 The cautious values of the keys of ``recovery`` on which one node acts for all. Pure.
 
-All nodes must choose the same restorer, older ones too, so the duty cannot move. The
-restorer follows the cautious value instead.
+All nodes must choose the same restorer, so the duty cannot move. The restorer follows
+the cautious value instead.
 """
 
 from __future__ import annotations

@@ -574,7 +574,6 @@ def _preview_order(
             *([] if serves_at_once(situation) else [_WAITS_FOR_HOLDERS]),
             *([_SETS_PASSWORDS] if situation.observation.auth else []),
             *_last_failure(situation, order),
-            *_unchecked_mounts(ordered),
             *_describe_fencing(ordered, order),
             *_other_name(ordered, order),
         ),
@@ -651,17 +650,6 @@ def _backup_warnings(
             yield f"WARNING: {SHARED_LOG}"
         if newest.warning:
             yield newest.warning
-
-
-def _unchecked_mounts(situation: Situation) -> Iterator[str]:
-    """Warn of the nodes that `_cannot_set_aside` knows nothing about."""
-    old = [peer.name for peer in situation.peers if peer.alive and peer.is_before_1_4]
-    if old:
-        yield (
-            f"WARNING: e2d 1.3 or older runs on {list_names(sorted(old))}. Check there"
-            " that nothing is mounted below member/ in the data directory: such a mount"
-            " is set aside with the old data, and hides the new data after a reboot."
-        )
 
 
 def _other_name(situation: Situation, order: RecoveryOrder) -> Iterator[str]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
-from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.advice import Advice, Command
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.maintenance.defrag import (
     disk_needed,
@@ -48,15 +48,13 @@ def with_order(
         return _NOT_KNOWN
     if record.due and record.task is task:
         return record
-    refusal = _refusal(record, task, membership) or _older_nodes(
-        record, task, membership
-    )
+    refusal = _refusal(record, task, membership)
     if task is Task.DEFRAG:
         refusal = refusal or _cannot_defragment(membership)
     if refusal is not None:
         return Refusal(refusal)
     # A learner cannot read the order: etcd answers no linearizable read there.
-    able = frozenset(view.member_id for view in membership.voters if _follows(view))
+    able = frozenset(view.member_id for view in membership.voters)
     return evolve(
         record,
         order=record.order + 1,
@@ -113,7 +111,7 @@ def _refusal(record: RestartRecord, task: Task, membership: Membership) -> str |
                 Command("e2d status", where=view.member.name),
                 " on that node",
             )
-    missing = [title(view.member) for view in voters if _follows(view) is None]
+    missing = [title(view.member) for view in voters if not (view.local or view.state)]
     if missing:
         return Advice(
             f"e2d is unreachable on {list_names(missing)}: start it there, or remove"
@@ -121,36 +119,6 @@ def _refusal(record: RestartRecord, task: Task, membership: Membership) -> str |
             Command("e2d member remove NAME"),
         )
     return None
-
-
-def _older_nodes(
-    record: RestartRecord, task: Task, membership: Membership
-) -> str | None:
-    """
-    The reason to refuse a rolling restart or defragmentation because some voters run
-    too old an e2d, or None.
-
-    An older e2d mistakes an order to defragment for one to restart. It also misses
-    orders that are sent by gossip, as they are under the alarm NOSPACE.
-    """
-    older = [
-        title(view.member)
-        for view in membership.voters
-        if report_of(view, membership) is None
-    ]
-    if not older or (task is Task.RESTART and not record.read_only):
-        return None
-    if task is Task.RESTART:
-        action = "a rolling restart under the alarm NOSPACE"
-        alternative = Command("e2d restart", where=ELSEWHERE)
-    else:
-        action = "`e2d defrag`"
-        alternative = Command("e2d etcdctl defrag --endpoints URL")
-    return Advice(
-        f"{action} needs a newer e2d on {list_names(older)}: update it there, or run ",
-        alternative,
-        " for one node at a time",
-    )
 
 
 def _cannot_defragment(membership: Membership) -> str | None:
@@ -169,13 +137,6 @@ def _cannot_defragment(membership: Membership) -> str | None:
                 " directory, and less is free: make room there"
             )
     return None
-
-
-def _follows(view: MemberView) -> bool | None:
-    """Whether a member's e2d supports rolling restarts; None if it is unreachable."""
-    if view.local:
-        return True
-    return None if view.state is None else view.state.follows_restarts
 
 
 @frozen(kw_only=True)

@@ -9,7 +9,6 @@ from enum import Enum
 from attrs import evolve, frozen
 
 from e2d.advice import cut, printable
-from e2d.advice.encoding import encode_commands
 from e2d.cluster.key_text import CUT, operator
 from e2d.fields import Fields, converted, list_of, nullable, number, string
 from e2d.model import MemberID, format_id
@@ -23,10 +22,7 @@ MAX_TEXT = 300
 """The character limit of a text in the record; each may take 12 bytes in JSON."""
 
 RESERVED_PID = (1 << 32) - 1
-"""
-The pid that marks a reservation; no process has it. e2d 1.2 keeps the pid when it
-rewrites the record, but drops new fields and cannot decode a new `Task`.
-"""
+"""The pid that marks a reservation; no process has it."""
 
 UNUSED_SECONDS = 600.0
 """
@@ -167,8 +163,6 @@ def encode_restart(record: RestartRecord) -> bytes:
         "skipped": sorted(map(format_id, record.skipped)),
         "ended": None if record.ended is None else stored_reason(record.ended),
     }
-    if commands := encode_commands(stored_reason(record.ended or "")):
-        fields["commands"] = commands  # for e2d 1.3 and earlier
     if record.boot_id is not None:
         fields["boot_id"] = record.boot_id
     tasks = {"task": record.task, "holder_task": record.holder_task}

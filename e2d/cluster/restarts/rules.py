@@ -172,11 +172,7 @@ def _own_step(
 
 
 def _stores(membership: Membership) -> bool:
-    """
-    Whether this node is the one to write a gossiped restart record back to etcd.
-
-    The task is not left to the coordinator, whose e2d may be too old.
-    """
+    """Whether this node is the one to write a gossiped restart record back to etcd."""
     able = [
         view.member_id
         for view in membership.voters
@@ -359,21 +355,16 @@ def _needed_for_quorum(view: MemberView, membership: Membership) -> str | None:
     # Nor does it help to wait for members that cannot return before this restart.
     situation = membership.situation
     opens = view.local and wants_open_port(situation)
-    if opens and all(
-        is_locked_out(other.peer, other.answer, situation) for other in behind
-    ):
+    if opens and all(is_locked_out(other.peer, situation) for other in behind):
         return None
     name = title(view.member)
     down = list_names(title(other.member) for other in behind)
     # Only that member's own node knows whether its port is restricted.
-    if not view.local and all(lacks_name(other.peer, other.answer) for other in behind):
+    if not view.local and all(lacks_name(other.peer) for other in behind):
         return Advice(
             f"{name} is needed for quorum while {down} cannot serve, and restarts only"
             " if its peer port is the cause: run ",
             Command("e2d status", where=view.member.name),
             " there",
         )
-    reason = f"the cluster would lose quorum without {name}; down or behind: {down}"
-    if opens:
-        reason += "; if one of those runs e2d 1.1 or older, upgrade e2d there"
-    return reason
+    return f"the cluster would lose quorum without {name}; down or behind: {down}"

@@ -135,7 +135,7 @@ class Rotation:
     def _not_ready(self) -> Iterator[str]:
         for name, report in self.nodes.items():
             if report is None:
-                yield f"e2d on {name} is unreachable, or too old to rotate the CA"
+                yield f"e2d on {name} is unreachable, or has not reported its CA"
             elif report.problem is not None:
                 yield f"on {name}, {report.problem}"
             elif report.order != self.own.order or report.stage is None:

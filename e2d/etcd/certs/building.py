@@ -51,7 +51,6 @@ class Rotation(Feature):
             file,
             report=evolve(file.report, all_named=bool(port.all_named)),
             requires_name=self._etcd.launcher.peer_access is PeerAccess.RESTRICTED,
-            once_named=port.once_named,
         )
 
     def report(self, report: Report) -> Report:

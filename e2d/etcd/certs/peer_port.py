@@ -13,12 +13,7 @@ from attrs import define, field
 from e2d.advice import Advice, Command
 from e2d.cluster.recovery.quarantine import is_closed_for_auth
 from e2d.cluster.situation import Situation
-from e2d.cluster.trust.peer_names import (
-    known_elsewhere,
-    member_urls,
-    once_named,
-    why_open,
-)
+from e2d.cluster.trust.peer_names import known_elsewhere, member_urls, why_open
 from e2d.etcd.certs.ca_directory import CADirectory
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.command_line import PeerAccess
@@ -44,8 +39,6 @@ class PeerPort(PeriodicService):
 
     :ivar all_named: whether the certificates of all members are known to have that
         name.
-    :ivar once_named: the ids of the nodes that had that name when they last reported;
-        see `CAFile`. They are not kept on disk.
     """
 
     _files: CADirectory
@@ -53,7 +46,6 @@ class PeerPort(PeriodicService):
     _run_in_pool: RunInPool
     _loop: ILoop
     all_named: bool | None = field(default=None, init=False)
-    once_named: frozenset[str] = field(default=frozenset(), init=False)
     _stored: bool | None = field(default=None, init=False)
 
     async def may_restrict(self, start: EtcdStart) -> bool:
@@ -91,7 +83,7 @@ class PeerPort(PeriodicService):
     def _why_open_now(self, situation: Situation) -> str | None:
         file = situation.observation.ca_file
         unchecked = () if self.all_named else member_urls(situation)
-        named = file is None or file.report.named is True
+        named = file is None or file.report.named
         return self._why_open(situation, unchecked, named=named)
 
     def observe(self, situation: Situation, _plan: object = None) -> None:
@@ -101,7 +93,6 @@ class PeerPort(PeriodicService):
 
         Called in each turn of the control loop, before that turn can stop etcd.
         """
-        self.once_named = once_named(situation, self.once_named)
         if self.all_named is not None and situation.observation.ca_file is not None:
             self.all_named = self._why_open_now(situation) is None
 

@@ -282,7 +282,7 @@ class DataDirectory:
             record = await self._records.read(_CONFIRMED) or {}
         except DataDirectoryError:
             return ()
-        return read_confirmations(record.get("keys")) or ()
+        return read_confirmations(record.get("keys"))
 
     async def record_confirmations(self, confirmations: Sequence[Confirmation]) -> None:
         """Write the confirmations of e2d's keys to the data directory."""

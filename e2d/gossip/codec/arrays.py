@@ -115,11 +115,14 @@ class Cursor:
         self._values = iter(values)
 
     def pull(self, default: object = None) -> object:
-        """
-        Read the next field of a received gossip record; ``default`` if the sender's
-        older e2d did not write it.
-        """
+        """Read the next field of a received gossip record; ``default`` at its end."""
         return next(self._values, default)
+
+    def skip(self, count: int) -> Cursor:
+        """Pass over fields that are not read, and return this cursor."""
+        for _ in range(count):
+            self.pull()
+        return self
 
     def pull_optional[T](self, read: Callable[..., T], *arguments: object) -> T | None:
         """

@@ -7,6 +7,11 @@ Note [Only readable values]
     is written. If a bootstrap record, an invitation or a list of voters exceeds the
     limits, it is left out, and long lists are cut. Missing information is safe: no node
     acts on what it was not told.
+
+Note [Flags for 1.6]
+    Three values are always true, and are not read. Without them, e2d 1.6 would skip
+    the node in rolling restarts, refuse ``recover --keep``, and warn of reservations.
+    It would also trust unconfirmed keys if the confirmations were not a list.
 """
 
 from __future__ import annotations
@@ -152,18 +157,17 @@ def peer_state_values(state: PeerState) -> Sequence[object]:
 
 def _optional_values(state: PeerState) -> Sequence[object]:
     """Encode the optional fields of a node's state, omitting trailing defaults."""
-    confirmed = state.confirmations
     values = [
         None if state.recovery is None else _recovery_value(state.recovery),
-        state.follows_restarts,
+        True,  # see Note [Flags for 1.6]
         None if state.trust is None else state.trust.values(),
         state.instance_id,
         None if state.maintenance is None else state.maintenance.values(),
         None if state.change_log is None else state.change_log.values(),
         None if state.summary is None else state.summary.values(),
-        state.knows_clones,
-        state.knows_reservations,
-        None if confirmed is None else [one.values() for one in confirmed],
+        True,
+        True,
+        [one.values() for one in state.confirmations],
         state.ignores_new_clients,
         state.copies_database,
         [list(setting) for setting in state.settings] or None,
@@ -195,7 +199,7 @@ def read_peer_state(value: object) -> PeerState:
         paused=_read_flag(fields.pull()),
         unanswered=_read_unanswered(fields.pull()),
         invitation=fields.pull_optional(_read_invitation),
-        # The record of an older version may end anywhere from here on.
+        # The record may end anywhere from here on.
         seen_positions=_read_log_positions(fields.pull(default=[])),
         data_holders=_read_data_holders(fields.pull(default=[])),
         voter_list=fields.pull_optional(_read_voter_list),
@@ -204,15 +208,12 @@ def read_peer_state(value: object) -> PeerState:
             fields.pull(default=1), "the maximum number of learners"
         ),
         recovery=_read_recovery(fields.pull()),
-        follows_restarts=fields.pull() is True,
-        trust=TrustReport.from_values(fields.pull()),
+        trust=TrustReport.from_values(fields.skip(1).pull()),
         instance_id=read_instance_id(fields.pull()),
         maintenance=MaintenanceReport.from_values(fields.pull()),
         change_log=ChangeLogState.from_values(fields.pull()),
         summary=NodeSummary.from_values(fields.pull()),
-        knows_clones=fields.pull() is True,
-        knows_reservations=fields.pull() is True,
-        confirmations=read_confirmations(fields.pull()),
+        confirmations=read_confirmations(fields.skip(2).pull()),
         ignores_new_clients=fields.pull() is True,
         copies_database=fields.pull() is True,
         settings=read_settings(fields.pull()),

@@ -62,7 +62,7 @@ def configured(keys: str, store: str = "b"):
 
 @cache
 def told(keys: str | None):
-    """The settings that a node gossips. None is e2d 1.4."""
+    """The settings that a node gossips. None is one that tells none."""
     return () if keys is None else shared_settings(configured(keys))
 
 
@@ -165,16 +165,12 @@ class RankingTests(SynchronousTestCase):
         """Its last report counts, so that a reboot does not favour an outdated key."""
         self.assertFalse(writes(dead(nodes(ESCROW, SEALED, SEALED), 2)))
 
-    def test_older_nodes_skip_it(self) -> None:
+    def test_others_skip_it(self) -> None:
         """A node that gives way reports no store, and writes no heartbeats."""
-        seen = nodes(CLEAR, None, SEALED)
+        seen = nodes(CLEAR, CLEAR, SEALED)
         state = own_state(Situation(seen, POLICY), before=None, invitation=None)
         self.assertEqual((state.store, state.store_id), (None, "a"))
         self.assertFalse(duties(seen).writes_heartbeats())
-
-    def test_beside_older_nodes(self) -> None:
-        """e2d 1.4 tells no settings, so the turns stay as it counts them."""
-        self.assertTrue(writes(nodes(CLEAR, None, None, encrypted=None)))
 
     def test_steps_in(self) -> None:
         """A better node that fails, is away or is late holds up nothing."""
@@ -358,7 +354,7 @@ class AgentTests(SynchronousTestCase):
         return own.takes_snapshots()
 
     def test_gives_way(self) -> None:
-        """To a better agent, unless that fails; never to an older e2d."""
+        """To a better agent, unless that fails; never to one without settings."""
         found = [
             self.acts(seen)
             for seen in (

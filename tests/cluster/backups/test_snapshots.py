@@ -96,11 +96,7 @@ class TurnTests(SynchronousTestCase):
     def test_no_store(self) -> None:
         """One that takes none is passed over; where others put theirs is their own."""
         seen = cluster(leader=1)
-        for store, first in [
-            (None, True),
-            ("snapshot.file", True),
-            ("5d1f0a7b", False),
-        ]:
+        for store, first in [(None, True), ("5d1f0a7b", False)]:
             told = says(DataKind.HOLDS, member_ref(3), store=store)
             beside = with_node(seen, holder(3), told)
             self.assertEqual(

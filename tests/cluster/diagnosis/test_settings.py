@@ -42,7 +42,7 @@ ENDPOINT = "snapshot.s3.endpoint"
 
 
 def having(key: str, *values, leader: int = 1):
-    """Node 1's view of three nodes with these values. None is an older e2d."""
+    """Node 1's view of three nodes with these values. None is no value."""
     own, *others = (
         () if value is None else (Setting(key, str(value), keeps(value)),)
         for value in values
@@ -55,15 +55,13 @@ def having(key: str, *values, leader: int = 1):
 
 
 def with_stores(*others, recorded=None, leader=1, key="snapshot.file", same=""):
-    """Node 1 has store "a". A capital letter is the store of an older e2d."""
+    """Node 1 has store "a"."""
     seen = having(key, "a", *others, leader=leader)
     for number, store in enumerate(others, 2):
-        is_new = store is not None and store.islower()
-        mark = store and f"mark of {store.lower()}"
+        mark = store and f"mark of {store}"
         state = says(DataKind.HOLDS, member_ref(number), store=mark)
-        if is_new:
-            told = (Setting(key, store),)
-            state = evolve(state, settings=told, store_id=store)
+        if store is not None:
+            state = evolve(state, settings=(Setting(key, store),), store_id=store)
         seen = with_node(seen, holder(number), state)
     inventory = recorded and json.dumps({"store": recorded}).encode()
     return evolve(
@@ -137,9 +135,9 @@ class DifferenceTests(SynchronousTestCase):
         self.assertEqual(shown, ["--a=*** --b=5", "--a=*** --b=1m30s --c"])
 
     def test_no_difference(self) -> None:
-        """An older node tells nothing, and a dead one may come back with any value."""
-        older = having("recovery.mode", "manual", "manual", None)
-        for seen in (older, dead(self.seen, 3)):
+        """A node may lack the key, and a dead one may come back with any value."""
+        lacking = having("recovery.mode", "manual", "manual", None)
+        for seen in (lacking, dead(self.seen, 3)):
             self.assertEqual(differences(Situation(seen, THREE)), [])
 
     def test_lasting(self) -> None:
@@ -160,15 +158,10 @@ class DifferenceTests(SynchronousTestCase):
         self.assertFalse(self.warns(lasting(restarting, 9e9)))
 
     def test_size(self) -> None:
-        """Nodes that differ in it get no second warning, unless one is older."""
+        """Nodes that differ in it get no second warning."""
         five = evolve(THREE, required_size=5)
-        warnings = [
-            size_warning(
-                membership(having("requiredClusterSize", "5", "3", last), five)
-            )
-            for last in ("3", None)
-        ]
-        self.assertEqual([warning is None for warning in warnings], [True, False])
+        seen = having("requiredClusterSize", "5", "3", "3")
+        self.assertIsNone(size_warning(membership(seen, five)))
 
 
 class StoreTests(SynchronousTestCase):
@@ -294,16 +287,6 @@ class StoreTests(SynchronousTestCase):
         for view, seconds in (seen, 1), (dead(seen, 3), 1), (dead(seen, 3), 1800):
             situation = Situation(lasting(view, seconds, STORED), STORED)
             self.assertTrue(settings.has_minority_store(situation))
-
-    def test_older_nodes_vote(self) -> None:
-        """They tell only a mark of their store."""
-        found = [
-            settings.has_minority_store(
-                Situation(with_stores(*others, recorded="b"), STORED)
-            )
-            for others in ("BB", "Ab")
-        ]
-        self.assertEqual(found, [True, False])
 
     @thorough
     def test_mutant_without_a_tie_break(self) -> None:

@@ -63,11 +63,9 @@ class BehindTests(SynchronousTestCase):
         self.assertIn("disk", warning(lasting(behind(20, 19), 20)))
 
     def test_copy_unknown(self) -> None:
-        """An older or stopped e2d cannot report a copy, so the cause is left open."""
+        """A stopped e2d cannot report a copy, so the cause is left open."""
         for seen, cause in ((behind(19, 19), "snapshot"), (behind(20, 19), "defrag")):
-            older = reporting(seen, confirmations=None)
             self.assertNotIn(cause, warning(lasting(seen, 20)))
-            self.assertIn(cause, warning(lasting(older, 20)))
             self.assertIn(cause, warning(lasting(evolve(seen, gossip=()), 20)))
 
     def test_brief(self) -> None:

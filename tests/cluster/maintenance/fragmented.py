@@ -25,13 +25,9 @@ def fragmented(size=500, used=250, *, voters=3, leader=2, **space):
 
 
 def reporting(seen, number, **report):
-    """Let another node say this of its maintenance; without words it is an old one."""
-    said = MaintenanceReport(quota_bytes=QUOTA, **report) if report else None
-    state = evolve(
-        says(DataKind.HOLDS, member_ref(number)),
-        follows_restarts=True,
-        maintenance=said,
-    )
+    """Let another node say this of its maintenance."""
+    said = MaintenanceReport(quota_bytes=QUOTA, **report)
+    state = evolve(says(DataKind.HOLDS, member_ref(number)), maintenance=said)
     return with_node(seen, holder(number), state)
 
 

@@ -315,10 +315,6 @@ class OrderTests(SynchronousTestCase):
         seen = reporting(fragmented(), 3, has_room=False)
         self.assertRegex(self.refusal(seen), "n3 .* 414 MiB")
 
-    def test_older_node(self) -> None:
-        """It would take the order for one to restart."""
-        self.assertIn("newer e2d on n3", self.refusal(reporting(fragmented(), 3)))
-
     def test_other_order(self) -> None:
         """Neither kind is taken for the other."""
         seen = with_record(fragmented(), ORDER)

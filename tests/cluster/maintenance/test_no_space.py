@@ -172,8 +172,8 @@ class StepTests(SynchronousTestCase):
         paused = says(DataKind.HOLDS, member_ref(2), paused=True)
         self.assert_holds("paused", with_node(seen_by(), holder(2), paused))
 
-    def test_restart_with_older_node(self) -> None:
-        """That restart waits for the alarm to end, so the repair goes first."""
+    def test_restart_without_reports(self) -> None:
+        """Not all nodes can confirm its lock, so the repair goes first."""
         seen = seen_by(in_use=400)
         record = RestartRecord(
             order=1, pending=frozenset({member_id(2)}), unstored=True

@@ -266,9 +266,10 @@ class SizeWordsTests(SynchronousTestCase):
 
     def test_who_says_what(self) -> None:
         """It names the nodes."""
-        words = size_warning(membership(said(cluster(3), 3, 5)))
+        seen = said(said(cluster(3), 2, 5), 3, 5)
+        words = size_warning(membership(seen, evolve(THREE, required_size=5)))
         assert words is not None
-        self.assertRegex(words, "size is 3.*requiredClusterSize.* n1 3, n2 3, n3 5")
+        self.assertRegex(words, "size is 3.*requiredClusterSize.* n1 5, n2 5, n3 5")
 
     def test_nothing_known(self) -> None:
         """It does not warn if the size in force is not known."""

@@ -26,7 +26,7 @@ BOLD = evolve(
 
 
 def beside(keys: str, *, is_dead: bool = False, data=DataKind.HOLDS) -> Situation:
-    """Node 2 has these keys in ``recovery``. Node 3 is an older e2d."""
+    """Node 2 has these keys in ``recovery``. Node 3 tells none."""
     text = f"snapshot: {{file: 's3://b/'}}\nrecovery: {{{keys}}}"
     state = evolve(says(data), settings=shared_settings(loaded(beta(text))))
     seen = with_node(cluster(), holder(2), state)

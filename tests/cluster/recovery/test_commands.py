@@ -95,12 +95,6 @@ class PreviewTests(SynchronousTestCase):
             state = Situation(seen, POLICY).recovery.local.state
             self.assertEqual(state.willing, problem is None)
 
-    def test_mount_unknown(self):
-        """It names the nodes that are too old to check for one."""
-        state = evolve(says(DataKind.HOLDS, member_ref(2)), confirmations=())
-        shown = typed(with_node(HEALTHY, holder(2), state), snapshot=SOURCE)
-        self.assertRegex(" ".join(shown.lines), r"1\.3 .* on n3\. .*mount")
-
     def test_mount_elsewhere(self):
         """It is refused if another node warns of one."""
         summary = NodeSummary(ready=True, details=(NodeWarning("E2D-W69", "a mount"),))

@@ -83,10 +83,9 @@ class StateTests(SynchronousTestCase):
         self.assertEqual((decoded, decoded.instances), (PROPOSAL, instances))
 
     def test_gossiped(self):
-        """It arrives whole, after the values that older versions read."""
+        """It arrives whole."""
         values = peer_state_values(evolve(says(), recovery=STATE))
         self.assertEqual(read_peer_state(values).recovery, STATE)
-        self.assertEqual(values[:-1], peer_state_values(says()))
 
     def test_cause(self):
         """The cause of a failure arrives as values, whatever its text says."""

@@ -29,7 +29,7 @@ from e2d.etcd.process.command_line import (
     peer_access_in,
 )
 from e2d.etcd.scratch.server import _arguments
-from e2d.model import Address, DataKind, EtcdStart, EtcdVersion, InitialState, NodeName
+from e2d.model import Address, EtcdStart, EtcdVersion, InitialState, NodeName
 from e2d.model.trust import CAFile, TrustReport
 from e2d.support.loop_state import LoopState
 from tests.cluster.builders import (
@@ -39,7 +39,6 @@ from tests.cluster.builders import (
     holder,
     member_id,
     membership,
-    node,
     says,
     status,
     with_node,
@@ -49,7 +48,6 @@ from tests.etcd.on_disk import at_once
 
 NAMED = TrustReport(named=True)
 FOREIGN = TrustReport(named=False)
-OLDER = TrustReport.from_values([None, None, None, True, None])
 FILE = CAFile(report=NAMED, trusted={}, started_with={}, requires_name=True)
 RESTART = EtcdStart(
     name=NodeName("n1"), peers=(), token="", state=InitialState.EXISTING
@@ -112,7 +110,6 @@ class PeerPortTests(SynchronousTestCase):
         """The warning names the cause, and advises a restart only if that helps."""
         for words, third in {
             "n3 is not named": FOREIGN,
-            "n3 is too old": OLDER,
             "no e2d has reported": None,
             "restart --rolling": NAMED,
         }.items():
@@ -192,16 +189,6 @@ class PeerPortTests(SynchronousTestCase):
         self.assertFalse(self.restricts(evolve(RESTART, quarantined=True)))
         self.assertFalse(self.restricts(RESTART))
 
-    def test_older_member(self) -> None:
-        """The port opens for it, unless it had the name before a downgrade."""
-        self.assertTrue(wants_open_port(seeing(OLDER)))
-        for before in (NAMED, FOREIGN):
-            port = self.boot(seeing(NAMED))
-            port.observe(seeing(before))
-            port.observe(seeing(OLDER))
-            seen = seeing(OLDER, ca_file=evolve(FILE, once_named=port.once_named))
-            self.assertEqual(wants_open_port(seen), before is FOREIGN)
-
     def test_could_not_start_again(self) -> None:
         """Etcd is stopped only after its certificates were found to work."""
         clock = Clock()
@@ -243,25 +230,15 @@ class OpeningTests(SynchronousTestCase):
         self.assertIsNone(reload_without_lock(seeing(FOREIGN)))
         self.assertFalse(wants_open_port(seeing(NAMED, None)))
 
-    def test_cannot_join(self) -> None:
-        """It does not restart for an older node that cannot start etcd."""
-        for data in DataKind:
-            state = evolve(says(data), trust=OLDER)
-            seen = Situation(with_node(seeing().observation, node(3), state), THREE)
-            waits = data in {DataKind.MISSING, DataKind.UNREADABLE, DataKind.SWAPPING}
-            self.assertEqual(wants_open_port(seen), not waits, data)
-
     def test_quorum(self) -> None:
         """It gives up the quorum only for a voter that the port keeps out now."""
 
-        def waits(report: TrustReport | None, answer: object = None) -> bool:
-            answers = {member_id(2): status(2), member_id(3): answer}
+        def waits(report: TrustReport | None) -> bool:
+            answers = {member_id(2): status(2), member_id(3): None}
             seen = membership(seeing(NAMED, report, answers=answers).observation)
             return _needed_for_quorum(seen.voters[0], seen) is not None
 
         self.assertTrue(waits(FOREIGN))  # only after a rotation
-        self.assertTrue(waits(OLDER))
-        self.assertFalse(waits(OLDER, status(3, leader=None)))
         sent = evolve(FOREIGN, uses_other_name=True).values()
         self.assertFalse(waits(TrustReport.from_values(sent)))
 

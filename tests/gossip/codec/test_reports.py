@@ -22,26 +22,19 @@ from tests.gossip.samples import INVITATION, LARGEST, PEER_STATE, REPORT, report
 from tests.options import examples, slow
 
 _GOLDEN = "9601c40800112233445566ff0301a26e31a4626c7565"
-_OLDER_STANDING = (
-    "9701c40800112233445566ff0301a26e31a4626c75659802920708039397c41000112233"
-    "445566778899aabbccddeeffa4626c7565c4080123456789abcdef0103c4080000000000"
-    "0000019393c4080000000000000001a26e31b4687474703a2f2f31302e302e302e313a32"
-    "33383093c4080000000000000002a26e32b4687474703a2f2f31302e302e302e323a3233"
-    "383093c4080000000000000003a26e33b4687474703a2f2f31302e302e302e333a323338"
-    "300291c410ffeeddccbbaa99887766554433221100b373333a3030313132323333343435"
-    "3536363737c392090a95c40800000000000000aacfef5d7f3a0f6d4cbecf502d1c5a97d7"
-    "ba5fb0303132333435363738396162636465669192a26e31b4687474703a2f2f31302e30"
-    "2e302e313a32333830"
+_GOLDEN_STANDING = (
+    "9701c40800112233445566ff0301a26e31a4626c7565dc001702920708039397c4100011"
+    "2233445566778899aabbccddeeffa4626c7565c4080123456789abcdef0103c408000000"
+    "00000000019393c4080000000000000001a26e31b4687474703a2f2f31302e302e302e31"
+    "3a3233383093c4080000000000000002a26e32b4687474703a2f2f31302e302e302e323a"
+    "3233383093c4080000000000000003a26e33b4687474703a2f2f31302e302e302e333a32"
+    "3338300291c410ffeeddccbbaa99887766554433221100b373333a303031313232333334"
+    "34353536363737c392090a95c40800000000000000aacfef5d7f3a0f6d4cbecf502d1c5a"
+    "97d7ba5fb0303132333435363738396162636465669192a26e31b4687474703a2f2f3130"
+    "2e302e302e313a323338309194070902cf000001000000000091a26e34940702cf000001"
+    "0000000000929308a26e3191b4687474703a2f2f31302e302e302e313a323338309309c0"
+    "90c203c0c3c0c0c0c0c0c3c390"
 )
-_EARLIER_STANDING = (
-    _OLDER_STANDING.replace("75659802", "75659902") + "9194070902cf0000010000000000"
-)
-_LATER_STANDING = _EARLIER_STANDING.replace("75659902", "75659a02") + "91a26e34"
-_LAST_STANDING = _LATER_STANDING.replace("75659a02", "75659c02") + (
-    "940702cf0000010000000000929308a26e3191b4687474703a2f2f31302e302e302e313a323338"
-    "309309c090c2"
-)
-_GOLDEN_STANDING = _LAST_STANDING.replace("75659c02", "75659d02") + "03"
 
 
 class FormatTests(SynchronousTestCase):
@@ -57,20 +50,6 @@ class FormatTests(SynchronousTestCase):
         report = evolve(REPORT, state=PEER_STATE)
         self.assertEqual(_GOLDEN_STANDING, encode_report(report).hex())
         self.assertEqual(report, decode_report(bytes.fromhex(_GOLDEN_STANDING)))
-
-    def test_older_peer_state(self) -> None:
-        """The peer state of an older version is read."""
-        last = evolve(PEER_STATE, max_learners=1)
-        report = evolve(REPORT, state=last)
-        self.assertEqual(report, decode_report(bytes.fromhex(_LAST_STANDING)))
-        later = evolve(last, voter_list=None)
-        report = evolve(REPORT, state=later)
-        self.assertEqual(report, decode_report(bytes.fromhex(_LATER_STANDING)))
-        earlier = evolve(later, data_holders=())
-        report = evolve(REPORT, state=earlier)
-        self.assertEqual(report, decode_report(bytes.fromhex(_EARLIER_STANDING)))
-        report = evolve(REPORT, state=evolve(earlier, seen_positions=()))
-        self.assertEqual(report, decode_report(bytes.fromhex(_OLDER_STANDING)))
 
     def test_newer_version(self) -> None:
         """What a newer version adds is passed over; another format is recognised."""
