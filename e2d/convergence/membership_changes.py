@@ -78,7 +78,6 @@ from e2d.interfaces import (
     KeyValue,
     Put,
 )
-from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import (
     Alarm,
     EtcdMember,
@@ -458,15 +457,3 @@ def _check_members(step: MembershipChange, members: Sequence[EtcdMember]) -> Non
             member.member_id == member_id and member.role is role for member in members
         ):
             raise StepRefused(f"member {format_id(member_id)} is not a {role.value}")
-
-
-def key_absent(key: bytes) -> Compare:
-    """The transaction condition that a key is missing in etcd. Deprecated."""
-    warn_deprecated("key_absent", "use Compare.holds(key, None)")
-    return Compare.holds(key, None)
-
-
-def key_equal(key: bytes, value: bytes) -> Compare:
-    """The transaction condition that a key has the given value in etcd. Deprecated."""
-    warn_deprecated("key_equal", "use Compare.holds")
-    return Compare.holds(key, value)

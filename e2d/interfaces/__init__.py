@@ -8,9 +8,6 @@ None of them blocks the reactor.
 
 from __future__ import annotations
 
-from importlib import import_module
-from typing import TYPE_CHECKING
-
 from e2d.interfaces.daemon import (
     ClusterChangeRefused,
     Command,
@@ -29,7 +26,6 @@ from e2d.interfaces.daemon import (
 )
 from e2d.interfaces.data_directory import DataDirectoryError, IEtcdDataDirectory
 from e2d.interfaces.defrag import IDefragmenter
-from e2d.interfaces.deprecation import warn_deprecated
 from e2d.interfaces.discovery import (
     DiscoveryFailed,
     DiscoveryRefused,
@@ -74,18 +70,6 @@ from e2d.interfaces.snapshot_store import (
     StoredObject,
     StoreError,
 )
-
-if TYPE_CHECKING:
-    from e2d.interfaces.deprecated import CompareResult, Event, IWatch
-else:
-
-    def __getattr__(name: str) -> object:
-        if name not in __all__:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        warn_deprecated(f"{__name__}.{name}", "e2d no longer uses it")
-        return getattr(import_module("e2d.interfaces.deprecated"), name)
-
-
 from e2d.model.recovery import ORIGINAL
 
 __all__ = [
@@ -95,7 +79,6 @@ __all__ = [
     "ClusterChangeRefused",
     "Command",
     "Compare",
-    "CompareResult",
     "CompareTarget",
     "ConfigurationRefused",
     "DataDirectoryError",
@@ -106,7 +89,6 @@ __all__ = [
     "EtcdError",
     "EtcdRefused",
     "EtcdUnavailable",
-    "Event",
     "FirstMember",
     "IByteSource",
     "IChangeSource",
@@ -135,7 +117,6 @@ __all__ = [
     "ISnapshotControl",
     "ISnapshotStore",
     "IUpload",
-    "IWatch",
     "JobFailed",
     "KeyChangeRefused",
     "KeyValue",

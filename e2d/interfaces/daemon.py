@@ -10,7 +10,6 @@ from zope.interface import Attribute, Interface
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.restarts.orders import DefragPreview
 from e2d.cluster.situation import Situation
-from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import EtcdMember, Pause
 from e2d.model.trust import Stage
 from e2d.status.report import Decision, PlanReport, Report, RotationReport
@@ -22,18 +21,7 @@ if TYPE_CHECKING:
     from e2d.status.timeline import Timeline
 
 
-class _Refused(Exception):
-    def __init__(self, reason: object = "", *details: object) -> None:
-        super().__init__(reason, *details)
-
-    @property
-    def reason(self) -> str:
-        """The message that says why the request was refused. Deprecated."""
-        warn_deprecated(f"{type(self).__name__}.reason", "use str(error)")
-        return str(self)
-
-
-class ClusterChangeRefused(_Refused):
+class ClusterChangeRefused(Exception):
     """
     An operator's request to change the cluster was refused. Nothing was changed.
 
@@ -41,7 +29,7 @@ class ClusterChangeRefused(_Refused):
     """
 
 
-class ConfigurationRefused(_Refused):
+class ConfigurationRefused(Exception):
     """
     The changed configuration has errors, so it is not used.
 

@@ -9,13 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
-from typing import Any, NamedTuple, overload
+from typing import NamedTuple
 
-from attrs import field, frozen
+from attrs import frozen
 
 from zope.interface import Attribute, Interface
 
-from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import EtcdMember, EtcdStatus, LeaseID, MemberID, Revision
 from e2d.model.changes import TakeChanges
 
@@ -91,12 +90,7 @@ class Page:
     items: tuple[KeyValue, ...]
     revision: Revision
     next_key: bytes | None
-    count: int = field()
-
-    @count.default
-    def _count_items(self) -> int:
-        warn_deprecated("Page without count", "pass count", stacklevel=4)
-        return len(self.items)
+    count: int
 
 
 @frozen
@@ -125,56 +119,22 @@ class CompareTarget(Enum):
 
     VALUE = "value"
     VERSION = "version"
-    CREATE_REVISION = "create-revision"
     MOD_REVISION = "mod-revision"
 
 
-class CompareResult(Enum):
-    """The relation, such as equality, that an etcd transaction's condition tests."""
-
-    EQUAL = "=="
-    NOT_EQUAL = "!="
-    LESS = "<"
-    GREATER = ">"
-
-
-@frozen(init=False)
+@frozen
 class Compare:
     """
     A condition of a transaction: a property of a key equals the operand.
 
     A missing key has version 0 and revision 0. No comparison of its value succeeds.
 
-    :param result: deprecated; another relation than equality.
     :param operand: bytes for VALUE, int for the others.
     """
 
     key: bytes
     target: CompareTarget
     operand: bytes | int
-    result: CompareResult = field(default=CompareResult.EQUAL, kw_only=True)
-
-    @overload
-    def __init__(
-        self, key: bytes, target: CompareTarget, operand: bytes | int
-    ) -> None: ...
-    @overload
-    def __init__(
-        self,
-        key: bytes,
-        target: CompareTarget,
-        result: CompareResult,
-        operand: bytes | int,
-    ) -> None: ...
-    def __init__(
-        self, key: bytes, target: CompareTarget, *rest: Any, **named: Any
-    ) -> None:
-        if rest and isinstance(rest[0], CompareResult):
-            named["result"] = rest[0]
-            rest = rest[1:]
-        self.__attrs_init__(key, target, *rest, **named)
-        if "result" in named:
-            warn_deprecated("Compare with a result", "compare for equality")
 
     @classmethod
     def holds(cls, key: bytes, value: bytes | None) -> Compare:

@@ -30,7 +30,7 @@ class JobFailed(Exception):
 
     def __init__(
         self,
-        message: Problem | str = "",
+        message: Problem | str,
         failure: RestoreFailure | None = None,
         fault: str | None = None,
     ) -> None:

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Awaitable
 
 from e2d.interfaces import (
     Compare,
-    CompareTarget,
     Delete,
     EtcdRefused,
     IEtcdClient,
     Put,
 )
-from e2d.interfaces.deprecated import CompareResult
 from e2d.model import LeaseID, Revision
 from simulation.contracts.driving import DrivenTests, driven
 
@@ -156,18 +153,6 @@ class EtcdKeysContract(DrivenTests):
         self.assertEqual((code, message), ("OUT_OF_RANGE", words))
 
     # -- transactions ---------------------------------------------------------------
-
-    @driven
-    async def test_deprecated_comparisons(self) -> None:
-        """The relations of e2d 1.0 are not taken for equality."""
-        await self.client.put(self.below, b"x", None)
-        holding = []
-        for result in CompareResult:
-            with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-                created = Compare(self.below, CompareTarget.CREATE_REVISION, result, 0)
-            if (await self.client.transact([created], [], [])).succeeded:
-                holding.append(result.value)
-        self.assertEqual(holding, ["!=", ">"])
 
     @driven
     async def test_transaction(self) -> None:

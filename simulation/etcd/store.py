@@ -11,7 +11,6 @@ import hashlib
 import json
 import zlib
 from collections.abc import Callable, Mapping, Sequence
-from operator import eq, gt, lt, ne
 from typing import Any
 
 from attrs import define, field, frozen
@@ -328,16 +327,16 @@ class Store:
 
     def _holds(self, condition: Compare) -> bool:
         held = self._at(condition.key, self.revision)
-        if condition.target == CompareTarget.VALUE:
-            return held is not None and _compare(held.value, condition)
-        if held is None:
-            return _compare(0, condition)
-        numbers = {
-            CompareTarget.VERSION: held.version,
-            CompareTarget.CREATE_REVISION: held.create_revision,
-            CompareTarget.MOD_REVISION: held.mod_revision,
-        }
-        return _compare(numbers[condition.target], condition)
+        match condition.target:
+            case CompareTarget.VALUE:
+                assert isinstance(condition.operand, bytes)
+                return held is not None and held.value == condition.operand
+            case CompareTarget.VERSION:
+                number = 0 if held is None else held.version
+            case CompareTarget.MOD_REVISION:
+                number = 0 if held is None else held.mod_revision
+        assert isinstance(condition.operand, int)
+        return number == condition.operand
 
     def _check_put(self, put: Put) -> None:
         _check_key(put.key)
@@ -400,12 +399,6 @@ def _check_branch(branch: Sequence[Put | Delete]) -> None:
 def _check_key(key: bytes) -> None:
     if not key:
         raise _refusal("INVALID_ARGUMENT", "key is not provided")
-
-
-def _compare(held: bytes | int, condition: Compare) -> bool:
-    assert type(held) is type(condition.operand)
-    relation = {"==": eq, "!=": ne, "<": lt, ">": gt}[condition.result.value]
-    return bool(relation(held, condition.operand))
 
 
 def row_of(item: KeyValue) -> Sequence[object]:

@@ -2,8 +2,6 @@
 
 import json
 import re
-import warnings
-from importlib import import_module
 from os.path import abspath
 
 from attrs import evolve
@@ -281,17 +279,6 @@ class OutputTests(SynchronousTestCase):
         for text in (f"run {line}; or wait", f"run `{line}`"):
             given = advised(older.read(text))
             self.assertEqual((given["config"], given["key"]), (ODD_PATH, ("KEYFILE",)))
-
-    def test_deprecated_module(self):
-        """Programs that import it keep working."""
-        with warnings.catch_warnings(action="ignore"):
-            shell = import_module("e2d.shell")
-        text = f"run `{shell.with_gone(shell.keep('a b'), ['n2'])}`"
-        given = parameters(shell.split(shell.for_daemon(text, "-c", "f"))[1][1:-1])
-        self.assertEqual(
-            (given["keep"], given["gone"], given["config"]), ("a b", ("n2",), "f")
-        )
-        self.assertEqual(shell.cut(text, 9), "run ")
 
     def test_wrong_commands(self):
         """Whatever comes with a text, it does not change the text."""

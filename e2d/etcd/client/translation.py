@@ -11,7 +11,6 @@ ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
 _TARGETS = {
     CompareTarget.VERSION: ("VERSION", "version"),
-    CompareTarget.CREATE_REVISION: ("CREATE", "create_revision"),
     CompareTarget.MOD_REVISION: ("MOD", "mod_revision"),
     CompareTarget.VALUE: ("VALUE", "value"),
 }
@@ -64,7 +63,7 @@ def compare_fields(compare: Compare) -> Fields:
     return {
         "key": compare.key,
         "target": target,
-        "result": compare.result.name,
+        "result": "EQUAL",
         name: compare.operand,
     }
 

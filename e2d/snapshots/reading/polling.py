@@ -8,7 +8,6 @@ from datetime import datetime
 
 from attrs import define, evolve, field
 
-from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
@@ -18,7 +17,6 @@ from e2d.archive.manifest import ClusterHeartbeat, heartbeat_path
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.refusals import Alternative
 from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import NewestBackup, RestoreClaim, StoreAnswer, StoreState
 from e2d.model.store import Elsewhere
 from e2d.snapshots.reading.before_start import Heartbeats, StoreSurvey
@@ -64,11 +62,6 @@ _MAX_AGE_SECONDS = 365 * 24 * 3600.0
 """The greatest age of a heartbeat to believe: a store without times may give 1970."""
 
 type _Times = Mapping[ClusterFolder, datetime]
-
-
-def _without_keys() -> Callable[[], Awaitable[SnapshotKeys]]:
-    warn_deprecated("StoreCheck without keys", "pass keys", stacklevel=4)
-    return lambda: succeed(SnapshotKeys())
 
 
 @define(eq=False, repr=False)
@@ -206,7 +199,7 @@ class StoreCheck:
     _clock: IReactorTime
     _store: ISnapshotStore
     _on_change: Callable[[], None]
-    _keys: Callable[[], Awaitable[SnapshotKeys]] = field(factory=_without_keys)
+    _keys: Callable[[], Awaitable[SnapshotKeys]]
     _copy: ISnapshotStore | None = None
     _lacks_data: Callable[[], bool | None] = lambda: True
     _unmounted: Callable[[], Awaitable[str | None]] | None = None
