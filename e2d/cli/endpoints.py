@@ -126,7 +126,6 @@ def _find(
                 )
             ) from None
     else:
-        # Not /endpoints, which an older daemon lacks.
         if status.cluster.members is not None and status.loop.problem is None:
             return members_of(status), True
         configuration = given or _daemon_file(status)

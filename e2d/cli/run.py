@@ -51,7 +51,7 @@ def _original_flags(command: Callable[..., Any]) -> Callable[..., Any]:
     help="Let a new cluster serve other hosts without TLS, as the key insecure does.",
 )
 @click.option("-v", "--verbose", is_flag=True, help="Log details for developers.")
-@click.option("--load-only", is_flag=True, hidden=True)  # old daemons use it to reexec
+@click.option("--load-only", is_flag=True, hidden=True)  # the trial before a reexec
 @_original_flags
 @click.pass_context
 def run(

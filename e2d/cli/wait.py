@@ -189,7 +189,7 @@ def _warning_of(answer: WaitAnswer) -> str | None:
         return answer.warning
     return Advice(
         "could not check that the backups have the last changes of users and roles,"
-        " since etcd or an older e2d does not report them; to be sure, run ",
+        " since etcd does not report them; to be sure, run ",
         Command("e2d snapshot save"),
     )
 

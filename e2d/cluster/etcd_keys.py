@@ -257,9 +257,7 @@ class ClusterKeys:
     :param restored_as_of: the time of the backup that this generation was restored
         from, if known.
     :param restored_encrypted: whether that backup was encrypted, if known.
-    :param tokens_hang_since: the time of the restore, if it did not raise the Raft
-        index and authentication is on. `read_keys` cannot know that.
-    :param restored_at: the time of the restore. `read_keys` cannot know that either.
+    :param restored_at: the time of the restore. `read_keys` cannot know that.
     :param kubernetes_restored_at: the same time, if Kubernetes uses the data.
     :param patroni: what the restore has to tell Patroni's owner, with its time.
     :param size: the target size; None if it has not been written yet.
@@ -289,7 +287,6 @@ class ClusterKeys:
     moved_from: int | None = None
     restored_as_of: datetime | None = None
     restored_encrypted: bool | None = None
-    tokens_hang_since: datetime | None = field(default=None, eq=False)
     restored_at: datetime | None = field(default=None, eq=False)
     kubernetes_restored_at: datetime | None = field(default=None, eq=False)
     patroni: Mapping[str, datetime] = field(factory=dict)

@@ -56,7 +56,6 @@ from e2d.model import (
     format_id,
 )
 from e2d.model.etcd import LongLock
-from e2d.model.recovery import MIN_RESTORED_INDEX
 from e2d.rpc.errors import is_leader_change
 from e2d.support.deadlines import TimedOut, within
 
@@ -119,7 +118,6 @@ class EtcdQueries:
     _client: IEtcdClient
     _peers: IEtcdPeers
     _restores: dict[ClusterID, tuple[datetime | None, bool]] = field(factory=dict)
-    _hang_since: dict[ClusterID, datetime | None] = field(factory=dict)
     _freed: dict[ClusterID, set[LongLock]] = field(factory=dict)
 
     async def ask(self, other_urls: Sequence[Sequence[str]] = ()) -> Answers:
@@ -158,7 +156,6 @@ class EtcdQueries:
         known = None if isinstance(members, EtcdError) else tuple(members)
         own_status = None if isinstance(status, EtcdError) else status
         if own_status is not None and isinstance(keys, ClusterKeys):
-            keys = await self._with_old_tokens(keys, own_status)
             keys = await self._with_restore_time(keys, own_status.cluster_id)
         unproved = None
         if own_status is not None and isinstance(members, EtcdUnavailable):
@@ -239,26 +236,6 @@ class EtcdQueries:
         item = await self._client.get(LINEAGE)
         keys = read_keys([(LINEAGE, item.value)] if item else [])
         return evolve(keys, unusable=frozenset({PREFIX}))
-
-    async def _with_old_tokens(
-        self, keys: ClusterKeys, status: EtcdStatus
-    ) -> ClusterKeys:
-        """
-        Add ``tokens_hang_since`` to the keys.
-
-        Etcd is asked once for each restore, because it logs a warning each time.
-        """
-        cluster = status.cluster_id
-        if keys.restored != cluster or not 0 < status.raft_index < MIN_RESTORED_INDEX:
-            return keys
-        if cluster not in self._hang_since:
-            await self._within_limit(self._ask_about_restore(cluster))
-        return evolve(keys, tokens_hang_since=self._hang_since.get(cluster))
-
-    async def _ask_about_restore(self, cluster: ClusterID) -> None:
-        has_logins = await self._client.auth_enabled()
-        marker = await self._client.get(VOLATILE_MARKER) if has_logins else None
-        self._hang_since[cluster] = read_restore_time(marker.value) if marker else None
 
     async def _with_restore_time(
         self, keys: ClusterKeys, cluster: ClusterID

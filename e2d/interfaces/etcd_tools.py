@@ -26,8 +26,6 @@ class FirstMember:
     :param token: etcd's ``--initial-cluster-token``; None for a random one.
     :param first_index: the Raft index at which all initial members begin. None chooses
         one above those of earlier clusters; 0 keeps that of etcd's restore tool.
-    :param ends_sessions: False to match members that e2d 1.4 or older has restored,
-        which keep all leases.
     """
 
     name: NodeName
@@ -35,7 +33,6 @@ class FirstMember:
     cluster: str | None = None
     token: str | None = None
     first_index: int | None = None
-    ends_sessions: bool = True
 
 
 SCRATCH_MEMBER = FirstMember(name=NodeName("scratch"), peer_url="http://127.0.0.1:0")

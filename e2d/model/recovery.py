@@ -18,7 +18,7 @@ from e2d.model.etcd import EtcdMember, LogPosition, LongLock
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 
 MIN_RESTORED_INDEX = 10**11
-"""Restored data begins at this Raft index or above, except with e2d 1.2 and older."""
+"""Restored data begins at this Raft index or above."""
 
 ORIGINAL = "original"
 """The object name that stands for Go e2d's snapshot. No other object has this name."""

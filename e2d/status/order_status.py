@@ -53,7 +53,6 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
         moved_from=None if keys is None else keys.moved_from,
         as_of=None if keys is None else keys.restored_as_of,
         damaged_written_at=damaged_written_at(situation),
-        old_tokens_may_hang=old_tokens_may_hang(situation),
         kubernetes_restored=kubernetes_restored(situation),
         patroni=patroni_notes(situation),
         long_locks=situation.observation.long_locks,
@@ -69,16 +68,6 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
         waits_for=None if awaits is None else awaits.reason,
         remedy=None if awaits is None else awaits.remedy,
     )
-
-
-def old_tokens_may_hang(situation: Situation) -> bool:
-    """
-    Whether a restore in the last day may have left clients with a password hanging.
-
-    See Note [Old tokens] in ``e2d/etcd/data/first_index.py``.
-    """
-    keys = situation.observation.keys
-    return keys is not None and _is_recent(situation, keys.tokens_hang_since)
 
 
 def kubernetes_restored(situation: Situation) -> bool:

@@ -368,9 +368,6 @@ class RecoveryReport:
     :param waits_for: what a restore waits for, if anything.
     :param as_of: the time up to which the restored backup had all writes; None if
         unknown.
-    :param old_tokens_may_hang: whether an older e2d made the last restore, so that etcd
-        may never answer a client that logged in before it. False after a day, and
-        without authentication.
     :param kubernetes_restored: whether data of Kubernetes was restored in the last day.
     :param patroni: ``switchover`` if a restore in the last day cancelled one of
         Patroni's.
@@ -393,7 +390,6 @@ class RecoveryReport:
     waits_for: str | None = None
     remedy: str | None = None
     as_of: datetime | None = None
-    old_tokens_may_hang: bool = False
     kubernetes_restored: bool = False
     patroni: tuple[str, ...] = ()
     restored_recently: bool = False

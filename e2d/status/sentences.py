@@ -286,12 +286,6 @@ RESTART_CACHES = (
 )
 """The advice after every restore. e2d can only end the sessions that it recognizes."""
 
-RESTART_CLIENTS = (
-    "Restart any client that last logged in with a password before the restore, such as"
-    " Patroni: etcd may never answer its old token"
-)
-"""The advice after a restore that did not raise the Raft index."""
-
 CHECK_PODS = (
     "Kubernetes may have gone back, but its volumes have not. Unless you stopped it for"
     " the restore, check for pods and Jobs that run twice, and restart its API servers,"
@@ -338,8 +332,6 @@ def restored_rows(status: Status) -> Iterator[str]:
     yield from damage_loss(recovery.damaged_written_at)
     if recovery.restored_recently:
         yield RESTART_CACHES
-    if recovery.old_tokens_may_hang:
-        yield f"e2d 1.2 or older made that restore. {RESTART_CLIENTS}"
     if recovery.kubernetes_restored:
         yield CHECK_PODS
     yield from patroni_advice(recovery.patroni)

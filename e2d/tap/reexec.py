@@ -63,10 +63,10 @@ def own_trial(reactor: IDaemonReactor) -> Trial:
             done = await within(reactor, LOAD_SECONDS, loading)
         except TimedOut:
             return f"the installed e2d did not load in {LOAD_SECONDS:g} s; try again"
+        if not done.failure:
+            return None
         last_line = done.errors.rpartition("\n")[2]
         reason = last_line.removeprefix("e2d: ") or done.failure
-        if not done.failure or "--load-only" in reason:  # 1.1 has no such option
-            return None
         return f"the installed e2d cannot start ({reason}); fix that, and try again"
 
     return trial

@@ -122,7 +122,6 @@ class ReadsTests(ReadsCase):
                     "kubernetes_restored",
                     "long_locks",
                     "moved_from",
-                    "old_tokens_may_hang",
                     "order",
                     "order_id",
                     "patroni",

@@ -15,6 +15,8 @@ RECOVERY_PREVIEW = {
     "preview": [],
     "refusal": None,
     "premise": "seen",
+    "replaces": [],
+    "serial": 1,
     "order_id": None,
     "after_generation": None,
 }

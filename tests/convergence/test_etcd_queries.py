@@ -338,38 +338,15 @@ class RemovedTests(AskingCase):
         self.assertFalse(self.successResultOf(asking))
 
 
-class LoginClient(HurtClient):
-    """A member with authentication."""
-
-    probes = 0
-
-    async def auth_enabled(self) -> bool:
-        """It is on."""
-        self.probes += 1
-        return True
-
-
 class RestoredTests(AskingCase):
-    """A cluster that was restored at a low Raft index."""
+    """A cluster that was restored."""
 
     def setUp(self) -> None:
-        """It has the keys that e2d 1.2 writes."""
+        """It has the keys that a restore writes."""
         super().setUp()
         cluster = format_id(self.asked().status.cluster_id)
         self.put(RESTORED, f'{{"cluster": "{cluster}"}}'.encode())
         self.put(VOLATILE_MARKER, b"2026-05-04T03:02:01Z")
-
-    def test_without_authentication(self) -> None:
-        """No client has a token."""
-        self.assertIsNone(self.asked().keys.tokens_hang_since)
-
-    def test_with_authentication(self) -> None:
-        """The time of the restore is known, and etcd is asked only once."""
-        machine = self.world.machines[self.leader]
-        client = LoginClient(world=self.world, origin=machine, url=machine.client_url)
-        queries = self.make_queries(client, self.peers)
-        times = [str(self.asked(queries).keys.tokens_hang_since) for _ in range(2)]
-        self.assertEqual((times, client.probes), (["2026-05-04 03:02:01+00:00"] * 2, 1))
 
     def test_without_kubernetes(self) -> None:
         """Other data needs no advice about pods, but about its own clients."""

@@ -139,4 +139,4 @@ class DropletTests(CloudTestCase):
         self.assert_kept()
         host = next(iter(self.hosts.values()))
         host.write("/root/escrow", self.outputs["escrow_key"])
-        host.sh("set -a; . /etc/e2d.conf; e2d snapshot verify --open-with /root/escrow")
+        host.sh("set -a; . /etc/e2d.conf; e2d snapshot verify --key /root/escrow")

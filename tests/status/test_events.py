@@ -463,15 +463,6 @@ class TroubleTests(EventCase):
         self.turn(evolve(new, status=status))
         return self.log.events[2].text
 
-    def test_restored_by_an_older_node(self) -> None:
-        """The event says which clients to restart."""
-        self.assertIn("password", self.restored(tokens_hang_since=WELL.now_at))
-
-    def test_restored_a_day_ago(self) -> None:
-        """That advice has ended."""
-        since = WELL.now_at - timedelta(days=1)
-        self.assertNotIn("password", self.restored(tokens_hang_since=since))
-
     def test_kubernetes_restored(self) -> None:
         """The event warns of pods that run twice."""
         self.assertIn("pods", self.restored(kubernetes_restored_at=WELL.now_at))

@@ -22,7 +22,6 @@ from e2d.model.etcd import parse_line
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.reading.outline import catalogue_in
-from e2d.status.sentences import RESTART_CLIENTS
 from e2d.status.text import printable
 
 _STEPS = """\
@@ -37,7 +36,8 @@ Copy the file to each member, and run this there with the member's own --name,
   {restore}
 Before etcd 3.5.10, use a later etcdutl 3.5. Delete the file: it is not encrypted.
 {swap}
-Only after a restore by hand: {clients}."""
+Only after a restore by hand: Restart any client that last logged in with a password \
+before the restore, such as Patroni: etcd may never answer its old token."""
 
 _IN_CONTAINER = """
 Run it in a container that has etcd's volume, and ETCD_DATA_DIR set to etcd's data."""
@@ -158,7 +158,6 @@ async def restore_steps(
     return _STEPS.format(
         build=build,
         container=_IN_CONTAINER if setup.is_container else "",
-        clients=RESTART_CLIENTS,
         fetch=fetch.line,
         restore="\n  ".join(lines) or restore.line,
         swap="\n".join(

@@ -40,9 +40,8 @@ pod runs twice, keep its API servers, kubelets and containers stopped meanwhile.
 
 STOP_REPLICAS = """\
 If you use Patroni: its leader key is deleted, and a scheduled switchover is CANCELLED.
-A replica may replace a healthy primary if synchronous_mode is on, if the primary is
-newer than the backup, or if a node with e2d 1.3 restores, which keeps the switchover.
-To prevent that:
+A replica may replace a healthy primary if synchronous_mode is on, or if the primary is
+newer than the backup. To prevent that:
 1. BEFORE the restore, run `patronictl pause --wait` if etcd still serves.
 2. Stop Patroni on the replicas. Without the pause, this stops their PostgreSQL, and the
    primary takes no writes until etcd is back, even with failsafe_mode.

@@ -57,23 +57,14 @@ def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add ``--key`` and ``--unsigned``; the command gets them as `KeyOptions`."""
 
     @wraps(command)
-    def called(
-        key: tuple[str, ...],
-        open_with: tuple[str, ...],
-        *,
-        unsigned: bool,
-        **others: object,
-    ) -> object:
-        opening = KeyOptions(files=key + open_with, unsigned=unsigned)
-        return command(opening=opening, **others)
+    def called(key: tuple[str, ...], *, unsigned: bool, **others: object) -> object:
+        return command(opening=KeyOptions(files=key, unsigned=unsigned), **others)
 
     decorated = click.option(
         "--unsigned",
         is_flag=True,
         help="Accept a backup without a signature, or signed by an unknown key.",
     )(called)
-    # An older name of --key, which scripts may use.
-    decorated = path_option("--open-with", multiple=True, hidden=True)(decorated)
     return path_option(
         "--key",
         metavar="KEYFILE",

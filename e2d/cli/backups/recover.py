@@ -34,7 +34,6 @@ from e2d.cli.terminal import (
 )
 from e2d.status.sentences import (
     RESTART_CACHES,
-    RESTART_CLIENTS,
     job_row,
     lock_advice,
     patroni_advice,
@@ -421,10 +420,7 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
     if status.ready and recovery.generation == generation:
         alarms = {alarm.alarm for alarm in status.cluster.alarms or ()}
         message = f"{done}: {_READS_ONLY if 'NOSPACE' in alarms else 'etcd serves'}"
-        message += f". {RESTART_CACHES}"
-        if recovery.old_tokens_may_hang:
-            message += f". {RESTART_CLIENTS}"
-        message = joined(". ", [message, *advice])
+        message = joined(". ", [message, RESTART_CACHES, *advice])
         return {"generation": generation, "ready": True, "message": message}
     alone = plan.code == "E2D-W25" and plan.remedy is not None
     if not (alone or plan.kind == "halt" or plan.code in _LASTING_CODES):

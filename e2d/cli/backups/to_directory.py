@@ -9,12 +9,6 @@ other runs. Among them is ``--attempt``, which holds a random label, the revisio
 etcd's revision bump starts from, the first Raft index, and a checksum of these, the
 backup and the member list. That value is also etcd's cluster token. So members only
 accept each other if they were built from the same arguments.
-
-An attempt of e2d 1.2 has no index, and its members keep that of etcd's tool. An attempt
-with an index has a longer checksum, so that 1.2 refuses it.
-
-An attempt of 1.4 or older has a shorter label, and its members keep all leases. If a
-later attempt revokes any, it is printed with a mark, so that those releases refuse it.
 """
 
 from __future__ import annotations
@@ -38,7 +32,6 @@ from e2d.cli.backups.agent import initial_cluster, last_heartbeat
 from e2d.cli.backups.applications import (
     KUBERNETES,
     PATRONI,
-    REVOKE_SESSIONS,
     Applications,
 )
 from e2d.cli.backups.cluster_reset import reset_steps
@@ -72,7 +65,7 @@ from e2d.snapshots.restoring.fetching import SnapshotFetcher, append_checksum
 from e2d.snapshots.restoring.restorer import Restorer
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.status.json_form import Document
-from e2d.status.sentences import RESTART_CLIENTS, lock_advice
+from e2d.status.sentences import lock_advice
 from e2d.status.text import format_size, printable
 from e2d.support.files import (
     RunInPool,
@@ -94,8 +87,8 @@ _V2_KEYS = (
 )
 
 _LABEL_DIGITS = 10
-_REVOKES = "s"
-"""The mark before the checksum, which is no digit; see Note [One attempt]."""
+_ATTEMPT = re.compile(rf"[0-9a-f]{{{_LABEL_DIGITS}}}-[0-9]+-[0-9]+-[0-9a-f]+")
+"""The form of ``--attempt``; see Note [One attempt]."""
 
 
 @frozen(kw_only=True)
@@ -171,11 +164,13 @@ class RestoreToDirectory:
             raise Failed(f"{problem}: {_LIST_MEMBERS}")
         if problem:
             echo(f"WARNING: {problem}", err=True)
-        attempt = attempt and attempt.replace(f"-{_REVOKES}", "-")
+        attempt = attempt and attempt.replace("-s", "-")  # e2d 1.6 marks the checksum
         token = attempt or _new_attempt(heartbeat)
         state = await self._pool.run(self._name_state)
         own = evolve(own, token=_with_checksum(token, state, own))
-        if attempt not in (None, own.token):
+        if attempt is not None and (
+            attempt != own.token or not _ATTEMPT.fullmatch(attempt)
+        ):
             raise WrongUsage(
                 "--attempt is for another state or other members: type the command"
                 " as it was printed, or begin again for all members without it"
@@ -214,16 +209,15 @@ class RestoreToDirectory:
         if self._dry_run:
             return await self._check()
         directory = os.path.realpath(self._directory)
-        label, above, *index, _ = str(own.token).split("-")
-        first_index = int(index[0]) if index else 0
+        label, above, index, _ = str(own.token).split("-")
+        first_index = int(index)
         async with self._fetched(directory) as work:
-            old_index = read_applied_index(work.given_snapshot)
             if attempt is None:
+                old_index = read_applied_index(work.given_snapshot)
                 first_index = max(first_index, _index_above(old_index))
                 token = f"{label}-{above}-{first_index}-"
                 own = evolve(own, token=_with_checksum(token, state, own))
-            is_current = len(label) == _LABEL_DIGITS
-            own = evolve(own, first_index=first_index, ends_sessions=is_current)
+            own = evolve(own, first_index=first_index)
             line, data = await self._prepare(work, own, int(above), setup)
             with open(database_in(work.path), "rb") as file:
                 auth = "on" if read_users(file).auth.enabled else "off"
@@ -234,17 +228,14 @@ class RestoreToDirectory:
             kubernetes=KUBERNETES in data.key_endings,
             patroni=PATRONI in data.key_endings,
         )
-        then = [] if own.ends_sessions else [REVOKE_SESSIONS]
         setup = evolve(setup, applications=found, wait_seconds=data.wait_seconds)
         steps = [
             *_summary(directory, line, data),
             f"Authentication is {auth}, as in the snapshot. TLS is not affected.",
             *([_V2_KEYS] if await self._pool.run(partial(may_use_v2, setup)) else []),
             *(() if attempt else self._for_others(own, data)),
-            *setup.steps(directory, label, line, *then),
+            *setup.steps(directory, label, line),
         ]
-        if auth == "on" and first_index <= old_index:
-            steps.append(f"{RESTART_CLIENTS}.")
         return {"first_revision": data.first_revision, "steps": steps}
 
     async def _build_snapshot(self, heartbeat: ClusterHeartbeat | None) -> Document:
@@ -371,11 +362,9 @@ class RestoreToDirectory:
         if self._backup.manifest and not self._file:
             revision = self._backup.up_to or self._backup.manifest.revision
             command = command.with_options("--revision", str(revision))
-        start, _, checksum = str(own.token).rpartition("-")
-        attempt = f"{start}-{_REVOKES if data.revoked_leases else ''}{checksum}"
         command = command.with_options(
             *(*self._options, "--to-dir", self._directory),
-            *("--initial-cluster", str(own.cluster), "--attempt", attempt),
+            *("--initial-cluster", str(own.cluster), "--attempt", str(own.token)),
         )
         names = _peer_urls(str(own.cluster))
         for name in sorted(names.keys() - {own.name}):
@@ -384,8 +373,6 @@ class RestoreToDirectory:
         former = {old.name for old in data.old_members if old.started} - names.keys()
         add = "needs `etcdctl member add` and an empty directory"
         if len(names) > 1:
-            if data.revoked_leases:
-                yield "They need an e2d newer than 1.4, to revoke the same leases."
             yield "Each prints its own steps. Never use these commands again later:"
             yield f"a member that has run and lost its data {add}."
         for name in sorted(former):
@@ -439,8 +426,7 @@ def _with_checksum(token: str, state: str, own: FirstMember) -> str:
     """
     start = token.rpartition("-")[0]
     checksum = hashlib.sha256(ascii((start, state, own.cluster)).encode())
-    digits = 8 if start.count("-") == 1 else 10
-    return f"{start}-{checksum.hexdigest()[:digits]}"
+    return f"{start}-{checksum.hexdigest()[:10]}"
 
 
 def _index_above(known: int) -> int:

@@ -14,7 +14,7 @@ class RecoveryAnswer:
     """
     The daemon's answer to a recovery request or to its preview.
 
-    See `e2d.api.documents.preview_document`. Older daemons omit the optional fields.
+    See `e2d.api.documents.preview_document`.
 
     :param sent: the JSON that it was read from, for ``--json``.
     """
@@ -25,9 +25,9 @@ class RecoveryAnswer:
     premise: str
     order_id: str | None
     after_generation: int | None
-    serial: int | None = None
+    serial: int | None
     replaces: tuple[str, ...] = field(
-        default=(), validator=deep_iterable(matches_re("[0-9a-f]{1,16}"))
+        validator=deep_iterable(matches_re("[0-9a-f]{1,16}"))
     )
     sent: Document = field(factory=dict, metadata={"json": False})
 

@@ -18,7 +18,7 @@ from e2d.cli.daemon import exchange
 from e2d.cli.daemon.answers import RecoveryAnswer, RestartOrder
 from e2d.cli.daemon.exchange import ANSWER_TIMEOUT_SECONDS, NoAnswer
 from e2d.cli.daemon.following import await_answer
-from e2d.cli.terminal import WrongUsage, understood
+from e2d.cli.terminal import understood
 from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import IDaemonReactor
 from e2d.status.document import Status
@@ -36,12 +36,6 @@ MEMBER_TIMEOUT_SECONDS = 30.0
 Seconds to wait for a membership request to be written to etcd, which may be electing a
 leader.
 """
-
-_MAY_PRUNE = (
-    "warning: the running e2d is older than this command, so snapshot.retention may"
-    " now delete the oldest backup, even if you chose that one. Next time, restart e2d"
-    " after an upgrade"
-)
 
 SAVE_TIMEOUT_SECONDS = 30.0
 """
@@ -146,11 +140,6 @@ class DaemonClient:
         request = exchange.format_request("POST", "snapshot", body)
         try:
             await self._ask_once(request, SAVE_TIMEOUT_SECONDS)
-        except WrongUsage:
-            if prune:
-                raise
-            click.echo(_MAY_PRUNE, err=True)  # up to 1.5, the request has no options
-            await self.save_changes()
         except NoAnswer as error:
             raise click.ClickException(str(error)) from None
 

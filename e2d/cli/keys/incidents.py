@@ -141,7 +141,6 @@ class IncidentReport:
             "incidents": entries,
             "incidents_limited": is_limited,
             "deletions": list(self._namespaces(incidents)),
-            "before_other_deletes": None,
         }
         names = (
             gone.name

@@ -1,7 +1,6 @@
 """
 The steps that ``e2d scale`` prints for a single node that does not gossip.
 
-They are made from the status alone, because the daemon of e2d 1.3 accepts such a size.
 They end without another ``e2d scale``: a changed ``requiredClusterSize`` grows the
 cluster, whichever size is on record.
 """

@@ -30,7 +30,6 @@ from e2d.etcd.process.command_line import (
     address_flags,
     etcd_arguments,
     flags_in,
-    hidden_levels,
     passwords_only_in,
     peer_access_in,
     quarantine_host,
@@ -328,14 +327,6 @@ def settings_warning(
         flags = [flag for flag in flags if flag != f"--{SNAPSHOT_COUNT_FLAG}"]
     if not flags:
         return None
-    is_as_configured = (
-        flags_in(launch.command).get("log-level") == settings.options.log_level
-    )
-    if is_as_configured and hidden_levels(settings) and flags == ["--log-level"]:
-        return (
-            "an older e2d started this etcd, so refused clients are not reported until"
-            " etcd's next start"
-        )
     return Advice(
         "etcd is running with settings that differ from the configuration"
         f" ({', '.join(flags[:5])}): restart to apply (",

@@ -25,10 +25,10 @@ so no lease expires meanwhile. The trial's etcd must have a quorum alone, so it 
 the other members from its copy.
 
 A member whose quota is nearly filled always compacts, since etcd's first start would
-grow the file. So does e2d 1.3. The hashes are equal even if only some members have
-compacted, because raising the revision marks the whole history as compacted. An
-unknown or disabled quota counts as the configured one, or else as etcd's default: a
-needless compaction only costs time, while a missing one can stop all writes.
+grow the file. The hashes are equal even if only some members have compacted, because
+raising the revision marks the whole history as compacted. An unknown or disabled quota
+counts as the configured one, or else as etcd's default: a needless compaction only
+costs time, while a missing one can stop all writes.
 """
 
 from __future__ import annotations
@@ -313,8 +313,7 @@ class RestoreSteps:
         :return: the edits, and whether Patroni uses ``synchronous_mode``.
         """
         database = database_in(self.restored)
-        keeps_leases = self._member is not None and not self._member.ends_sessions
-        if keeps_leases or found.search is None:
+        if found.search is None:
             return Edits(first_revision=data.first_revision), False
         deleted: dict[bytes, bytes] = {}
         is_synchronous = False

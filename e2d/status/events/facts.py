@@ -32,7 +32,6 @@ from e2d.model.maintenance import DefragRequest
 from e2d.status.order_status import (
     damaged_written_at,
     kubernetes_restored,
-    old_tokens_may_hang,
     patroni_notes,
 )
 from e2d.status.report import PlanReport
@@ -58,8 +57,7 @@ class ClusterSummary:
     :param causes: why a voter is silent, as far as that is known.
     :param restored_here: whether this node restored the cluster from a backup or from a
         survivor's data.
-    :param old_tokens_may_hang: as in `e2d.status.report.RecoveryReport`.
-    :param kubernetes_restored: likewise.
+    :param kubernetes_restored: as in `e2d.status.report.RecoveryReport`.
     :param damaged_written_at: likewise.
     :param patroni: likewise.
     :param full: whether the alarm NOSPACE is raised; None if that is not known.
@@ -78,7 +76,6 @@ class ClusterSummary:
     down: frozenset[MemberID] = frozenset()
     causes: Mapping[MemberID, str | None] = field(factory=dict)
     restored_here: bool = False
-    old_tokens_may_hang: bool = False
     kubernetes_restored: bool = False
     damaged_written_at: datetime | None = None
     patroni: tuple[str, ...] = ()
@@ -214,7 +211,6 @@ def _cluster(situation: Situation) -> ClusterSummary | None:
         silent=frozenset(causes),
         causes=causes,
         restored_here=restored_here,
-        old_tokens_may_hang=old_tokens_may_hang(situation),
         damaged_written_at=damaged_written_at(situation),
         kubernetes_restored=kubernetes_restored(situation),
         patroni=patroni_notes(situation),

@@ -28,7 +28,6 @@ from e2d.status.json_form import to_json
 from e2d.status.sentences import (
     CHECK_PODS,
     RESTART_CACHES,
-    RESTART_CLIENTS,
     damage_loss,
     patroni_advice,
     restore_loss,
@@ -318,8 +317,6 @@ def _restore(before: Summary | None, now: Summary) -> Change | None:
             f"The cluster was restored, and serves as generation {generation}."
             f" {restore_loss(cluster.keys.restored_as_of)}. {RESTART_CACHES}"
         )
-        if cluster.old_tokens_may_hang:
-            text += f". {RESTART_CLIENTS}"
         if cluster.kubernetes_restored:
             text += f". {CHECK_PODS}"
         damage = damage_loss(cluster.damaged_written_at)

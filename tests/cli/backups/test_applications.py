@@ -23,8 +23,8 @@ class PreviewTests(SynchronousTestCase):
         self.assertRegex(self.text(patroni=True), wanted)
 
     def test_limits(self) -> None:
-        """It names the outage that the steps can cause, and older restorers."""
-        self.assertRegex(self.text(patroni=True), r"1\.3.*failsafe_mode")
+        """It names the outage that the steps can cause."""
+        self.assertIn("failsafe_mode", self.text(patroni=True))
 
     def test_unknown(self) -> None:
         """Data that could not be searched may have Patroni."""

@@ -24,6 +24,8 @@ TAKEN = RecoveryAnswer(
     premise="",
     order_id="ours",
     after_generation=1,
+    serial=1,
+    replaces=(),
 )
 
 

@@ -46,7 +46,7 @@ class ToDirectoryTests(StoreCase):
                 member_id=MemberID(1),
                 revision=1,
                 first_revision=2,
-                revoked_leases=int(member.ends_sessions),
+                revoked_leases=1,
                 key_endings=frozenset(),
             )
 
@@ -74,9 +74,8 @@ class ToDirectoryTests(StoreCase):
         self.assertEqual(os.listdir(self.directory), ["member"])
 
     def test_locks_end(self) -> None:
-        """The leases of locks are revoked."""
-        self.assertNotIn("keeps all leases", self.restore())
-        self.assertTrue(self.built[0].member.ends_sessions)
+        """The output says that the leases of locks are revoked."""
+        self.assertIn("are revoked: 1", self.restore())
 
     def test_v2_keys(self) -> None:
         """Only the steps for an etcd with the v2 API warn about its keys."""
@@ -90,18 +89,23 @@ class ToDirectoryTests(StoreCase):
         attempt = re.search(r"--attempt (\S+)", self.restore())[1]
         self.restore("--attempt", attempt, member="b")
         first, second = (
-            (each.member.token, each.member.first_index, each.member.ends_sessions)
-            for each in self.built
+            (each.member.token, each.member.first_index) for each in self.built
         )
         self.assertEqual(second, first)
 
-    def test_attempt_of_older_release(self) -> None:
-        """The member keeps its locks as the first one did, and the steps say so."""
+    def test_marked_attempt(self) -> None:
+        """The ``s`` that e2d 1.6 prints before the checksum is no part of the token."""
+        attempt = re.search(r"--attempt (\S+)", self.restore())[1]
+        self.restore("--attempt", "-s".join(attempt.rsplit("-", 1)), member="b")
+        self.assertEqual([each.member.token for each in self.built], [attempt] * 2)
+
+    def test_attempt_of_another_form(self) -> None:
+        """It is refused in spite of its checksum, since the members could differ."""
         self.patch(to_directory.RestoreToDirectory, "_name_state", lambda _: "state")
         own = SimpleNamespace(cluster=MEMBERS)
-        attempt = to_directory._with_checksum("0123abcd-7-", "state", own)
-        self.assertIn("keeps all leases", self.restore("--attempt", attempt))
-        self.assertFalse(self.built[0].member.ends_sessions)
+        attempt = to_directory._with_checksum("0123abcd-7-7-", "state", own)
+        self.restore("--attempt", attempt, exit_code=2)
+        self.assertEqual(self.built, [])
 
     def test_other_attempt(self) -> None:
         """An attempt for another state is refused."""

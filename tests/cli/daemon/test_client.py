@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import sys
-from io import StringIO
-
 import click
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -54,21 +51,17 @@ class SavingTests(SynchronousTestCase):
         error = self.failureResultOf(self.saving, click.ClickException)
         self.assertIn("older", str(error.value))
 
-    def test_older_daemon(self) -> None:
-        """A daemon that refuses the option still takes the snapshot, with a warning."""
-        self.patch(sys, "stderr", said := StringIO())
+    def test_without_pruning(self) -> None:
+        """The request says that the snapshot must not displace older ones."""
         daemon = DaemonClient("/run/e2d.sock", self.clock)
         saving = Deferred.fromCoroutine(daemon.save_changes(prune=False))
-        for code, body in ((b"400", b'{"prune": false}'), (b"200", b"")):
-            self.assertNoResult(saving)
-            protocol = self.clock.unixClients[-1][1].buildProtocol(None)
-            protocol.makeConnection(transport := StringTransport())
-            self.clock.advance(0)
-            self.assertEqual(transport.value().partition(b"\r\n\r\n")[2], body)
-            protocol.dataReceived(b"HTTP/1.0 %s -\r\n\r\n{}" % code)
-            protocol.connectionLost(None)
+        protocol = self.clock.unixClients[-1][1].buildProtocol(None)
+        protocol.makeConnection(transport := StringTransport())
+        self.clock.advance(0)
+        self.assertEqual(transport.value().split(b"\r\n")[-1], b'{"prune": false}')
+        protocol.dataReceived(b"HTTP/1.0 200 OK\r\n\r\n{}")
+        protocol.connectionLost(None)
         self.successResultOf(saving)
-        self.assertIn("retention", said.getvalue())
 
     def test_interrupted(self) -> None:
         """Ctrl-C is no failure of the snapshot, after which a command would go on."""

@@ -16,6 +16,7 @@ ORDER = {
     "preview": [],
     "refusal": None,
     "premise": "p",
+    "replaces": [],
     "order_id": "a1",
     "serial": 1,
     "after_generation": 0,

@@ -150,7 +150,7 @@ class CommandTests(DaemonTestCase):
         node.configure(snapshot={**snapshot, "passphraseFile": None})
         self.assertIn("decrypting", self.failed(node, 1, "verify"))
         key = str(node.root / "ca.key")
-        self.assertIn("whole", self.done(node, "verify", "--open-with", key))
+        self.assertIn("whole", self.done(node, "verify", "--key", key))
         (node.root / "other").write_text("ab" * 32)
         node.configure(snapshot=snapshot)
         other = str(node.root / "other")

@@ -44,7 +44,7 @@ class StoryTests(GettingStartedCase):
     @step
     def escrow_key_opens_the_backups(self) -> None:
         """The key in keep/ decrypts the newest snapshot."""
-        self.sh("cd keep; e2d snapshot verify -c node/e2d.yaml --open-with escrow.key")
+        self.sh("cd keep; e2d snapshot verify -c node/e2d.yaml --key escrow.key")
 
     @step
     def two_nodes_go_on(self) -> None:

@@ -61,7 +61,7 @@ class StolenKeyTests(RestoreTestCase):
         self.assertIn("sign", refused.out + refused.err)
         shutil.move(node.root / "pki/aside", node.root / "earlier")
         key = str(node.root / "stolen/ca.key")
-        command(node, "snapshot", "verify", signed, "--open-with", key)
+        command(node, "snapshot", "verify", signed, "--key", key)
 
         save(cluster, node)
         lose(node)
