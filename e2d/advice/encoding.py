@@ -1,6 +1,5 @@
 """
-Encodes the commands that a message recommends, to be sent beside its text. Older
-versions of e2d read only the text.
+Encodes the commands that a message recommends, to be sent beside its text.
 
 Each command is ``[offset, argv, selector, where]``. It counts only if the text has that
 very command at that offset, so the list cannot change what a message says.

@@ -10,7 +10,7 @@ from textwrap import wrap
 
 from attrs import frozen
 
-from e2d.advice import Advice, Command, cut, older
+from e2d.advice import Advice, Command, cut, spans
 from e2d.status.text import printable
 
 WIDTH = 80
@@ -73,7 +73,7 @@ def paragraph(label: str, text: str, indent: int) -> list[str]:
     # Commands are not wrapped, because each half would run when it is pasted.
     code: deque[str | Command] = deque()
     prose = ""
-    for piece, is_code in older.spans_with_unmarked(printable(text)):
+    for piece, is_code in spans(printable(text)):
         if is_code:
             code.append(piece)
             prose += "\1".ljust(len(str(piece)), "\0")

@@ -19,7 +19,6 @@ from datetime import UTC, datetime
 from attrs import asdict, evolve, field, frozen
 
 from e2d import fields as check
-from e2d.advice import older
 from e2d.advice.problem import Problem
 from e2d.cluster.key_text import cited, count, operator, word
 from e2d.cluster.restarts.record import RESTART, RestartRecord, read_restart
@@ -648,7 +647,8 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
         return None
     problem = record.if_valid("problem", printable_text)
     if (without_etcd := record.if_valid("failed_without_etcd", check.boolean)) is None:
-        without_etcd = older.is_without_etcd(problem or "")
+        # The records of earlier releases say it only in words.
+        without_etcd = "verifying the backup without etcd" in (problem or "")
     return DrillRecord(
         generation=generation,
         ended_at=record.if_valid("ended_at", _time),

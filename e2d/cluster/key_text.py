@@ -14,7 +14,7 @@ import re
 
 from e2d import fields as check
 from e2d.advice import printable
-from e2d.advice.older import KEY_SAYS
+from e2d.advice.drills import KEY_SAYS
 
 MAX_QUOTED = 600
 """

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import field, frozen
 
-from e2d.advice import converted, cut, older
+from e2d.advice import converted, cut
 from e2d.advice.encoding import encode_commands, with_commands
 from e2d.model.identities import Address
 
@@ -48,11 +48,7 @@ _LAST_SECOND = 253402300799
 _IP = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:]+")
 
 _BEFORE_REMEDY = ". What to do: "
-"""
-The separator between a problem and its remedy in a status line.
-
-e2d 1.0 recognizes the line of a wait or a halt by these words.
-"""
+"""The separator between the problem of a wait or a halt and its remedy."""
 
 
 @frozen
@@ -81,14 +77,6 @@ class NodeWarning:
     def __str__(self) -> str:
         """Format a node's warning as one line: its code, text and remedy."""
         return f"{self.code}: " + self.message if self.code else self.message
-
-    @classmethod
-    def from_older(cls, line: str, node: str | None = None) -> NodeWarning:
-        """
-        Parse a warning that an older e2d sent as one line, with or without a code.
-        """
-        code, text, remedy = older.warning_parts(line)
-        return cls(code, text, remedy or None, node, is_plan=bool(remedy))
 
 
 @frozen
@@ -272,7 +260,7 @@ def _warning(line: str, fields: object) -> NodeWarning:
                 remedy = with_commands(remedy, next(commands, None), is_foreign=True)
             return NodeWarning(code[:20], text, remedy, None, _time(since), is_plan)
         case _:
-            return NodeWarning.from_older(line)
+            return NodeWarning("", line)
 
 
 def _list(value: object) -> list[object]:

@@ -6,9 +6,9 @@ Users write scripts against the JSON, so names never change;
 etcd's tools print, and durations are seconds. Unknown values are ``null``, and never
 left out.
 
-A command may talk to an older daemon. So each new field needs a default, here and in
-the classes of `e2d.status.report` that are used here. It may also talk to a newer one.
-So words such as states are strings here, never enums.
+A command may talk to the daemon of the last release. So each new field needs a default,
+here and in the classes of `e2d.status.report` that are used here. It may also talk to a
+newer daemon. So words such as states are strings here, never enums.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ from e2d.status.report import (
 )
 from e2d.status.ring_report import RingReport
 from e2d.status.text import turn_text
-from e2d.status.warnings import for_display
+from e2d.status.warnings import display_order
 
 if TYPE_CHECKING:
     from e2d.cluster.etcd_keys import LastSnapshot
@@ -95,13 +95,13 @@ class Member:
     standing: str | None
     since_seconds: float | None
     node: str | None
-    version: str | None = None
-    lag_entries: int | None = None
-    leaving: bool = False
-    outlook: str | None = None
-    problem: str | None = None
-    problem_seconds: float | None = None
-    remedy: str | None = None
+    version: str | None
+    lag_entries: int | None
+    leaving: bool
+    outlook: str | None
+    problem: str | None
+    problem_seconds: float | None
+    remedy: str | None
 
 
 @frozen
@@ -132,8 +132,8 @@ class Cluster:
     quorum: bool
     alarms: tuple[RaisedAlarm, ...] | None
     denied: str | None
-    paused_nodes: tuple[str, ...] = ()
-    last_voters: tuple[LastVoter, ...] = ()
+    paused_nodes: tuple[str, ...]
+    last_voters: tuple[LastVoter, ...]
 
 
 @frozen
@@ -165,7 +165,7 @@ class Verified:
     version: str | None
     at: datetime
     age_seconds: float
-    keys_compared: bool | None = None
+    keys_compared: bool | None
 
 
 @frozen(kw_only=True)
@@ -177,7 +177,7 @@ class Drill:
     skipped: str | None
     passed: int
     failures: int
-    ended_at: datetime | None = None
+    ended_at: datetime | None
 
 
 @frozen(kw_only=True)
@@ -219,28 +219,22 @@ class Status:
     plan: PlanReport
     loop: LoopReport
     pause: Paused | None
-    snapshots: Snapshots | None = None
-    recovery: RecoveryReport = RecoveryReport()
-    ca_rotation: RotationReport | None = None
-    restart: RestartReport | None = None
-    reserved_by: str | None = None
-    space: SpaceReport | None = None
-    discovery: DiscoveryReport | None = None
-    certificates: tuple[Certificate, ...] = ()
-    limits: tuple[Usage, ...] = ()
-    jobs: tuple[JobReport, ...] = ()
-    other_nodes: tuple[OtherNode, ...] = ()
-    agent: AgentReport | None = None
-    settings: SettingsReport = SettingsReport()
+    snapshots: Snapshots | None
+    recovery: RecoveryReport
+    ca_rotation: RotationReport | None
+    restart: RestartReport | None
+    reserved_by: str | None
+    space: SpaceReport
+    discovery: DiscoveryReport | None
+    certificates: tuple[Certificate, ...]
+    limits: tuple[Usage, ...]
+    jobs: tuple[JobReport, ...]
+    other_nodes: tuple[OtherNode, ...]
+    agent: AgentReport | None
+    settings: SettingsReport
     warnings: tuple[str, ...]
-    warning_details: tuple[NodeWarning, ...] = field(converter=for_display)
+    warning_details: tuple[NodeWarning, ...]
     sent: Document = field(factory=dict, eq=False, metadata={"json": False})
-
-    @warning_details.default
-    def _from_older_daemon(self) -> tuple[NodeWarning, ...]:
-        return tuple(
-            NodeWarning.from_older(text, self.node.name) for text in self.warnings
-        )
 
     def summary_from(self, node: str | None) -> NodeSummary | None:
         """The status summary that another node gossips, if that node is reachable."""
@@ -353,7 +347,7 @@ def status_of(report: Report) -> Status:
         agent=report.agent,
         settings=report.settings,
         warnings=tuple(map(str, report.warnings)),
-        warning_details=warnings,
+        warning_details=tuple(sorted(warnings, key=display_order)),
     )
 
 

@@ -164,7 +164,6 @@ def waiting_report(
         remedy=remedy,
         steps=(),
         look_again_seconds=look_again,
-        cancels_recovery=False,
     )
 
 

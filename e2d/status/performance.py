@@ -464,7 +464,7 @@ def _leader_warning(
             "look for restarts and defragmentations (e2d transfers the leadership"
             " before them), then for lost packets and overloaded processors"
         )
-        # e2d 1.0 measures nothing, and sends no serving_since.
+        # A node measures only while its etcd serves.
         measured = {
             node
             for node, summary in summaries.items()

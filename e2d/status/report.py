@@ -174,8 +174,7 @@ class PlanReport:
     :param look_again_seconds: the time until the loop runs again, unless something
         wakes it.
     :param usual_seconds: for how long a healthy cluster may wait like this.
-    :param cancels_recovery: whether the action cancels a recovery that has failed; None
-        if an older daemon does not say.
+    :param cancels_recovery: whether the action cancels a recovery that has failed.
     """
 
     kind: str
@@ -185,7 +184,7 @@ class PlanReport:
     steps: tuple[str, ...]
     look_again_seconds: float
     usual_seconds: float = field(default=0.0, metadata={"json": False})
-    cancels_recovery: bool | None = None
+    cancels_recovery: bool = False
 
 
 @frozen(kw_only=True)
@@ -346,7 +345,7 @@ class OtherNode:
     """
     Another reachable node of this cluster, as the status shows it.
 
-    :param summary: None if it has sent none. An older e2d never sends one.
+    :param summary: None if it has sent none.
     """
 
     name: str
@@ -462,7 +461,7 @@ class RestartReport:
 
 @frozen(kw_only=True)
 class MemberSpace:
-    """One member's database size and quota. An older e2d does not report its quota."""
+    """One member's database size and quota. Unknown values are None."""
 
     member_id: str
     name: str

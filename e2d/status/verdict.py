@@ -20,7 +20,7 @@ from enum import Enum
 from attrs import evolve, frozen
 
 from e2d.advice import Advice
-from e2d.advice.older import DRILL_FAILED, drill_parts
+from e2d.advice.drills import DRILL_FAILED, drill_parts
 from e2d.cluster.wording import list_names
 from e2d.model import Alarm
 from e2d.model.codes import Code, is_setting, traits_of

@@ -7,12 +7,10 @@ plan that waits, it has a code with a page in ``docs/runbook``.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from datetime import datetime
 
-from attrs import evolve, frozen
+from attrs import frozen
 
-from e2d.advice import older
 from e2d.advice.problem import Problem
 from e2d.model.codes import Code, Rank, urgency
 from e2d.model.summary import NodeWarning
@@ -61,14 +59,3 @@ def display_order(warning: NodeWarning) -> tuple[tuple[Rank, int], bool, float]:
     """Sort the most urgent warning first, and the newest of equally urgent ones."""
     since = warning.since.timestamp() if warning.since else 0
     return urgency(warning.code), not warning.is_plan, -since
-
-
-def for_display(warnings: Iterable[NodeWarning]) -> tuple[NodeWarning, ...]:
-    """Sort warnings by urgency, and update the codes that older releases have sent."""
-    current = (
-        evolve(warning, code=Code.PUBLIC_KEYS.value)
-        if older.is_about_public_keys(warning.text)
-        else warning
-        for warning in warnings
-    )
-    return tuple(sorted(current, key=display_order))

@@ -8,10 +8,9 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.advice import ELSEWHERE, HERE, Advice, Command, commands_of, older
+from e2d.advice import ELSEWHERE, HERE, Advice, Command, commands_of
 from e2d.advice.encoding import with_commands
-from e2d.advice.older import split
-from e2d.advice.target import PACKAGED_SOCKET, Target
+from e2d.advice.target import PACKAGED_SOCKET, UNKNOWN_CONFIG, Target
 from e2d.archive.errors import KeyMissing
 from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.recover import recover
@@ -75,14 +74,6 @@ class PastedTests(SynchronousTestCase):
         self.assertEqual(
             (given["revision"], given["generation"], given["config"]), (5, 2, ODD_PATH)
         )
-
-    def test_problem_of_an_older_node(self):
-        """Its command is completed, too."""
-        problem = "without the later changes, run e2d snapshot restore --revision 5"
-        sent = state_to_json(RecoveryState()) | {"problem": problem}
-        cause = state_from_json(sent).cause
-        advice = failure_advice(Situation(HEALTHY, POLICY), cause)
-        self.assertEqual(advised(advice)["config"], ODD_PATH)
 
     def test_offer_of_another_node(self):
         """It arrives with its version, whatever the text says."""
@@ -149,49 +140,19 @@ class PastedTests(SynchronousTestCase):
             self.assertEqual(Failed(text).message, text)
         self.assertEqual(advised(text)["keep"], "c2")
 
-    def test_split(self):
-        """In an older node's message, only the marks tell where a command is."""
-        self.assertEqual(
-            split("run e2d status (see `e2d why`), or n1's `ls '/a b'`."),
-            ["run e2d status (see ", "`e2d why`", "), or n1's ", "`ls '/a b'`", "."],
-        )
-
-    def test_backquote_in_a_value(self):
-        """It does not end the command, even if the rest has been cut off."""
-        for name in (*ODD_NAMES, "'`", "a` `"):
-            text = f"run {keep(name)}"
-            self.assertEqual(advised(older.read(text))["keep"], name)
-            for end in range(len(text)):
-                self.assertEqual(split(f"{text[:end]}...")[1:], [])
-
-    def test_unpaired_backquote(self):
-        """It is text, and does not hide a later command."""
-        for prose in ("a`b: run ", "`a isn't up: run ", "`a (", "a ` b "):
-            self.assertEqual(split(f"{prose}`e2d why`"), [prose, "`e2d why`", ""])
-
-    def test_long_text(self):
-        """It is read once. Reading on from each backquote would take hours."""
-        text = "'`\"'\" " * 100_000
-        self.assertEqual("".join(split(text)), text)
-
     def test_cut(self):
         """A problem that is too long for gossip does not end with half a command."""
         prose = "x" * (MAX_TEXT - 20) + " run "
         self.assertEqual(as_text(Advice(prose, keep("n1"))), prose)
 
-    def test_problem_for_an_older_node(self):
-        """It finds the command for a broken change log only without the marks."""
-        problem = "changes, run `e2d snapshot restore --revision 5 -c CONFIG`; or wait"
+    def test_problem_of_1_6(self):
+        """The command for a broken change log arrives without its backquotes."""
+        command = Command("e2d snapshot restore --revision 5", selector=UNKNOWN_CONFIG)
+        problem = Advice("without the later changes, run ", command, "; or wait")
         sent = state_to_json(RecoveryState(problem=problem))
-        self.assertEqual(sent["problem"], problem.replace("`", ""))
-        self.assertEqual(state_from_json(sent).problem, problem)
-
-    def test_one_line_from_older_node(self):
-        """Its command has no marks, and is not wrapped either."""
-        whole = "e2d recover --keep n1 --gone n2,n3"
-        for rest in ("then wait", "see `e2d why`"):
-            lines = section("do:", [f"{'x' * 45} {whole}; {rest}"])
-            self.assertIn(whole, "\n".join(each.text for each in lines))
+        for text in (sent["problem"], sent["problem"].replace("`", "")):
+            received = state_from_json(sent | {"problem": text}).problem
+            self.assertEqual((received, commands_of(received)[0]), (problem, command))
 
     def test_one_line(self):
         """No command is wrapped, wherever it begins: half of it would run."""
@@ -272,13 +233,6 @@ class OutputTests(SynchronousTestCase):
         with command.make_context("generate", words):
             message = Failed(Advice(Command("e2d certs init"))).message
         self.assertEqual(parameters(last_command(message))["path"], ODD_PATH)
-
-    def test_config_of_older_daemons(self):
-        """The file takes the place of CONFIG, with or without backquotes."""
-        line = "e2d snapshot restore v1 -c CONFIG --key KEYFILE"
-        for text in (f"run {line}; or wait", f"run `{line}`"):
-            given = advised(older.read(text))
-            self.assertEqual((given["config"], given["key"]), (ODD_PATH, ("KEYFILE",)))
 
     def test_wrong_commands(self):
         """Whatever comes with a text, it does not change the text."""

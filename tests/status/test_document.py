@@ -29,11 +29,10 @@ class StatusTests(SynchronousTestCase):
         self.assertNotIn("usual_seconds", sent(full_report())["plan"])
         self.assertNotIn("sent", sent(full_report()))
 
-    def test_older_daemon(self) -> None:
-        """The status of the first release is read, with defaults for what it lacks."""
-        status = from_json(Status, json.loads((FIXTURES / "first.json").read_text()))
-        self.assertEqual((status.node.name, status.ready), ("n1", True))
-        self.assertEqual((status.snapshots, status.cluster.paused_nodes), (None, ()))
+    def test_last_release(self) -> None:
+        """The status of a real daemon of 1.6 is read."""
+        status = from_json(Status, json.loads((FIXTURES / "1.6.json").read_text()))
+        self.assertEqual((status.node.name, status.ready), ("n3", True))
 
     def test_newer_daemon(self) -> None:
         """Unknown fields are ignored, at any depth."""

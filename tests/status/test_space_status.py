@@ -113,13 +113,6 @@ class RowsTests(SynchronousTestCase):
         found = rows(seen(space=evolve(SPACE, quota_bytes=-1), members=None))
         self.assertEqual(found[0], "500 MB, 400 MB in use; revision 12")
 
-    def test_older_daemon(self) -> None:
-        """It sends only the sizes."""
-        old = document(seen())
-        del old["space"]
-        found = list(database_rows(from_json(Status, old)))
-        self.assertEqual(found, ["500 MB, 400 MB in use; revision 12"])
-
 
 class WarningTests(SynchronousTestCase):
     """`space_warning`."""

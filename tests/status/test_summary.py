@@ -135,7 +135,6 @@ class ValuesTests(SynchronousTestCase):
             certificates_expire_at=datetime(2030, 1, 1, tzinfo=UTC),
         )
         values = [True, ["E2D-W38: late"], [["drill", "s", None]], 1893456000]
-        self.assertEqual(NodeSummary.from_values(values), summary)  # from e2d 1.0
         values.append([["E2D-W38", 4, 13, None, False]])
         values += [None, False, None, None, [], None, None, None]
         self.assertEqual(summary.values(), values)
@@ -150,14 +149,16 @@ class ValuesTests(SynchronousTestCase):
         self.assertEqual(NodeSummary.from_values(values).details, (sent,))
 
     def test_halt(self):
-        """Its line is the one that e2d 1.0 writes and reads."""
+        """Its line separates the remedy in other words than that of a warning."""
         halt = NodeWarning("E2D-H01", "a", "b", is_plan=True)
         summary = NodeSummary(ready=False, details=(halt,))
-        older = [False, ["E2D-H01: a. What to do: b"], [], None]
-        self.assertEqual(summary.values()[:4], older)
-        self.assertEqual(NodeSummary.from_values(older), summary)
-        self.assertEqual(NodeSummary.from_values([*older, [[1]]]), summary)
+        self.assertEqual(summary.values()[1], ["E2D-H01: a. What to do: b"])
         self.assertEqual(NodeSummary.from_values(summary.values()), summary)
+
+    def test_invalid_fields(self):
+        """The line is still shown whole."""
+        summary = NodeSummary.from_values([False, ["E2D-H01: a"], [], None, [[1]]])
+        self.assertEqual(summary.warnings, ("E2D-H01: a",))
 
     def test_long_text(self):
         """It is cut, and its remedy is left out."""

@@ -135,16 +135,6 @@ class VerdictTests(SynchronousTestCase):
         report = evolve(HEALTHY, warnings=tuple(parts(blind=True).warnings()))
         self.assertIn("healthy, with 1 warning", self.agreed(report))
 
-    def test_public_keys_of_older(self) -> None:
-        """e2d 1.1 gives them the code of failing backups."""
-        line = (
-            "E2D-W38: snapshots are encrypted to public keys only, so this node cannot"
-            " read them: a restore needs the private key (--key)"
-        )
-        report = beside(HEALTHY, n2={"warnings": (line,)})
-        self.assertIn("serving: healthy", self.agreed(report))
-        self.assertIsNotNone(verdict_of(status_of(report)).backups.saved_until)
-
     def test_not_checked(self) -> None:
         """A check that could not be made is named, and has not passed."""
         self.assertIn("users", self.agreed(backups(users_unknown=True)))

@@ -83,7 +83,7 @@ def members_section(status: Status) -> Tag:
         ]
     left_out = len(cards) - MAX_CARDS
     note = None
-    if status.space and status.cluster.member:
+    if status.cluster.member:
         outlook = "; ".join(space_outlook(status, status.space))
         note = outlook and quiet(f"Database on this node: {outlook}.")
     return section(
@@ -149,10 +149,7 @@ def _node_of(
 
 def _members(status: Status) -> Iterator[_Card]:
     cluster = status.cluster
-    spaces = {
-        space.member_id: space
-        for space in (status.space and status.space.members) or ()
-    }
+    spaces = {space.member_id: space for space in status.space.members or ()}
     for member in cluster.members or ():
         yield _member_card(status, member, spaces.get(member.member_id))
     for voter in cluster.last_voters:
@@ -180,7 +177,7 @@ def _own_space(status: Status) -> MemberSpace | None:
         name="",
         size_bytes=member.db_size_bytes,
         in_use_bytes=member.db_size_in_use_bytes,
-        quota_bytes=status.space.quota_bytes if status.space else None,
+        quota_bytes=status.space.quota_bytes,
     )
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from attrs import frozen
 
-from e2d.advice import ELSEWHERE, Advice, Command, filled, joined, older
+from e2d.advice import ELSEWHERE, Advice, Command, filled, joined
 from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
 from e2d.cli.daemon.answers import RecoveryAnswer
 from e2d.cli.daemon.following import (
@@ -43,7 +43,6 @@ if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
     from e2d.status.document import Status
     from e2d.status.json_form import Document
-    from e2d.status.report import PlanReport
 
 
 _POLL_SECONDS = 0.25
@@ -377,7 +376,7 @@ async def _follow(daemon: DaemonClient, taken: RecoveryAnswer) -> Document:
     def judge(status: Status) -> Document | Pending:
         if (outcome := _outcome(status, taken)) is not None:
             return {**taken.sent, **outcome}
-        if _cancels(status.plan):
+        if status.plan.cancels_recovery:
             return Pending()  # the reason follows as the error
         if status.plan.code == "E2D-H24" and status.plan.remedy:  # it needs a person
             reasons.tell(Advice(status.plan.reason, "; ", status.plan.remedy))
@@ -394,12 +393,6 @@ async def _follow(daemon: DaemonClient, taken: RecoveryAnswer) -> Document:
             "e2d has saved the request and may still carry it out; ", _ADVICE
         )
         raise Unreachable(Advice(f"{error.message}. ", stands)) from None
-
-
-def _cancels(plan: PlanReport) -> bool:
-    if plan.cancels_recovery is None:
-        return plan.kind == "acting" and older.cancels(plan.reason)
-    return plan.cancels_recovery
 
 
 def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:

@@ -16,8 +16,7 @@ import time
 from collections.abc import Sequence
 from http import HTTPStatus
 
-from e2d.advice import encoding, older
-from e2d.advice.target import map_texts
+from e2d.advice import encoding
 from e2d.cli.terminal import (
     Failed,
     NotUnderstood,
@@ -120,10 +119,10 @@ def parse_answer(answer: bytes) -> Document:
 def _with_commands(document: object) -> Document:
     if not isinstance(document, dict):
         raise NotUnderstood
-    commands = document.pop(encoding.FIELD, None)
-    if isinstance(commands, list):
-        return encoding.document_with_commands(document, commands)
-    return dict(map_texts(document, older.read))
+    commands = document.pop(encoding.FIELD, [])
+    if not isinstance(commands, list):
+        raise NotUnderstood
+    return encoding.document_with_commands(document, commands)
 
 
 def _parse_body(code: int, body: bytes) -> Document:

@@ -366,11 +366,9 @@ def database_rows(status: Status) -> Iterator[str]:
         sizes = format_size(member.db_size_bytes)
         if member.db_size_in_use_bytes is not None:
             sizes += f", {format_size(member.db_size_in_use_bytes)} in use"
-        if space is not None and space.quota_bytes is not None:
+        if space.quota_bytes is not None:
             sizes += f", quota {format_size(space.quota_bytes)}"
         yield f"{sizes}; revision {member.revision}"
-    if space is None:  # an older daemon
-        return
     if outlook := "; ".join(space_outlook(status, space)):
         yield outlook
     if space.defrag_frees_bytes is not None:

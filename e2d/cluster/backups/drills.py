@@ -6,7 +6,7 @@ from datetime import datetime
 
 from attrs import frozen
 
-from e2d.advice.older import DRILL_FAILED
+from e2d.advice.drills import DRILL_FAILED
 from e2d.advice.problem import Problem
 from e2d.cluster.etcd_keys import DRILL, ClusterKeys, DrillRecord, LastSnapshot
 from e2d.cluster.key_text import cited, has_omissions

@@ -8,10 +8,11 @@ They come from other nodes, so the decoders check every value. Unknown keys are 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 from e2d import fields as check
-from e2d.advice import cut, older, printable
+from e2d.advice import cut, printable
 from e2d.advice.encoding import encode_commands, with_commands
 from e2d.cluster.etcd_keys import MAX_GENERATION, MAX_SIZE
 from e2d.cluster.leases import LONGEST_WAIT
@@ -43,6 +44,11 @@ MAX_ITEMS = 32
 MAX_TEXT = 512
 """The maximum number of characters in a name, URL or message of a recovery document."""
 
+_UNMARKED = re.compile("(?<=changes, run )[a-z0-9 -]{1,120} -c CONFIG")
+"""
+Matches the command that restores the state before a gap in the change log, which e2d
+1.6 sends and stores without its backquotes.
+"""
 
 _number = check.number((1 << 64) - 1)
 _generation = check.number(MAX_GENERATION)
@@ -310,7 +316,7 @@ def _problem_to_json(problem: str | None, cause: FailureCause) -> _Document:
     if not problem:
         return {"problem": problem}
     return {
-        "problem": older.unmark_gap(problem),
+        "problem": problem[:],  # a plain string, without the commands
         "commands": encode_commands(problem),
         "lacks_key": cause.lacks_key,
         "before_gap": list(cause.before_gap),
@@ -323,22 +329,18 @@ def _problem(fields: Fields) -> str | None:
     problem = fields.optional("problem", _text)
     if problem is None:
         return None
-    if "commands" not in fields.document:
-        return as_text(older.read(problem))
-    return with_commands(older.mark_gap(problem), fields.document["commands"])
+    marked = _UNMARKED.sub(r"`\g<0>`", problem)
+    return with_commands(marked, fields.document.get("commands"))
 
 
 def _cause(fields: Fields) -> FailureCause:
-    problem = fields.optional("problem", _text) or ""
-    setting = fields.optional("setting", _text) or older.version_needed(problem)
-    before_gap = fields.optional("before_gap", check.list_of(_argument, MAX_ITEMS))
-    if before_gap is not None:
-        nearest = fields.optional("nearest", check.list_of(_argument, MAX_ITEMS)) or ()
-        lacks_key = fields.required("lacks_key", check.boolean)
-        return FailureCause(lacks_key, before_gap, nearest, setting)
-    # An older e2d writes only the text.
-    gap = older.before_gap(problem)
-    return FailureCause(older.lacks_key(problem), gap, setting=setting)
+    arguments = check.list_of(_argument, MAX_ITEMS)
+    return FailureCause(
+        lacks_key=fields.optional("lacks_key", check.boolean) or False,
+        before_gap=fields.optional("before_gap", arguments) or (),
+        nearest=fields.optional("nearest", arguments) or (),
+        setting=fields.optional("setting", _text),
+    )
 
 
 def _source_to_json(source: SnapshotSource | SurvivorSource) -> _Document:

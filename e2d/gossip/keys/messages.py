@@ -7,7 +7,7 @@ from enum import IntEnum
 
 from attrs import frozen
 
-from e2d.advice import cut, older
+from e2d.advice import cut
 from e2d.advice.encoding import encode_commands, with_commands
 from e2d.gossip.codec.arrays import pack, read_bytes, read_text, unpack
 from e2d.gossip.codec.errors import PayloadError
@@ -170,7 +170,7 @@ def _read_answer(request_id: bytes, values: list[object]) -> KeyAnswer:
     text = read_text(refusal, "the refusal") if refusal else ""
     return KeyAnswer(
         request_id=request_id,
-        refusal=with_commands(text, commands) if commands else older.read(text),
+        refusal=with_commands(text, commands),
         keys=NodeKeys(names=tuple(map(_read_key_name, names)), change=change),
     )
 

@@ -20,8 +20,14 @@ def before(seconds):
     return NOW - timedelta(seconds=seconds)
 
 
+def _warning(line):
+    code, _, message = line.partition(": ")
+    text, _, remedy = message.partition(". What to do: ")
+    return NodeWarning(code, text, remedy or None, is_plan=bool(remedy))
+
+
 def _summary(warnings=(), **said):
-    details = tuple(map(NodeWarning.from_older, warnings))
+    details = tuple(map(_warning, warnings))
     return NodeSummary(**{"ready": True, "details": details, **said})
 
 

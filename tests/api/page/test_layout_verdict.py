@@ -148,8 +148,8 @@ class SentenceTests(SynchronousTestCase):
         page = self.says(report, "The cluster serves on n2, n3, but not on this node.")
         self.assertIn("e2d tries to start etcd again in 4 s", page["remedy"])
 
-    def test_failed_beside_older_nodes(self):
-        """They do not say whether they serve."""
+    def test_failed_beside_silent_nodes(self):
+        """No other node says that it serves."""
         report = beside(failed_report(), n2={"ready": False}, n3=None)
         self.says(report, "etcd does not serve on this node.")
 
@@ -231,7 +231,7 @@ class WarningTests(SynchronousTestCase):
 
     def test_newer_node(self):
         """A code that this e2d does not know has no page here."""
-        page = Shown(beside(HEALTHY, n2={"warnings": ("E2D-W99: new", "no code")}))
+        page = Shown(beside(HEALTHY, n2={"warnings": ("E2D-W99: new",)}))
         self.assertEqual(page["warnings"], "On n2: new. Run e2d explain E2D-W99 on n2.")
 
     def test_no_keys(self):

@@ -67,12 +67,6 @@ class FollowTests(SynchronousTestCase):
         self.assertEqual(error.message, "nothing was restored: no key")
         self.assertEqual(self.printed.getvalue(), "stopping etcd\n")
 
-    def test_reason_once_from_older_daemon(self) -> None:
-        """An older daemon says only in words that it gives up."""
-        self.show("stopping etcd", cancels=None, order_id="ours")
-        self.show("cancelling the recovery: no key", cancels=None, order_id="ours")
-        self.assertEqual(self.printed.getvalue(), "stopping etcd\n")
-
     def test_countdown(self) -> None:
         """The time that is left is printed every ten seconds."""
         for left in range(26, 0, -1):

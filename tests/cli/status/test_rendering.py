@@ -14,8 +14,6 @@ from e2d.cli.text import Tone
 from e2d.cluster.situation import Situation
 from e2d.model import DataKind, GossipState, Pause
 from e2d.model.codes import Code
-from e2d.status.document import Status
-from e2d.status.json_form import from_json, to_json
 from e2d.status.node_status import cluster_report
 from e2d.status.report import ChangeLogReport, Report, RestartReport
 from e2d.status.warnings import coded
@@ -244,28 +242,24 @@ class StatusTests(SynchronousTestCase):
             "etcd 3.5.2 can corrupt data when it crashes under load: upgrade to 3.5.16"
             " or later"
         )
-        older = {**to_json(received(serving_report())), "warnings": [warning]}
-        del older["warning_details"]
-        lines = status_lines(from_json(Status, older))
+        report = evolve(serving_report(), warnings=coded(Code.CONFIGURATION, warning))
+        lines = status_lines(received(report))
         self.assertEqual(
             [(line.text, line.tone) for line in lines[1:3]],
             [
                 (
-                    "warning   etcd 3.5.2 can corrupt data when it crashes under load:"
-                    " upgrade to",
+                    "warning   E2D-W33: etcd 3.5.2 can corrupt data when it crashes"
+                    " under load:",
                     Tone.CAUTION,
                 ),
-                ("          3.5.16 or later", Tone.CAUTION),
+                ("          upgrade to 3.5.16 or later", Tone.CAUTION),
             ],
         )
 
     def test_failure_first(self) -> None:
-        """It comes before a warning about a setting, also from an older daemon."""
+        """It comes before a warning about a setting."""
         warnings = coded(Code.CONFIGURATION, "a") + coded(Code.HOOK, "b")
         status = received(evolve(serving_report(), warnings=warnings))
-        older = to_json(status)
-        del older["warning_details"]
-        self.assertEqual(from_json(Status, older), status)
         self.assertEqual(
             [each.text for each in status_lines(status)[1:3]],
             ["warning   E2D-W48: b", "warning   E2D-W33: a"],

@@ -14,6 +14,8 @@ from e2d.cluster.recovery.commands import RecoveryCommand
 from e2d.cluster.recovery.documents import (
     proposal_from_json,
     proposal_to_json,
+    record_from_json,
+    record_to_json,
     state_from_json,
     state_to_json,
 )
@@ -95,19 +97,14 @@ class StateTests(SynchronousTestCase):
         state = state_from_json(state_to_json(RecoveryState(record=record, **failure)))
         self.assertEqual((state.cause, state.record.order.cause), (cause, cause))
 
-    def test_cause_from_older_node(self):
-        """It is read from the text, and an order without it is the same order."""
-        sent = state_to_json(RecoveryState()) | {"problem": "run it with --unsigned"}
-        cause = state_from_json(sent).cause
-        self.assertEqual(cause, FailureCause(lacks_key=True))
-        self.assertEqual(evolve(ORDER, cause=cause), ORDER)
-
-    def test_setting_from_older_node(self):
-        """e2d 1.5 sends a cause, but says only in words that it is too old."""
-        state = RecoveryState(problem="this e2d does not support that version")
-        sent = state_to_json(state)
-        self.assertNotIn("setting", sent)
-        self.assertEqual(state_from_json(sent).cause.setting, "e2d-version")
+    def test_stored_order_without_cause(self):
+        """An earlier release has stored only the text, and it is the same order."""
+        order = evolve(ORDER, problem="run it with --unsigned")
+        stored = record_to_json(RecoveryRecord(order=order))
+        for name in ("commands", "lacks_key", "before_gap", "nearest"):
+            del stored["order"][name]
+        self.assertEqual(record_from_json(stored).order, order)
+        self.assertEqual(evolve(order, cause=FailureCause(lacks_key=True)), order)
 
     def test_not_understood(self):
         """The rest of a report counts without it."""
