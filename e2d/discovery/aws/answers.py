@@ -1,18 +1,11 @@
-"""
-Parses the XML responses of EC2 and Auto Scaling. Other input raises ``ValueError``.
-
-Only the elements of interest are built. A whole tree of 500 instances holds the
-interpreter's lock, and so the reactor, while it is made and while it is freed.
-"""
+"""Parses XML responses of EC2 and Auto Scaling. Other input raises ``ValueError``."""
 
 from __future__ import annotations
 
 import re
-import time
 from http import HTTPStatus
 from ipaddress import ip_address
-from xml.etree.ElementTree import Element, TreeBuilder
-from xml.parsers import expat
+from xml.etree.ElementTree import Element, ParseError, fromstring
 
 from attrs import field, frozen
 from attrs.validators import matches_re
@@ -31,29 +24,6 @@ The error codes with which AWS reports that requests are being throttled.
 
 https://docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html
 """
-
-_WANTED_TAGS = {
-    *("reservationSet", "instancesSet", "item", "instanceId", "instanceState", "name"),
-    *("privateIpAddress", "ipv6Address", "ownerId", "nextToken"),
-    *("DescribeAutoScalingGroupsResult", "AutoScalingGroups", "Instances", "member"),
-    *("DescribeAutoScalingInstancesResult", "AutoScalingInstances", "NextToken"),
-    *("AutoScalingGroupName", "InstanceId", "LifecycleState", "AvailabilityZone"),
-    *("tagSet", "resourceId"),
-    *("Errors", "Error", "Code"),
-}
-
-_MAX_ELEMENTS = 20_000
-"""
-The maximum number of XML elements that are kept from one AWS response.
-
-A page has up to 1000 instances, each with ten elements of interest.
-"""
-
-_MAX_DEPTH = 64
-"""The maximum nesting depth of the XML in an AWS response."""
-
-_CHUNK_BYTES = 16 * 1024
-"""The number of bytes of XML to parse at a time: about a millisecond of work."""
 
 
 @frozen
@@ -75,56 +45,20 @@ class Member:
     zone: str
 
 
-class _PruningBuilder:
-    def __init__(self) -> None:
-        self.tree = TreeBuilder()
-        self._depth = self._skipped = self._count = 0
-
-    def start(self, tag: str, _attributes: object) -> None:
-        # Each instance has a tagSet too, which is of no interest.
-        is_wanted = tag in _WANTED_TAGS and (tag != "tagSet" or self._depth == 1)
-        if self._skipped or (self._depth and not is_wanted):
-            self._skipped += 1
-        else:
-            self._count += 1
-            self.tree.start(tag, {})
-        self._depth += 1
-        if self._count > _MAX_ELEMENTS or self._depth > _MAX_DEPTH:
-            raise ValueError("too many elements")
-
-    def end(self, tag: str) -> None:
-        self._depth -= 1
-        if self._skipped:
-            self._skipped -= 1
-        else:
-            self.tree.end(tag)
-
-    def data(self, text: str) -> None:
-        if not self._skipped:
-            self.tree.data(text)
-
-    def doctype(self, *_parts: object) -> None:
-        raise ValueError("a document type, which may define entities")
-
-
 def parse(body: bytes) -> Element:
-    """Parse an XML response of AWS into a tree of only the elements that e2d reads."""
-    builder = _PruningBuilder()
-    parser = expat.ParserCreate()
-    parser.buffer_text = True
-    parser.StartElementHandler = builder.start
-    parser.EndElementHandler = builder.end
-    parser.CharacterDataHandler = builder.data
-    parser.StartDoctypeDeclHandler = builder.doctype
+    """
+    Parse an XML response of AWS, and drop the namespaces from its tags.
+
+    Expat limits the expansion of entities, and ElementTree loads no external ones:
+    https://docs.python.org/3/library/xml.html#xml-security
+    """
     try:
-        for start in range(0, len(body), _CHUNK_BYTES):
-            parser.Parse(body[start : start + _CHUNK_BYTES], False)
-            # Or the reactor waits 5 ms for the lock after each of its system calls.
-            time.sleep(0)
-        parser.Parse(b"", True)
-    except (expat.ExpatError, LookupError):
+        root = fromstring(body)  # noqa: S314 - see above
+    except (ParseError, LookupError):
         raise ValueError("not XML") from None
-    return builder.tree.close()
+    for element in root.iter():
+        element.tag = element.tag.rpartition("}")[2]
+    return root
 
 
 def error_code(body: bytes) -> str | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from datetime import UTC, datetime
+from pathlib import Path
 
 from botocore.credentials import ReadOnlyCredentials
 
@@ -110,14 +111,26 @@ class AnswerTests(SynchronousTestCase):
         )
 
     def test_junk(self) -> None:
-        """A page that is cut, wrong or out of bounds is not read in part."""
+        """A page that is cut or wrong is not read in part."""
         for text in (
             *(PAGE[:end] for end in range(len(PAGE))),
             *(PAGE.replace(each, "x") for each in ("i-123", "10.0", "UTF-8")),
             *(PAGE.replace(each, "x") for each in ("instanceState", "instancesSet")),
-            PAGE.replace("?>", '?><!DOCTYPE a [<!ENTITY b "c">]>'),
-            PAGE.replace("<code>", "<a>" * 99 + "</a>" * 99 + "<code>"),
-            PAGE.replace("<code>", "<item/>" * 20_000 + "<code>"),
         ):
             with self.assertRaises(ValueError):
                 instances(parse(text.encode()))
+
+    @slow
+    def test_entities_are_bounded(self) -> None:
+        """Entities that would expand to 100 MB are refused."""
+        nested = "".join(f'<!ENTITY e{n + 1} "{f"&e{n};" * 10}">' for n in range(5))
+        page = f'<!DOCTYPE a [<!ENTITY e0 "{"x" * 1000}">{nested}]><a>&e5;</a>'
+        self.assertEqual(len(parse(page.replace("&e5;", "&e1;").encode()).text), 10_000)
+        self.assertRaises(ValueError, parse, page.encode())
+
+    def test_external_entity(self) -> None:
+        """No file is read for a page."""
+        path = Path(self.mktemp()).absolute()
+        path.write_text("content")
+        page = f'<!DOCTYPE a [<!ENTITY e SYSTEM "{path.as_uri()}">]><a>&e;</a>'
+        self.assertRaises(ValueError, parse, page.encode())
