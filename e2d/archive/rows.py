@@ -1,10 +1,14 @@
-"""The rows of keys and leases in etcd's database; see `e2d.archive.replay`."""
+"""
+The rows of keys and leases in etcd's database, and protobuf's encoding, which they use.
+
+See `e2d.archive.replay`.
+"""
 
 from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 
 from attrs import frozen
@@ -35,6 +39,11 @@ _MODIFIED = b"\x18"
 _VERSION = b"\x20"
 _VALUE = b"\x2a"
 _LEASE = b"\x30"
+
+_WIRE_VARINT = 0
+_WIRE_BYTES = 2
+_FIXED_BYTES = {1: 8, 5: 4}
+"""The sizes of protobuf's fixed-width values, by wire type."""
 
 _MAX_VARINT_BYTES = 10
 _VARINT_GOES_ON = bytes(range(0x80, 0x100))
@@ -206,6 +215,43 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
         number += (byte - 0x80) << shift
         shift += 7
     raise BboltError("a row of the history is damaged")
+
+
+def encode_fields(fields: Mapping[int, int | bytes]) -> bytes:
+    """Encode a protobuf message from its fields, by number."""
+    return b"".join(
+        encode_varint(number << 3 | _WIRE_VARINT) + encode_varint(value)
+        if isinstance(value, int)
+        else encode_varint(number << 3 | _WIRE_BYTES)
+        + encode_varint(len(value))
+        + value
+        for number, value in fields.items()
+    )
+
+
+def read_fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:
+    """
+    Yield the number and value of each field of a protobuf message, in order.
+
+    https://protobuf.dev/programming-guides/encoding/#structure
+
+    :raises BboltError: it is not a protobuf message.
+    """
+    at = 0
+    while at < len(message):
+        tag, at = read_varint(message, at)
+        number, wire_type = divmod(tag, 8)
+        if wire_type == _WIRE_VARINT:
+            value, at = read_varint(message, at)
+            yield number, value % (1 << 64)
+            continue
+        size = _FIXED_BYTES.get(wire_type)
+        if wire_type == _WIRE_BYTES:
+            size, at = read_varint(message, at)
+        if size is None or at + size > len(message):
+            raise BboltError("a protobuf message is damaged")
+        yield number, message[at : at + size]
+        at += size
 
 
 def is_tombstone(revision_key: bytes) -> bool:

@@ -17,6 +17,7 @@ from __future__ import annotations
 import os
 from datetime import datetime
 
+from e2d.archive.rows import encode_fields
 from e2d.etcd.data.database import APPLIED_INDEX
 from e2d.etcd.data.wal import (
     SNAPSHOT_RECORD,
@@ -27,7 +28,7 @@ from e2d.etcd.data.wal import (
     integer_field,
     protobuf_fields,
 )
-from e2d.etcd.data.wal_commit import append_records, encode_fields
+from e2d.etcd.data.wal_commit import append_records
 from e2d.etcd.data.wal_tail import records_backwards
 from e2d.model.recovery import MIN_RESTORED_INDEX
 from e2d.support.editing import edit_database

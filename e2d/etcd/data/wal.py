@@ -34,7 +34,8 @@ from itertools import islice
 
 from attrs import define, field, frozen
 
-from e2d.archive.rows import encode_varint
+from e2d.archive.bbolt.reader import BboltError
+from e2d.archive.rows import encode_varint, read_fields
 from e2d.model import ClusterID, MemberID
 
 HEAD_BYTES = 64 * 1024
@@ -83,13 +84,6 @@ _RECORD_HEAD = re.compile(
 """A record's type and checksum, and the size of its data."""
 
 _encoded_size = lru_cache(maxsize=4096)(encode_varint)
-
-_VARINT_BYTES = 10
-_UINT64_MASK = (1 << 64) - 1
-_WIRE_VARINT = 0
-_WIRE_FIXED64 = 1
-_WIRE_BYTES = 2
-_WIRE_FIXED32 = 5
 
 _MAXIMUM_NAMES = 10_000
 
@@ -408,24 +402,10 @@ def protobuf_fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:
 
     :raises WalError: it is not a protobuf message.
     """
-    at = 0
-    while at < len(message):
-        key, at = _decode_varint(message, at)
-        wire = key & 7
-        if wire == _WIRE_VARINT:
-            number, at = _decode_varint(message, at)
-            yield key >> 3, number
-            continue
-        if wire == _WIRE_BYTES:
-            size, at = _decode_varint(message, at)
-        elif wire in {_WIRE_FIXED32, _WIRE_FIXED64}:
-            size = 4 if wire == _WIRE_FIXED32 else 8
-        else:
-            raise WalError(f"a WAL record has a field of unknown type {wire}")
-        if at + size > len(message):
-            raise WalError("a WAL record is cut off")
-        yield key >> 3, message[at : at + size]
-        at += size
+    try:
+        yield from read_fields(message)
+    except BboltError:
+        raise WalError("a WAL record is cut off or malformed") from None
 
 
 def integer_field(values: dict[int, int | bytes], tag: int) -> int:
@@ -449,15 +429,6 @@ def bytes_value(value: int | bytes | None) -> bytes:
     if isinstance(value, int):
         raise WalError("a WAL record has a number where its data should be")
     return value or b""
-
-
-def _decode_varint(message: bytes, at: int) -> tuple[int, int]:
-    number = 0
-    for index, byte in enumerate(message[at : at + _VARINT_BYTES]):
-        number |= (byte & 0x7F) << 7 * index
-        if not byte & 0x80:
-            return number & _UINT64_MASK, at + index + 1
-    raise WalError("a number in a WAL record is cut off or too long")
 
 
 def _crc32c_table() -> tuple[int, ...]:

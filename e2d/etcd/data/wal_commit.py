@@ -14,12 +14,12 @@ in ``server/etcdserver/api/membership/cluster.go``).
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from attrs import frozen
 
-from e2d.archive.rows import encode_varint
+from e2d.archive.rows import encode_fields
 from e2d.etcd.data.wal import (
     ENTRY_RECORD,
     STATE_RECORD,
@@ -168,13 +168,3 @@ def _frame(record: bytes) -> bytes:
 def _message(*values: int | bytes) -> bytes:
     """Encode a protobuf message whose fields are numbered from 1."""
     return encode_fields(dict(enumerate(values, 1)))
-
-
-def encode_fields(fields: Mapping[int, int | bytes]) -> bytes:
-    """Encode a protobuf message from its fields, whose numbers are below 16."""
-    return b"".join(
-        bytes([tag << 3]) + encode_varint(value)
-        if isinstance(value, int)
-        else bytes([tag << 3 | 2]) + encode_varint(len(value)) + value
-        for tag, value in fields.items()
-    )

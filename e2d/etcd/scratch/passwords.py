@@ -11,12 +11,12 @@ from collections.abc import Sequence
 import bcrypt
 
 from e2d.archive.database import AuthState
+from e2d.archive.rows import encode_fields
 from e2d.config.sections.etcd import ROOT
 from e2d.etcd.client.access import usable_passwords
 from e2d.etcd.client.session import Login
 from e2d.etcd.data.passwords import MAX_PASSWORD_BYTES, is_wrong_password
 from e2d.etcd.data.wal import bytes_value, protobuf_fields
-from e2d.etcd.data.wal_commit import encode_fields
 from e2d.interfaces import EtcdError
 from e2d.support.editing import edit_database
 

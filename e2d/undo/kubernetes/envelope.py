@@ -9,13 +9,12 @@ The numbers of fields are from ``generated.proto`` in apimachinery's ``pkg/runti
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from itertools import chain
 from operator import attrgetter
 from typing import Any, NamedTuple
 
 from e2d.archive.bbolt.reader import BboltError
-from e2d.archive.rows import read_varint
+from e2d.archive.rows import read_fields
 
 MAX_BYTES = 4 * 1024 * 1024
 """The size of the largest value that is parsed. Kubernetes accepts 3 MiB."""
@@ -27,8 +26,6 @@ FAILED = "Failed"
 
 PROTOBUF = b"k8s\0"
 _CBOR = b"\xd9\xd9\xf7"
-_VARINT = 0
-_HAS_LENGTH = 2
 
 type _Fields = dict[int, tuple[str, Any]]
 """
@@ -402,30 +399,11 @@ def _read_protobuf(message: bytes) -> dict[str, Any]:
     return {"kind": kind, **inner}
 
 
-def fields_of(message: bytes) -> Iterator[tuple[int, Any]]:
-    """
-    Yield the number of each field of a protobuf message, with its integer or bytes.
-
-    https://protobuf.dev/programming-guides/encoding
-    """
-    at = 0
-    while at < len(message):
-        tag, at = read_varint(message, at)
-        size, at = read_varint(message, at)
-        number, wire_type = divmod(tag, 8)
-        value: Any = size
-        if wire_type == _HAS_LENGTH and at + size <= len(message):
-            value = message[at : at + size]
-            at += size
-        elif wire_type != _VARINT:
-            raise ValueError("not a message of Kubernetes")
-        yield number, value
-
-
 def _decode(message: bytes, fields: _Fields) -> dict[str, Any]:
     """Decode the listed fields of a protobuf message, and skip the others."""
     decoded: dict[str, Any] = {}
-    for number, value in fields_of(message):
+    value: Any  # one of the wrong type raises an error that `read_envelope` catches
+    for number, value in read_fields(message):
         name, form = fields.get(number, ("", None))
         if isinstance(form, list):
             decoded.setdefault(name, []).append(_convert(value, form[0]))

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import json
 
-from e2d.archive.rows import encode_varint
-from e2d.undo.kubernetes.envelope import PROTOBUF, fields_of, read_document
+from e2d.archive.rows import encode_fields, read_fields
+from e2d.undo.kubernetes.envelope import PROTOBUF, read_document
 
 _OBJECT = 2
 _STATUS = 3
@@ -59,11 +59,11 @@ def with_status_of(value: bytes, later: bytes) -> bytes:
 def _with_status(value: bytes, /, **status: str | int) -> bytes:
     if not value.startswith(PROTOBUF):
         return json.dumps(read_document(value) | {"status": status}).encode()
-    fields = (
-        _encode(_NUMBERS[name], value.encode() if isinstance(value, str) else value)
+    fields = {
+        _NUMBERS[name]: value.encode() if isinstance(value, str) else value
         for name, value in status.items()
-    )
-    return _with_encoded(value, b"".join(fields))
+    }
+    return _with_encoded(value, encode_fields(fields))
 
 
 def _with_encoded(value: bytes, status: bytes) -> bytes:
@@ -76,16 +76,9 @@ def _object(value: bytes) -> bytes:
 
 
 def _field(message: bytes, number: int) -> bytes:
-    return bytes(dict(fields_of(message)).get(number, b""))
+    return bytes(dict(read_fields(message)).get(number, b""))
 
 
 def _replace(message: bytes, number: int, value: bytes) -> bytes:
     """Replace a field in a message that has no repeated ones."""
-    fields = dict(fields_of(message)) | {number: value}
-    return b"".join(_encode(*pair) for pair in fields.items())
-
-
-def _encode(number: int, value: bytes | int) -> bytes:
-    if isinstance(value, int):
-        return encode_varint(number << 3) + encode_varint(value)
-    return encode_varint(number << 3 | 2) + encode_varint(len(value)) + value
+    return encode_fields(dict(read_fields(message)) | {number: value})

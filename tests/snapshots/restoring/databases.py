@@ -10,9 +10,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from e2d.archive.bbolt.writer import open_for_writing
-from e2d.archive.rows import REVISION_KEY, lease_row, with_keys
+from e2d.archive.rows import REVISION_KEY, encode_fields, lease_row, with_keys
 from e2d.etcd.data.wal import protobuf_fields
-from e2d.etcd.data.wal_commit import encode_fields
 from e2d.snapshots.restoring import key_editor, patroni, sessions
 from tests.archive.bbolt.databases import checked, rows_of
 from tests.archive.samples import DATABASE
