@@ -89,7 +89,7 @@ def make_notifier(
     is_replaced: Callable[[], bool],
 ) -> IService | None:
     """Create the service that reports the daemon's state to systemd, if that asks."""
-    if not os.environ.get("NOTIFY_SOCKET"):
+    if not (address := os.environ.get("NOTIFY_SOCKET")):
         return None
     from e2d.api.systemd import NotifySocket, SystemdNotifier
 
@@ -97,7 +97,7 @@ def make_notifier(
     return SystemdNotifier(
         clock=reactor,
         view=view,
-        notify=NotifySocket(),
+        notify=NotifySocket(address),
         watchdog=int(microseconds) / 1e6 if microseconds.isdigit() else None,
         reload_if_changed=reload_if_changed,
         is_replaced=is_replaced,

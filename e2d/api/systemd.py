@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+import socket
 from collections.abc import Callable, Sequence
 
-import sdnotify
 from attrs import define, field
 
 from twisted.internet.defer import Deferred
@@ -43,9 +43,18 @@ def status_line(report: Report) -> str:
 
 @define(eq=False, repr=False)
 class NotifySocket:
-    """Sends notifications to ``NOTIFY_SOCKET`` without blocking."""
+    """
+    Sends notifications to systemd without blocking.
 
-    _sender: sdnotify.SystemdNotifier | None = field(default=None, init=False)
+    The socket stays open, so the watchdog is fed even if descriptors run out.
+
+    :param address: ``NOTIFY_SOCKET``: a path, or ``@`` and an abstract name.
+    """
+
+    _address: str
+    _socket: socket.socket = field(
+        factory=lambda: socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM), init=False
+    )
 
     def __call__(self, lines: str) -> None:
         """
@@ -54,21 +63,10 @@ class NotifySocket:
         :raises OSError: it was not sent. If systemd hangs, the kernel only keeps a few
             notifications for it.
         """
-        if self._sender is None:
-            sender = sdnotify.SystemdNotifier(debug=True)
-            sender.socket.setblocking(False)
-            self._sender = sender
-        # sdnotify writes Latin 1, systemd reads UTF-8.
-        datagram = lines.encode(errors="replace").decode("latin-1")
-        try:
-            self._sender.notify(datagram)
-        except BlockingIOError:
-            raise
-        except OSError:
-            # Connect again next time: systemd may have made a new socket.
-            self._sender.socket.close()
-            self._sender = None
-            raise
+        address = re.sub("^@", "\0", self._address)
+        self._socket.sendto(
+            lines.encode(errors="replace"), socket.MSG_DONTWAIT, address
+        )
 
 
 @define(eq=False, repr=False, kw_only=True)

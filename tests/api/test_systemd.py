@@ -163,16 +163,23 @@ class DatagramsTests(SynchronousTestCase):
         self.addCleanup(self.systemd.close)
         self.systemd.bind(str(self.path))
         self.systemd.setblocking(False)
-        self.patch(os, "environ", {**os.environ, "NOTIFY_SOCKET": str(self.path)})
 
     def test_utf_8(self) -> None:
         """Systemd takes nothing else, and more than Latin 1."""
-        NotifySocket()("STATUS=caf\xe9 \u2026")
+        NotifySocket(str(self.path))("STATUS=caf\xe9 \u2026")
         self.assertEqual(self.systemd.recv(4096), b"STATUS=caf\xc3\xa9 \xe2\x80\xa6")
+
+    def test_abstract_name(self) -> None:
+        """``@`` stands for the zero byte with which an abstract name begins."""
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+            systemd.bind("")  # the kernel chooses an unused abstract name
+            systemd.setblocking(False)
+            NotifySocket("@" + systemd.getsockname()[1:].decode())("READY=1")
+            self.assertEqual(systemd.recv(4096), b"READY=1")
 
     def test_nobody_reads(self) -> None:
         """Who stands still is not waited for."""
-        notify = NotifySocket()
+        notify = NotifySocket(str(self.path))
         with self.assertRaises(BlockingIOError):
             for _ in range(100_000):
                 notify("WATCHDOG=1")
@@ -181,12 +188,12 @@ class DatagramsTests(SynchronousTestCase):
 
     def test_what_is_no_text(self) -> None:
         """Half a character, as in the name of a file, keeps nothing back."""
-        NotifySocket()("STATUS=/data\udcff")
+        NotifySocket(str(self.path))("STATUS=/data\udcff")
         self.assertEqual(self.systemd.recv(4096), b"STATUS=/data?")
 
     def test_another_is_there(self) -> None:
         """Who listens at the same path later hears it."""
-        notify = NotifySocket()
+        notify = NotifySocket(str(self.path))
         notify("WATCHDOG=1")
         self.systemd.close()
         self.path.unlink()
@@ -200,7 +207,7 @@ class DatagramsTests(SynchronousTestCase):
     def test_nobody_is_there(self) -> None:
         """A socket that is not there is an error to be told, and may be there later."""
         self.path.rename(self.path.with_name("elsewhere"))
-        notify = NotifySocket()
+        notify = NotifySocket(str(self.path))
         with self.assertRaises(OSError):
             notify("WATCHDOG=1")
         self.path.with_name("elsewhere").rename(self.path)

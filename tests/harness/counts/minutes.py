@@ -121,7 +121,7 @@ class Cluster:
         replace("random.SystemRandom", lambda: random.Random(chance.random()))
         replace("e2d.discovery.host.available_addresses", tuple)
         replace("e2d.tap.loop.offline_tools", lambda *_: fakes.Tools())
-        replace("e2d.api.systemd.NotifySocket", lambda: len)
+        replace("e2d.api.systemd.NotifySocket", lambda _address: len)
         ApiService.startService = lambda _self: None
         replace(
             "e2d.snapshots.stores.s3.store.open_s3_store",
