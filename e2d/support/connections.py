@@ -37,9 +37,6 @@ from zope.interface import implementer
 
 from e2d.interfaces import IDaemonReactor
 
-_NOT_SENT: type[Exception] = getattr(client, "RequestNotSent", client.ResponseFailed)
-"""The error ``RequestNotSent``, which ``twisted.web.client`` does not export."""
-
 REQUEST_ERRORS = (
     ConnectError,
     ConnectingCancelledError,
@@ -47,9 +44,9 @@ REQUEST_ERRORS = (
     DNSLookupError,
     PotentialDataLoss,
     client.RequestGenerationFailed,
+    client.RequestNotSent,
     client.RequestTransmissionFailed,
     client.ResponseFailed,
-    _NOT_SENT,
     ValueError,
 )
 """
