@@ -1,45 +1,26 @@
-"""Decodes the files that operators write, whichever editor saved them."""
+"""
+Decodes the files that operators write, whichever editor saved them.
+
+``json.detect_encoding`` goes by a byte-order mark, or else by the zero bytes of the
+first character. It is not documented, so ``tests/config/test_text_files.py`` pins its
+answers: the keys of stored backups depend on them.
+"""
 
 from __future__ import annotations
 
 import re
 from codecs import BOM_UTF8
+from json import detect_encoding
 
 from attrs import frozen
 
 MAX_SECRET_BYTES = 64 * 1024
 """The most bytes that are read from a file with a secret."""
 
-_FIRST_BYTES = {
-    rb"\xff\xfe\0\0|\0\0\xfe\xff": "utf-32",
-    rb"\xff\xfe|\xfe\xff": "utf-16",
-    rb"[^\0]\0": "utf-16-le",
-    rb"\0[^\0]": "utf-16-be",
-}
-"""
-The text encodings of files, by the pattern of their first bytes.
-
-As in YAML 1.2.2, section 5.2, a byte-order mark decides, or else the zero bytes of the
-first character, which is ASCII.
-"""
-
-
-def encoding_of(content: bytes) -> str:
-    """
-    The name of the codec that decodes a file; it drops a byte-order mark.
-
-    :param content: the bytes of a text that begins with such a mark or an ASCII
-        character.
-    """
-    for pattern, encoding in _FIRST_BYTES.items():
-        if re.match(pattern, content, re.DOTALL):
-            return encoding
-    return "utf-8-sig"
-
 
 def text_of(content: bytes) -> str:
     """The text of a file, with LF for each line end. Invalid bytes are replaced."""
-    return re.sub(r"\r\n?", "\n", content.decode(encoding_of(content), "replace"))
+    return re.sub(r"\r\n?", "\n", content.decode(detect_encoding(content), "replace"))
 
 
 def first_line(content: bytes) -> str:
@@ -48,7 +29,11 @@ def first_line(content: bytes) -> str:
 
     No byte is replaced. A line that is not valid text keeps its bytes, for `bytes_of`.
     """
-    line = content.decode(encoding_of(content), "replace").partition("\n")[0]
+    encoding = detect_encoding(content)
+    line = content.decode(encoding, "replace").partition("\n")[0]
+    if encoding == "utf-32-le" and "\ufffd" in line:
+        # Random bytes that only begin like UTF-32 keep the key that they always gave.
+        line = content.decode("utf-16-le", "replace").partition("\n")[0]
     if "\ufffd" not in line:
         return line.rstrip("\r")
     raw = content.removeprefix(BOM_UTF8).partition(b"\n")[0].rstrip(b"\r")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 from base64 import b64encode
 from collections.abc import Mapping
+from json import detect_encoding
 
 import click
 from attrs import frozen
@@ -31,7 +32,6 @@ from e2d.cli.terminal import (
 )
 from e2d.status.json_form import Document
 from e2d.status.text import printable
-from e2d.text_files import encoding_of
 
 KEY_BYTES = 32
 FILE_BYTES = 4096
@@ -188,7 +188,7 @@ def _read_or_generate_key(key_file: str | None, *, generate: bool) -> str:
     try:
         with click.open_file(key_file, "rb") as file:
             content: bytes = file.read(FILE_BYTES)
-        return content.decode(encoding_of(content)).strip()
+        return content.decode(detect_encoding(content)).strip()
     except (OSError, UnicodeDecodeError) as error:
         reason = (
             error.strerror

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from json import detect_encoding
 from typing import BinaryIO
 
 from attrs import evolve, field, frozen
@@ -25,7 +26,7 @@ from e2d.config.portable import resolve_paths
 from e2d.config.problems import ConfigurationError, Findings, Place, Problem
 from e2d.config.settings import Given, Settings, is_for_agent, read_settings
 from e2d.config.writing import in_one_line
-from e2d.text_files import encoding_of, text_of
+from e2d.text_files import text_of
 
 DEFAULT_FILE = "config.yaml"
 """The configuration file to look for in the working directory if none is named."""
@@ -216,7 +217,7 @@ def _read(stream: BinaryIO, source: str) -> str:
     if len(content) > MAXIMUM_BYTES:
         limit = f"the file is larger than the limit of {MAXIMUM_BYTES >> 20} MiB"
         raise _unusable(source, limit)
-    encoding = encoding_of(content)
+    encoding = detect_encoding(content)
     try:
         content.decode(encoding)
     except UnicodeDecodeError as error:

@@ -1,6 +1,7 @@
 """The files that operators write are read, whichever editor saved them."""
 
 from collections.abc import Iterator
+from json import detect_encoding
 from pathlib import Path
 
 from hypothesis import given
@@ -22,6 +23,53 @@ from e2d.text_files import SecretLine, bytes_of
 
 KEY = "ab" * 32
 PEERS = "# the nodes\n10.0.0.1 # not\x0c10.0.0.9\n10.0.0.2\n"
+
+
+class DetectionTests(SynchronousTestCase):
+    """What the undocumented ``json.detect_encoding`` answers in Python 3.13 to 3.15."""
+
+    def test_answers(self) -> None:
+        """Another answer would change the key of stored backups."""
+        answers = {
+            b"": "utf-8",
+            b"a": "utf-8",
+            b"ab": "utf-8",
+            b"abcd": "utf-8",
+            b"ab\0\0": "utf-8",
+            b"\xfcber": "utf-8",
+            b"a\0b": "utf-8",
+            b"\xef\xbb\xbf": "utf-8-sig",
+            b"\xef\xbb\xbfa\0": "utf-8-sig",
+            b"\xff\xfe": "utf-16",
+            b"\xff\xfea\0": "utf-16",
+            b"\xfe\xff\0a": "utf-16",
+            b"a\0": "utf-16-le",
+            b"a\0b\0": "utf-16-le",
+            b"\xfc\0\0\x01": "utf-16-le",
+            b"\0a": "utf-16-be",
+            b"\0a\0\0": "utf-16-be",
+            b"\0a\0b": "utf-16-be",
+            b"\xff\xfe\0\0": "utf-32",
+            b"\0\0\xfe\xff": "utf-32",
+            b"a\0\0\0": "utf-32-le",
+            b"\0\0\0a": "utf-32-be",
+        }
+        self.assertEqual({start: detect_encoding(start) for start in answers}, answers)
+
+    def test_only_begins_like_utf_32(self) -> None:
+        """Such a file gives the secret that e2d 1.6 read from it."""
+        self.assertEqual(SecretLine.of(b"a\0\0\0wxyz").text, "a\0\u7877\u7a79")
+        self.assertEqual(SecretLine.of(b"\0\0wxyz").text, "\0\0wxyz")
+
+    def test_utf_32(self) -> None:
+        """It is read rightly, and with the manual's mark in front as 1.6 read it."""
+        for encoding, mark, old in (
+            ("utf-32-le", b"\xff\xfe", b"a\0\xc3\xbc\0"),
+            ("utf-32-be", b"\xef\xbb\xbf", b"\0\0\0a\0\0\0\xfc\0\0\0"),
+        ):
+            content = "a\xfc\n".encode(encoding)
+            self.assertEqual(SecretLine.of(content).text, "a\xfc")
+            self.assertEqual(bytes_of(SecretLine.of(mark + content).text), old)
 
 
 class EditorTests(SynchronousTestCase):

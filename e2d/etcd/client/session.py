@@ -35,6 +35,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
+from json import detect_encoding
 from typing import Any
 from weakref import WeakSet
 
@@ -50,7 +51,7 @@ from e2d.interfaces import EtcdError, EtcdRefused
 from e2d.rpc.errors import is_auth_disabled, is_learner_refusal
 from e2d.rpc.methods import Metadata
 from e2d.support.deadlines import TimedOut, within
-from e2d.text_files import encoding_of, first_line
+from e2d.text_files import first_line
 
 SHARED_TOKEN_SECONDS = 10.0
 """The greatest age, in seconds, at which a login token is reused for another member."""
@@ -104,7 +105,7 @@ class Login:
         with open(self.password_file, "rb") as file:
             content = file.read(_MAX_PASSWORD)
         line = first_line(content)
-        text = content.decode(encoding_of(content), "replace")
+        text = content.decode(detect_encoding(content), "replace")
         if not text.startswith(line):
             raise ValueError(
                 f"{self.password_file} is not valid text: save it as UTF-8"
