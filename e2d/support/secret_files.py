@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Iterator
+from json import detect_encoding
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -103,25 +104,22 @@ def _misreading(path: str, *, signs: bool) -> str | None:
     )
     if line.text and not first_line(content):
         return Advice("has an empty first line, which is no secret: ", replace)
-    if signs and line.misread:
-        risk = (
-            "other secrets may also fit" if line.is_weakened else "only this file fits"
-        )
+    if not signs and detect_encoding(content) in {"utf-32-le", "utf-32-be"}:
         return Advice(
-            f"has a byte order mark or is not UTF-8, so {risk} the signatures of"
-            " backups: ",
-            replace,
+            "is in UTF-32 without a byte order mark, so it may not open the backups of"
+            " e2d 1.6 or older: for their key, see docs/reference/node/secret-files.rst"
         )
     if line.is_weakened:
+        fitted = "signatures of backups" if signs else "backups of e2d 1.1 or older"
         return Advice(
-            "is not a line of UTF-8, so other secrets may also fit the backups that e2d"
-            " 1.1 or older made with it: ",
+            f"is not a line of UTF-8, so other secrets may also fit the {fitted}: ",
             replace,
         )
     if line.misread:
         return Advice(
-            "has a byte order mark or is in UTF-16, so backups of e2d 1.1 or older need"
-            " this very file: once all nodes are upgraded, run ",
+            "has a byte order mark or is in UTF-16, so backups of e2d"
+            f" {'1.6' if signs else '1.1'} or older need this very file: once all nodes"
+            " are upgraded, run ",
             Command("e2d snapshot rekey"),
             ", and only then save the file as UTF-8 without the mark",
         )

@@ -86,11 +86,23 @@ class WarningTests(SynchronousTestCase):
         self.assertEqual(misread_file_warnings(loaded.configuration), ())
 
     def test_misread_signing_key(self) -> None:
-        """A rekey alone would sign with the same key again."""
-        self.file.write_text("green", "utf-8-sig")
-        loaded = self.loaded("snapshot: {signingKeyFile: FILE}")
-        (line,) = misread_file_warnings(loaded.configuration)
-        self.assertRegex(line, "new secret.*rekey.*--unsigned")
+        """A rekey is enough, unless the key that stays trusted is weak."""
+        configuration = self.loaded("snapshot: {signingKeyFile: FILE}").configuration
+        for content, words in (
+            ("green".encode("utf-8-sig"), "1.6.*rekey.*then save"),
+            (b"gr\xfcn", "new secret.*rekey.*--unsigned"),
+        ):
+            self.file.write_bytes(content)
+            (line,) = misread_file_warnings(configuration)
+            self.assertRegex(line, words)
+
+    def test_utf_32(self) -> None:
+        """Without a mark, such a passphrase was read differently by 1.6."""
+        configuration = self.loaded(PASSPHRASE).configuration
+        for encoding in ("utf-32-le", "utf-32-be"):
+            self.file.write_text("green\n", encoding)
+            (line,) = misread_file_warnings(configuration)
+            self.assertIn("UTF-32", line)
 
     def test_misread(self) -> None:
         """Owners of such files are told to rekey."""

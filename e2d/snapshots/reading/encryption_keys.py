@@ -65,7 +65,8 @@ class SnapshotKeys:
     :param recipients: the keys that snapshots are encrypted for; empty if snapshots are
         not encrypted.
     :param opening_keys: the keys that decrypt snapshots.
-    :param signing_keys: the first one signs manifests.
+    :param signing_keys: the first one signs manifests. A configured signing key comes
+        before those that are derived from the CA and from key files.
     :param trusted_keys: the keys whose signatures are accepted, including older ones.
     :param missing: the error of each configured file that could not be read.
     :param lacks_signer: whether one of those files may hold a key that signs.
@@ -76,6 +77,7 @@ class SnapshotKeys:
         would not encrypt it.
     :param passphrases: the passphrases that check signatures; misread ones come last.
     :param misread_keys: the trusted keys that result from how e2d 1.1 misread a file.
+        Releases up to 1.6 signed with them.
     :param only_decrypting: the names of opening keys whose signatures are not accepted.
     :param configured: what all nodes should agree on: the passphrase and the names of
         the key files that encrypt, and the signing key. The CA is left out, since it
@@ -222,16 +224,17 @@ def load_keys(
     }
     trusted_names = {key.name for path, key in keys.items() if path in signing}
     own = [signing[path] for path in configured if path in readable]
-    given_signers = [*_configured_signing_keys(configuration, signing_lines)]
-    signers = [*given_signers, *filter(None, own)]
+    texts = [bytes_of(line.text) for line in signing_lines]
+    misread = [line.misread.encode() for line in signing_lines if line.misread]
+    secret = snapshot.signing_key
+    inline = [] if secret is None else [secret.reveal().encode()]
+    signers = [*inline, *texts, *filter(None, own)]
     sealing = (
         *sorted(keys[path].name for path in snapshot.key_files if path in keys),
         *(line.text for line in passphrase_lines),
     )
-    misread = [line.misread.encode() for line in signing_lines if line.misread]
-    # Where that is as safe, nodes of e2d 1.1 with the same file can open new backups.
     phrases = [
-        phrase for phrase in _passphrases(passphrase_lines) if not phrase.weakened
+        phrase for phrase in _passphrases(passphrase_lines) if not phrase.misread
     ]
     recipients = (*(keys[path] for path in recipient_files if path in keys), *phrases)
     opening_phrases = _passphrases(given if alone else [*given, *passphrase_lines])
@@ -249,16 +252,13 @@ def load_keys(
             ),
         ),
         signing_keys=tuple(signers),
-        trusted_keys=(
-            *signers,
-            *filter(None, signing.values()),
-            *(bytes_of(line.text) for line in signing_lines),
-        ),
+        trusted_keys=(*signers, *filter(None, signing.values()), *misread),
         misread_keys=tuple(misread),
         only_decrypting=frozenset(key.name for key in keys.values()) - trusted_names,
         configured=(
             *(sealing if snapshot.encryption else ()),
-            *(key.hex() for key in given_signers[:1]),
+            # Files that were misread differently trust different backups.
+            *(key.hex() for key in [*inline, *misread, *texts][:1]),
         ),
         encrypts=bool(snapshot.encryption),
         expects_signature=snapshot.encryption
@@ -401,21 +401,6 @@ def _parse(path: str, content: bytes) -> Key:
         return parse_key(content)
     except BadKey as error:
         raise KeyFileError(path, str(error)) from None
-
-
-def _configured_signing_keys(
-    configuration: Configuration, lines: Sequence[SecretLine]
-) -> Iterator[bytes]:
-    """
-    Yield the signing keys from ``snapshot.signingKey`` and from the signing key file.
-
-    They take precedence over the key that is derived from the CA.
-    """
-    snapshot = configuration.snapshot
-    if snapshot.signing_key is not None:
-        yield snapshot.signing_key.reveal().encode()
-    for line in lines:
-        yield bytes_of(line.misread or line.text)  # e2d 1.1 trusts only its own reading
 
 
 def _derived_signing_key(content: bytes, key: Key | None) -> bytes | None:

@@ -46,7 +46,6 @@ class Weakness(Enum):
         "is signed with a signing key file that is not plain UTF-8: follow the advice"
         " of ",
         Command("e2d config check"),
-        " to replace it",
     )
 
 

@@ -86,11 +86,11 @@ class MisreadTests(StoreCase):
             self.secret.write_bytes(TYPED)
             self.assertEqual((self.verify(), self.backup.signed), ([], True))
 
-    def test_older_node(self) -> None:
-        """New backups also open as e2d 1.1 reads a file with a mark."""
+    def test_encrypts_for_the_words(self) -> None:
+        """A new backup is encrypted for the right reading alone."""
         self.use("mark")
-        wrapped = self.keys().wrap(bytes(32))
-        self.assertTrue(Passphrase("\ufeffcorrect horse", b"").opens(wrapped))
+        (wrapped,) = self.keys().wrap(bytes(32))
+        self.assertTrue(Passphrase("correct horse", b"").opens([wrapped]))
 
     @thorough
     def test_same_length(self) -> None:
@@ -211,12 +211,20 @@ class MisreadTests(StoreCase):
             result(_with_its_log(fetcher, backup, Wanted(None, None)))
         self.assertIn("denied", said.getvalue())
 
-    def test_signs_as_before(self) -> None:
-        """Nodes of e2d 1.1 trust the key that signs."""
+    def test_signs_with_the_words(self) -> None:
+        """The misread key is only trusted, and a rekey makes it needless."""
         self.use("signed-mark")
-        self.assertEqual(self.keys().signing_key, "correct horse".encode("utf-8-sig"))
-        self.assertIn(b"correct horse", self.keys().trusted_keys)
+        self.assertEqual(self.keys().signing_key, b"correct horse")
         self.assertEqual(self.verify(), [Weakness.MISREAD_SIGNER] * 2)
+        self.assertEqual((self.rekey(), self.verify()), ([], []))
+        self.secret.write_bytes(TYPED)
+        self.assertEqual((self.verify(), self.backup.signed), ([], True))
+
+    def test_compared_signing_key(self) -> None:
+        """Nodes compare the misread key, as those of 1.6 do."""
+        self.use("signed-mark")
+        misread = "correct horse".encode("utf-8-sig")
+        self.assertEqual(self.keys().configured, (misread.hex(),))
 
     def test_new_signing_key(self) -> None:
         """A passphrase of ``--key`` is no signing key, so it takes ``--unsigned``."""
