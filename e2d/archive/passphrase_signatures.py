@@ -2,8 +2,8 @@
 The signature that a passphrase adds to a manifest, or to the header of a change log
 segment.
 
-It has a field of its own, which e2d 1.1 ignores. A node with a signing key still
-demands that key's signature, since a passphrase may be weaker or more widely known.
+It has a field of its own. A node with a signing key still demands that key's signature,
+since a passphrase may be weaker or more widely known.
 """
 
 from __future__ import annotations

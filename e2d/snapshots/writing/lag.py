@@ -4,8 +4,7 @@ Asks the node that writes the change log how far that lags behind etcd.
 Gossip reports are sent only when they change, so a silent writer may have died. But the
 writer also includes its lag when it answers a gossip ping over TCP. That lag plus the
 time since the ping is an upper bound on the present lag. The bound needs no common
-clock, and stays true whatever happens to the writer. An older e2d answers without the
-lag.
+clock, and stays true whatever happens to the writer.
 
 While the writer keeps up, it is asked rarely, and whenever somebody reads the figure.
 """

@@ -235,7 +235,7 @@ class InventoryCheck:
         bases = old.bases if self.hole else listing.bases(old)
         if spans and listing.snapshots and not bases and not self.hole:
             needed = await self._pruner.needed_by_log(old.folder)
-            # Not the next base: no restore needs it yet, and e2d 1.3 prunes it.
+            # Not the next base: no restore needs it yet.
             bases = tuple(sorted(name.version for name in needed.bases))
         if listing.snapshots is None:
             present = present.union(old.snapshots[-1:])
