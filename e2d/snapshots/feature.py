@@ -95,9 +95,7 @@ def _loss_remedies(settings: Snapshots, inventory: Inventory) -> Iterator[str]:
     """
     url = masked_query(settings.file or "")
     mount = "the store's mount, and " if url.startswith("file://") else ""
-    yield (
-        f"check {mount}what deletes or overwrites backups, such as a cleanup rule"
-    )
+    yield f"check {mount}what deletes or overwrites backups, such as a cleanup rule"
     if url.startswith("s3://") and inventory.snapshots:
         back = undelete(url, inventory.snapshots[-1].taken_at)
         note = " (after an overwrite, give only the last time before it)"

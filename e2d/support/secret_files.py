@@ -107,7 +107,7 @@ def _misreading(path: str, *, signs: bool) -> str | None:
     if not signs and detect_encoding(content) in {"utf-32-le", "utf-32-be"}:
         return Advice(
             "is in UTF-32 without a byte order mark, so it may not open the backups of"
-            " e2d 1.6 or older: for their key, see docs/reference/node/secret-files.rst"
+            " e2d 1.6 or older: for their key, see docs/guide/upgrading/old-data.rst"
         )
     if line.is_weakened:
         fitted = "signatures of backups" if signs else "backups of e2d 1.1 or older"
