@@ -26,8 +26,7 @@ _UNUSED = re.compile(
 )
 """Python's package asks for these, but nothing that stays in the bundle needs them."""
 
-_WHEELS = ("--only-binary=:all:", "--no-binary=sdnotify")
-"""sdnotify is pure Python, and has no wheel."""
+_WHEELS = "--only-binary=:all:"
 
 
 def _channel(arch: str) -> list[str]:
@@ -69,7 +68,7 @@ def wheel_options(arch: str) -> list[str]:
     """The options with which pip takes the wheels of an architecture."""
     tags = [*(f"_2_{minor}" for minor in range(GLIBC[1], 4, -1)), "2014"]
     platforms = [f"--platform=manylinux{tag}_{MACHINES[arch]}" for tag in tags]
-    return [*platforms, *_WHEELS, "--no-deps"]
+    return [*platforms, _WHEELS, "--no-deps"]
 
 
 @cache
@@ -128,7 +127,7 @@ def canonical(name: str) -> str:
 def _solve_wheels(python: Path, requirements: list[str]) -> list[str]:
     report = pip(
         *(python, "install", "--dry-run", "--ignore-installed", "--report=-"),
-        *(f"--constraint={ROOT}/tests/constraints.txt", *_WHEELS, *requirements),
+        *(f"--constraint={ROOT}/tests/constraints.txt", _WHEELS, *requirements),
     )
     chosen = [entry["metadata"] for entry in json.loads(report)["install"]]
     pins = {canonical(entry["name"]): entry["version"] for entry in chosen}
