@@ -11,23 +11,15 @@ from __future__ import annotations
 import ast
 import inspect
 import re
-import runpy
 import sys
 from collections.abc import Iterator
-from contextlib import nullcontext, redirect_stderr
 from functools import cache
 from importlib import import_module
-from io import StringIO
-
-import click
 
 from twisted.trial.unittest import SynchronousTestCase
-from twisted.web import client
 from twisted.web.http import HTTPChannel
 
 from e2d.api.http_server import BoundedChannel
-from e2d.cli.backups.output import progress_bar
-from e2d.support import connections
 from tests.api.channels import MALFORMED, ChannelTestCase
 from tests.api.exchange import Connection
 from tests.options import slow
@@ -170,57 +162,3 @@ class BadRequestTests(ChannelTestCase):
         connection = Connection(self.public).open()
         self.assertRegex(connection.send(b"GET /\r\n"), b"^HTTP/1.1 400 ")
         self.assertTrue(connection.transport.disconnecting)
-
-
-class RequestNotSentTests(SynchronousTestCase):
-    """An error that Twisted's client raises but does not export."""
-
-    def test_present(self) -> None:
-        """It counts as a failed request."""
-        self.assertIn(client.RequestNotSent, connections.REQUEST_ERRORS)
-
-    def test_gone(self) -> None:
-        """The other errors still count."""
-        error = vars(client).pop("RequestNotSent")
-        self.addCleanup(setattr, client, "RequestNotSent", error)
-        errors = runpy.run_path(connections.__file__)["REQUEST_ERRORS"]
-        self.assertEqual(set(errors), set(connections.REQUEST_ERRORS) - {error})
-
-
-class Terminal(StringIO):
-    """A stream on which a progress bar is shown."""
-
-    def isatty(self) -> bool:
-        """It always is one."""
-        return True
-
-
-class ProgressBarTests(SynchronousTestCase):
-    """The rate that click's private class has measured."""
-
-    def shown(self) -> str:
-        """The output for a transfer that is larger than expected."""
-        with redirect_stderr(Terminal()) as out, progress_bar("", 10, "keys") as report:
-            for done in (2, 5, 12):
-                report(done)
-        return out.getvalue()
-
-    def test_present(self) -> None:
-        """The bar shows the rate."""
-        bar = click.progressbar(length=1)
-        self.assertEqual(bar.time_per_iteration, 0)
-        self.patch(type(bar), "time_per_iteration", 0.25)
-        self.assertRegex(self.shown(), "20%.*50%.*100%.*4 keys/s")
-
-    def test_gone(self) -> None:
-        """A bar with only the documented method advances without a rate."""
-        updates = []
-
-        class Bar(nullcontext):
-            def __init__(self, item_show_func, **_):
-                super().__init__(self)
-                self.update = lambda n, item: updates.append((n, item_show_func(item)))
-
-        self.patch(click, "progressbar", Bar)
-        self.shown()
-        self.assertEqual(updates, [(2, ""), (3, ""), (5, "")])

@@ -44,7 +44,7 @@ REQUEST_ERRORS = (
     DNSLookupError,
     PotentialDataLoss,
     client.RequestGenerationFailed,
-    client.RequestNotSent,
+    client.RequestNotSent,  # type: ignore[attr-defined]  # not in its __all__
     client.RequestTransmissionFailed,
     client.ResponseFailed,
     ValueError,

@@ -235,7 +235,7 @@ class HistoryReader:
                 for item in page.items:
                     history.add_write(key, item.value, item.create_revision)
 
-        with cluster.progress("reading earlier values", len(older), "keys") as show:
+        with cluster.progress("reading earlier values", len(older)) as show:
             await for_each(range(len(older)), read, _READS_AT_ONCE)
 
     @property
@@ -368,9 +368,7 @@ class HistoryReader:
         uncompacted = Revisions(max(oldest, self.span.after), self.span.last)
         for after, last in self.history.missing(uncompacted):
             at = after
-            with cluster.progress(
-                "reading etcd's history", last - after, "revisions"
-            ) as show:
+            with cluster.progress("reading etcd's history", last - after) as show:
                 while at < last:
                     at = await self._some_changes(cluster, at, last)
                     show(at - after)
@@ -428,7 +426,7 @@ class HistoryReader:
         size = 0
         total = sum(part.stored_bytes for part in wanted)
         with (
-            backups.progress("reading the change log", total, "") as show,
+            backups.progress("reading the change log", total) as show,
             reader.ahead(wanted),
         ):
             for part in wanted:

@@ -35,10 +35,8 @@ from e2d.support.files import reader_of
 from e2d.undo.kubernetes.keys import Kubernetes
 from e2d.undo.temporary_files import UndoError, require_space, scratch_file
 
-type ShowProgress = Callable[
-    [str, int, str], AbstractContextManager[Callable[[int], None]]
-]
-"""A function that shows a progress bar, given label, total and unit ("" for bytes)."""
+type ShowProgress = Callable[[str, int], AbstractContextManager[Callable[[int], None]]]
+"""A function that shows a progress bar, given its label and total."""
 
 type TakeKeys = Callable[[Sequence[KeyValue], Sequence[KeyValue]], None]
 """A callback that receives the past and the present keys of one range."""
@@ -106,7 +104,7 @@ class ServingCluster:
         then = () if at is None else await _next_keys(past)
         now = () if self.skips_present else await _next_keys(present)
         done = 0
-        with self.progress("reading", past.total + present.total, "keys") as show:
+        with self.progress("reading", past.total + present.total) as show:
             # A compaction may end the past, so it does not wait for many new keys.
             while then and present.total > _MANY_NEW_KEYS_FACTOR * past.total:
                 take(then, ())
@@ -147,7 +145,7 @@ class ServingCluster:
         if not cluster.is_wide:
             parts += [Selection(key, is_prefix=False) for key in cluster.own_keys]
         quiet = evolve(self, progress=lambda *_: nullcontext(lambda _done: None))
-        with self.progress("reading", len(parts), "resources") as show:
+        with self.progress("reading", len(parts)) as show:
             for done, part in enumerate(parts, 1):
                 await quiet.read(part, at, take)
                 show(done)
@@ -269,7 +267,7 @@ class Backups:
         """
         size = 0 if backup.manifest is None else backup.manifest.snapshot_bytes
         with scratch_file(size) as file:
-            with self.progress(f"fetching {backup.title}", size, "") as show:
+            with self.progress(f"fetching {backup.title}", size) as show:
 
                 def grown(done: int) -> None:
                     require_space(0)  # the change log adds to it

@@ -266,9 +266,7 @@ class _Comparison:
 
 
 @contextmanager
-def _no_progress(
-    _label: str, _total: int, _unit: str
-) -> Iterator[Callable[[int], None]]:
+def _no_progress(_label: str, _total: int) -> Iterator[Callable[[int], None]]:
     yield lambda _done: None
 
 

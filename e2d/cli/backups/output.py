@@ -198,14 +198,11 @@ def manifest_lines(backup: Backup) -> list[Line]:
 
 
 @contextmanager
-def progress_bar(
-    label: str, total: int, unit: str = ""
-) -> Iterator[Callable[[int], None]]:
+def progress_bar(label: str, total: int) -> Iterator[Callable[[int], None]]:
     """
-    Show a progress bar with the rate and the time left, if this is a terminal.
+    Show a progress bar with the time left, if this is a terminal.
 
-    :param total: roughly how much is to be transferred.
-    :param unit: what that number counts, such as "keys"; empty for bytes.
+    :param total: roughly how much is to be done, in any unit.
     :return: a function to be called with the number so far, always from the same
         thread.
     """
@@ -214,25 +211,11 @@ def progress_bar(
         return
     shown = 0
 
-    def rate(_done: int | None) -> str:
-        # The class of the bar is private: click documents only its ``update``.
-        if (seconds := getattr(bar, "time_per_iteration", 0)) <= 0:
-            return ""
-        number = int(1 / seconds)
-        return f"{number:,} {unit}/s" if unit else f"{format_size(number)}/s"
-
     def advance(done: int) -> None:
         nonlocal shown
         before = shown
         shown = min(done, total)
-        bar.update(shown - before, done)
+        bar.update(shown - before)
 
-    bar = click.progressbar(
-        length=total,
-        label=label,
-        file=sys.stderr,
-        width=30,
-        item_show_func=rate,
-    )
-    with bar:
+    with click.progressbar(length=total, label=label, file=sys.stderr, width=30) as bar:
         yield advance

@@ -289,7 +289,7 @@ async def _write(
     writer: Writer, ordered: ObjectWriter | None, plan: UndoPlan, tally: Tally
 ) -> list[str]:
     """Write the keys; return lines on what has turned out since the preview."""
-    with progress_bar("writing", tally.writes, "keys") as show:
+    with progress_bar("writing", tally.writes) as show:
         await writer.run(plan, show)
         if ordered is None:
             return []

@@ -78,7 +78,7 @@ def top(prefix: str, depth: int | None, path: str | None, *, as_json: bool) -> N
 
     below = key_of("--prefix", prefix)
     configuration = load_or_refuse(file_or_packaged(path), needs.OWN_ETCD).configuration
-    bar = partial(progress_bar, "reading", unit="keys")
+    bar = partial(progress_bar, "reading")
 
     async def count(clock: IDaemonReactor, client: EtcdClient) -> Findings:
         status, recent = await _read_history(clock, client, below)

@@ -46,9 +46,7 @@ from e2d.snapshots.stores.read_ahead import BYTES_PER_CALL
 from e2d.snapshots.writing.heartbeats import STALL_SECONDS
 from e2d.support.files import NoRoom, require_room_beside
 
-type _Progress = Callable[
-    [str, int, str], AbstractContextManager[Callable[[int], None]]
-]
+type _Progress = Callable[[str, int], AbstractContextManager[Callable[[int], None]]]
 _Name = SnapshotName | LogName
 
 _DECLINED = "{}: it has no signature that can be checked, and signing it was declined"
@@ -125,7 +123,7 @@ class Rekeyer:
             unsigned: list[_Name] = []
             wanted = set(names)
             ahead = reader.ahead([part for part in log if part.name in wanted])
-            with progress("changing keys", len(names), "objects") as show, ahead:
+            with progress("changing keys", len(names)) as show, ahead:
                 for done, name in enumerate(names, 1):
                     try:
                         with suppress(ObjectMissing):  # merged or expired since

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import redirect_stdout
+from contextlib import redirect_stderr, redirect_stdout
 from io import StringIO
 
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.catalogue import Catalogue, catalogue_of
-from e2d.cli.backups.output import print_catalogues
+from e2d.cli.backups.output import print_catalogues, progress_bar
 
 NAME = (
     "792c0ee8fc582fb3/000001-25f6c1bb425d5ef8"
@@ -53,3 +53,22 @@ class ListTests(SynchronousTestCase):
     def test_foreign(self) -> None:
         """Other JSON files are."""
         self.assertRegex(self.listed("notes.json"), "object.*notes.json")
+
+
+class Terminal(StringIO):
+    """A stream on which a progress bar is shown."""
+
+    def isatty(self) -> bool:
+        """It always is one."""
+        return True
+
+
+class ProgressBarTests(SynchronousTestCase):
+    """The bar of a long transfer."""
+
+    def test_advances(self) -> None:
+        """It ends at 100 %, even if the transfer is larger than expected."""
+        with redirect_stderr(Terminal()) as out, progress_bar("", 10) as report:
+            for done in (2, 5, 12):
+                report(done)
+        self.assertRegex(out.getvalue(), "20%.*50%.*100%")
