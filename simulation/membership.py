@@ -83,7 +83,7 @@ def claim(
             peer_url=f"http://{host}:2380",
             status=said.status,
             node_id=said.node_id,
-            e2d_version="0.1.0",
+            e2d_version="1.6.0",
             etcd_version=said.etcd_version,
             cluster=mark_cluster(cluster_name, said.lineage),
             data=said.data,

@@ -12,6 +12,7 @@ from e2d.cluster.backups.stored_voters import stored_voters_warnings
 from e2d.cluster.damage import restoring_remedy
 from e2d.cluster.diagnosis.causes import nobody_is_reached, own_problems
 from e2d.cluster.diagnosis.clocks import CLOCK_REMEDY, PeerClocks
+from e2d.cluster.diagnosis.releases import old_release_warning
 from e2d.cluster.diagnosis.settings import differences, has_dropped_store, is_lasting
 from e2d.cluster.diagnosis.tls import certificate_warnings
 from e2d.cluster.diagnosis.unserved import stalled_warnings
@@ -160,6 +161,7 @@ class Reporter(BaseReporter):
                     if members.is_coordinator and refusal.reason != report.plan.reason
                 )
             yield from coded(Code.VOTERS_OUTDATED, *stored_voters_warnings(situation))
+            yield from coded(Code.OLD_RELEASE, old_release_warning(situation))
             if has_dropped_store(situation):
                 yield dropped_store_warning()
             for text in self._clocks.warnings(situation):

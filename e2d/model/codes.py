@@ -155,6 +155,8 @@ class Code(Enum):
     # The other nodes show the error that they get themselves.
     UNREACHABLE = "E2D-W80", _failure(is_gossiped=False, is_logged=True)
     CLOCK = "E2D-W81", _failure(is_logged=True)
+    # Each node finds this itself.
+    OLD_RELEASE = "E2D-W94", _failure(is_gossiped=False, is_logged=True)
     NOT_RECORDED = "E2D-W35", _failure()
     GOSSIP = "E2D-W36", _failure()
     UDP_BLOCKED = "E2D-W74", _failure(is_logged=True)

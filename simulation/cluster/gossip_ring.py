@@ -347,6 +347,6 @@ def _settings(host: str, address: int) -> RingSettings:
         cluster_name="e2d",
         client_url=f"http://{said}:2379",
         peer_url=f"http://{said}:2380",
-        e2d_version="0",
+        e2d_version="1.6.0",
         compat=None,
     )

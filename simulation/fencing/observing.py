@@ -95,7 +95,7 @@ def _node(number: int, data: DataKind) -> _Node:
         peer_url=voter.peer_urls[0],
         status=NodeStatus.RUNNING if holds else NodeStatus.PENDING,
         node_id=node_id(disk + number),
-        e2d_version="1.5",
+        e2d_version="1.6.0",
         etcd_version=None,
         cluster=mark_cluster("e2d", LINEAGE if holds else None),
         data=own if holds else None,

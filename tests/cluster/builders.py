@@ -206,7 +206,7 @@ def node(
             peer_url=peer_url or url(number),
             status=status,
             node_id=disk(number),
-            e2d_version="1.0",
+            e2d_version="1.6.0",
             etcd_version=None,
             cluster=mark_cluster(cluster, lineage),
             data=data,

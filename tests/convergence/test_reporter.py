@@ -8,11 +8,17 @@ from zope.interface.verify import verifyObject
 
 from e2d.advice import Advice, Command
 from e2d.interfaces import IFeature
+from e2d.model import GossipMember
 from e2d.model.codes import Code
+from e2d.status.document import status_of
+from e2d.status.faults import faults_of
 from e2d.status.report import DiscoveryReport
 from e2d.status.warnings import StatusWarning, coded
 from e2d.support.tree import Feature
+from simulation.membership import MemoryMembership
+from tests.convergence.nodes import NodesCase
 from tests.convergence.one_node import NodeCase
+from tests.options import slow
 
 FOUND = DiscoveryReport(
     source="a file", problem=None, refused=False, age_seconds=1.0, instances={}
@@ -105,6 +111,32 @@ class FeatureTests(NodeCase):
     def test_base(self) -> None:
         """A feature need only override what it has."""
         self.assertTrue(verifyObject(IFeature, Feature()))
+
+
+@slow
+class OldReleaseTests(NodesCase):
+    """The ring has a node of e2d 1.5."""
+
+    def test_fault(self) -> None:
+        """It is a fault until that node is upgraded."""
+        first, _, old = self.form()
+        versions = {self.nodes[old].membership: "1.5.0"}
+        claim = MemoryMembership.claim
+
+        def with_version(node: MemoryMembership) -> GossipMember:
+            member, version = claim(node), versions.get(node, "1.6.0")
+            return evolve(member, meta=evolve(member.meta, e2d_version=version))
+
+        def has_fault() -> bool:
+            self.ring.changed()
+            self.run_for(10)
+            status = status_of(self.nodes[first].view.report())
+            return Code.OLD_RELEASE.value in faults_of(status)
+
+        self.patch(MemoryMembership, "claim", with_version)
+        self.assertTrue(has_fault())
+        versions.clear()
+        self.assertFalse(has_fault())
 
 
 class Broken(Feature):
