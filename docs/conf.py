@@ -6,7 +6,7 @@ from pathlib import Path
 from e2d import __version__
 
 sys.path.append(str(Path(__file__).parent / "tools"))
-extensions = ["command_reference", "redirects"]
+extensions = ["command_reference"]
 
 project = "e2d"
 author = "The e2d maintainers"

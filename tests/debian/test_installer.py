@@ -97,7 +97,7 @@ class InstallerTests(BundleTestCase):
         offer(host, tarball())
         newer = next_tarball(workshop() / "newer", NEXT_BUILD)
         self.life(host, f"{SHARED}/newer/{newer.name}", deb())
-        host.sh("ls -L /usr/local/share/man/man1/e2d.1* /usr/share/doc/e2d/agent.rst")
+        host.sh("ls -L /usr/local/share/man/man1/e2d.1* /usr/share/doc/e2d/index.rst")
         host.reboot()
         host.wait_serving()
         host.sh(script("remove-tarball"))

@@ -25,15 +25,9 @@ class PagePathTests(SynchronousTestCase):
             for pattern in SOURCES
             for path in DOCS.parent.glob(pattern)
             if path.is_file()
-            for page in re.findall(rb"docs/([\w/-]+\.rst)", path.read_bytes())
+            for page in re.findall(
+                rb"(?:docs|share/doc/[\w@-]+)/([\w/-]+\.rst)", path.read_bytes()
+            )
         }
         self.assertIn("internals/safety.rst", pages)
         self.assertEqual([page for page in pages if not (DOCS / page).exists()], [])
-
-    def test_old_names(self) -> None:
-        """Each old name leads to a page, and hides none."""
-        lines = (DOCS / "tools/moved-pages.txt").read_text().splitlines()
-        moved = dict(map(str.split, lines))
-        pages = {str(p.relative_to(DOCS).with_suffix("")) for p in DOCS.rglob("*.rst")}
-        self.assertEqual(set(moved.values()) - pages, set())
-        self.assertEqual(set(moved) & pages, set())

@@ -129,19 +129,15 @@ def make_files() -> Path:
     for pattern in (ROOT / "debian/e2d.docs").read_text().split():
         sources |= {f"share/doc/e2d/{p.name}": p for p in sorted(ROOT.glob(pattern))}
     launcher = (BUNDLE / "launcher").read_text()
-    moved = (ROOT / "docs/tools/moved-pages.txt").read_text()
 
     def fill(tree: Path) -> None:
         for target, source in sources.items():
             copy(source, tree / target)
         news = tree / "share/doc/e2d/NEWS.md"
         news.write_text(news.read_text().replace("](docs/", "]("))
-        for old, new in map(str.split, moved.splitlines()):
-            up = "../" * old.count("/")
-            (news.parent / f"{old}.rst").symlink_to(f"{up}{new}.rst")
         (tree / "bin").mkdir()
         for name in ("e2d", "twistd"):
             (tree / "bin" / name).write_text(launcher.replace("@NAME@", name))
             (tree / "bin" / name).chmod(0o755)
 
-    return stage("files", [CODE, launcher, moved, *sources.values()], fill)
+    return stage("files", [CODE, launcher, *sources.values()], fill)
