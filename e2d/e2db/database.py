@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import warnings
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict, Unpack, overload
 
@@ -68,9 +67,6 @@ class Transaction(Block[Mode]):
         self._catalog = catalog
         self._scope = scope
         self._fences = fences
-        # For each table, the classes of another name that stood for it; None for the
-        # table itself, or a class of its name.
-        self._aliases: dict[str, set[type | None]] = {}
 
     def table(self, model: type[Row] | Table[Row, Any]) -> Table[Row, Mode]:
         """
@@ -78,36 +74,17 @@ class Transaction(Block[Mode]):
 
         :param model: an open table, or the class that it is named after.
         """
-        if isinstance(model, Table):
-            state = model._state  # noqa: SLF001 - a public name would hide a column
-            alias = None
-        else:
-            state = self._catalog.find(model)
-            alias = None if state.keys.name == state.model.name else model
+        state = (
+            model._state  # noqa: SLF001 - a public name would hide a column
+            if isinstance(model, Table)
+            else self._catalog.find(model)
+        )
         if state.client is not self._client:
             raise UsageError(
                 f"table {state.keys.name} belongs to another connection: open it on "
                 "this one"
             )
-        self._check_alias(state.keys.name, alias)
         return Table(self._scope, state)
-
-    def _check_alias(self, name: str, alias: type | None) -> None:
-        """Refuse a transaction that may take one table for two."""
-        aliases = self._aliases.setdefault(name, set())
-        aliases.add(alias)
-        if (kind := next(filter(None, aliases), None)) is None:
-            return
-        call = f"tx.table({kind.__name__})"
-        advice = "open each table with db.table(), and give tx.table() the table itself"
-        if len(aliases) > 1:
-            raise UsageError(
-                f"{call} means table {name}, which this transaction also names in"
-                f" another way: {advice}"
-            )
-        # Not warn_deprecated(): its package loads much of the daemon.
-        warning = f"{call} for table {name} is deprecated: {advice}"
-        warnings.warn(warning, DeprecationWarning, stacklevel=3)
 
     def counter(self, name: str) -> Counter[Mode]:
         """A counter whose operations are part of this transaction."""

@@ -38,6 +38,9 @@ class Catalog:
     def find(self, kind: type) -> TableState:
         """
         The opened table of a model class, or else a table with the default options.
+
+        :raises UsageError: the class is the model of a table of another name, so the
+            program may take one table for two.
         """
         found = [
             table for table in list(self._tables.values()) if table.model.kind is kind
@@ -48,7 +51,13 @@ class Catalog:
                 " table itself"
             )
         if found:
-            return found[0]
+            [state] = found
+            if state.keys.name != state.model.name:
+                raise UsageError(
+                    f"{kind.__name__} is the model of table {state.keys.name}, which"
+                    " has another name: give tx.table() the table itself"
+                )
+            return state
         state = self.declare(kind, name=None, version=1, encrypted=False)
         self.add(state)
         return state

@@ -34,16 +34,14 @@ class ArchiveTests(DatabaseTestCase):
                 tx.table(self.archive).save(user)
                 tx.table(User).delete(user)
 
-        self.assert_refused(e2db.UsageError, "another way", self.db.transact, move)
+        self.assert_refused(e2db.UsageError, "another name", self.db.transact, move)
         self.assertEqual([self.ann], self.archive.all())
-        self.flushWarnings([move])
 
     def test_class_alone(self) -> None:
-        """It still means the archive, with a warning at the program's line."""
+        """The class is refused, and the table itself works."""
         with self.db.transaction() as tx:
-            self.assertEqual([self.ann], tx.table(User).all())
-        [warning] = self.flushWarnings([self.test_class_alone])
-        self.assertIs(DeprecationWarning, warning["category"])
+            self.assert_refused(e2db.UsageError, "another name", tx.table, User)
+            self.assertEqual([self.ann], tx.table(self.archive).all())
 
 
 class DrainTests(ConcurrentTestCase):

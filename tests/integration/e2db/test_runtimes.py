@@ -137,7 +137,7 @@ class EventLoopTests(ConcurrentTestCase):
         archive = await db.table(User, name="archive")
         async with db.transaction() as tx:
             tx.table(archive)
-            self.assert_refused(e2db.UsageError, "another way", tx.table, User)
+            self.assert_refused(e2db.UsageError, "another name", tx.table, User)
 
     async def test_forgotten_await(self, _loop, db) -> None:
         """A transaction is discarded if one of its operations has not ended."""

@@ -227,8 +227,9 @@ class TransactionTests(WithAnn):
         self.assertRaises(
             e2db.SchemaError,
             self.db.transact,
-            lambda tx: tx.table(Note).insert(Note(1)),
+            lambda tx: tx.table(old).insert(Note(1)),
         )
+        self.assertRaises(e2db.UsageError, self.db.transact, lambda tx: tx.table(Note))
 
     def test_model_of_two_tables(self) -> None:
         """A transaction does not guess which is meant."""
