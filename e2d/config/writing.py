@@ -25,7 +25,7 @@ from e2d.config.keys import (
 from e2d.config.kinds import PATH, Written
 from e2d.config.secret import Secret
 from e2d.config.sections.discovery import DISCOVERY_TYPES
-from e2d.config.sections.snapshot import Copy, StoreUrl
+from e2d.config.sections.snapshot import StoreUrl
 from e2d.model.summary import BACKUP_KEYS, MAX_SETTING_TEXT, NOT_SET, Cautious, Setting
 
 _SECRET = "a secret"  # noqa: S105 - it stands for one, in gossip too
@@ -163,14 +163,6 @@ def _unwritten(configuration: Configuration) -> Iterator[str]:
     """
     if not configuration.gossip_ring.enabled:
         yield "gossipAddr"  # given, it makes a node gossip
-    if not configuration.portable:
-        yield "portable"  # e2d 1.1 would refuse the key
-    if not (configuration.etcd.auth and configuration.etcd.auth.enable):  # likewise
-        yield "etcd.auth.enable"
-    if not configuration.certs.wants_passwords_only:  # e2d 1.4 would refuse the key
-        yield "certs.clientAuth"
-    if configuration.snapshot.copy == Copy():  # e2d 1.1 would refuse these
-        yield from (path for path in KEYS if path.startswith("snapshot.copy."))
     if configuration.is_agent:
         yield from (path for path in KEYS if not agent_takes(path))
     if not configuration.tls:

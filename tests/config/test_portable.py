@@ -43,7 +43,7 @@ class PortableTests(SynchronousTestCase):
         node = loaded(TEXT)
         self.assertEqual((node.ca_cert, node.data_dir), ("pki/ca.crt", "data"))
         self.assertEqual(node.peer.advertise.host, "192.0.2.1")
-        self.assertNotIn("portable", show(node))
+        self.assertIn("portable: false", show(node))
 
     def test_data(self):
         """By default it is never inside the directory that is copied."""
