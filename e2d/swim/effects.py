@@ -187,12 +187,10 @@ class PingCompleted:
     """
     A peer answered a ping directly and in time.
 
-    :ivar round_trip: in seconds.
     :ivar payload: the payload of its ack.
     """
 
     peer: Peer
-    round_trip: float
     payload: bytes
 
 

@@ -85,7 +85,6 @@ class _Probe:
     ping: Ping
     to: PeerAddress
     incarnation: int
-    started_at: float
     ends_at: float
     expected_nacks: int | None = None
     nacks: int = 0
@@ -151,7 +150,6 @@ class Prober:
             self._emit(
                 PingCompleted(
                     peer=self._states.peer_view(probe.record),
-                    round_trip=now - probe.started_at,
                     payload=payload,
                 )
             )
@@ -222,7 +220,6 @@ class Prober:
             ),
             to=record.address,
             incarnation=record.entry.incarnation,
-            started_at=now,
             ends_at=now + probe_seconds,
         )
         self._probe = probe

@@ -49,7 +49,7 @@ class ProbeTests(SynchronousTestCase):
         effects = self.a.hear(Ack(sequence=1, payload=b"hi"))
         self.assertEqual(
             effects,
-            [PingCompleted(peer=self.a.peer(b"b"), round_trip=0.25, payload=b"hi")],
+            [PingCompleted(peer=self.a.peer(b"b"), payload=b"hi")],
         )
         self.assertEqual(of(self.a.wait(0.9), PingByStream), [])
         self.assertEqual(self.a.peer(b"b").state, MemberState.ALIVE)

@@ -157,8 +157,8 @@ class CommandedPeer(Observed):
 
     Its other events are ``join``, ``leave`` and ``update`` (``node``), ``conflict``
     (``existing``, ``other``), ``user`` (``data``), ``merged`` (``data``, ``join``),
-    ``ping`` (``name``, ``rtt``, ``data``), ``finished`` (``key``, ``data``: a broadcast
-    was sent often enough) and ``log`` (``level``, ``text``).
+    ``ping`` (``name``, ``data``; from Go also ``rtt``), ``finished`` (``key``,
+    ``data``: a broadcast was sent often enough) and ``log`` (``level``, ``text``).
 
     :ivar settings: what it was started with.
     """

@@ -217,10 +217,6 @@ class RunningPeer:
         """0 is well."""
         return self._driver.swim.health_score
 
-    async def do_ping(self, command: Options) -> float:
-        """The round trip of the next probe of it: ours pings nobody on command."""
-        return await self._news.pinged(command["name"])
-
     async def do_update_meta(self, command: Options) -> None:
         """Until it was told."""
         done = self._news.done(BroadcastSubject.UPDATE)

@@ -116,9 +116,6 @@ class OurNews:
     _dones: defaultdict[BroadcastSubject, list[Deferred[BroadcastDone]]] = field(
         factory=lambda: defaultdict(list), init=False
     )
-    _pings: defaultdict[bytes, list[Deferred[float]]] = field(
-        factory=lambda: defaultdict(list), init=False
-    )
     _refusals: dict[PeerAddress, str] = field(factory=dict, init=False)
 
     def expect(self, name: bytes, key: str, data: bytes) -> None:
@@ -130,12 +127,6 @@ class OurNews:
         done: Deferred[BroadcastDone] = Deferred()
         self._dones[about].append(done)
         return done
-
-    async def pinged(self, name: str) -> float:
-        """The round trip of the next probe of a peer that goes well."""
-        pinged: Deferred[float] = Deferred()
-        self._pings[name.encode()].append(pinged)
-        return await pinged
 
     def refusal(self, source: PeerAddress) -> str | None:
         """Why the last state from there was not merged, if it was not; given once."""
@@ -221,8 +212,5 @@ class OurNews:
         self._emit(
             "ping",
             name=ping.peer.name.decode(errors="replace"),
-            rtt=ping.round_trip,
             data=ping.payload.hex(),
         )
-        for each in self._pings.pop(ping.peer.name, []):
-            each.callback(ping.round_trip)

@@ -56,12 +56,11 @@ class MessageTests(PeerTestCase):
             self.assertEqual(other.seen("merged")[-1]["join"], False)
 
     async def test_acks(self, line: PeerLine) -> None:
-        """Each probe tells its round trip, and what the other adds to an ack."""
+        """Each probe tells what the other adds to an ack."""
         a, x = await self.pair(line, go={"ack_payload": b"of a"})
         for one, other, data in ((a, x, b""), (x, a, b"of a")):
             ping = await one.event("ping", about=other.name)
             self.assertEqual(ping["data"], data)
-            self.assertLess(0, ping["rtt"])
         await a.command("set-ack", data=b"later")
         await x.event("ping", "a", where=lambda event: event["data"] == b"later")
         self.assertLess(-1, await a.ping(x))
