@@ -168,7 +168,7 @@ async def _restart(daemon: DaemonClient, *, yes: bool) -> tuple[Status, Sequence
                 Command("e2d status"),
             ),
         )
-        return status, understood(tuple[str, ...], answer.get("not_applied", []))
+        return status, understood(tuple[str, ...], answer.get("not_applied"))
 
     return await follow_order(
         daemon.reactor,

@@ -52,7 +52,6 @@ class Round:
     with the wording of its messages.
 
     :param task: the operation's name in the status.
-    :param skipped: the reason that is shown when a member is skipped.
     :param limit: the seconds allowed for one member with a small database.
     """
 
@@ -61,7 +60,6 @@ class Round:
     command: Command
     doing: str
     done: str
-    skipped: str
     limit: float
     cancelled: str
     not_ordered: str
@@ -86,7 +84,6 @@ RESTART = Round(
     command=Command("e2d restart --rolling"),
     doing="restarting",
     done="restarted",
-    skipped="it runs an older e2d, or is a learner",
     limit=120.0,  # to stop, start and catch up
     cancelled="the rolling restart is cancelled: no more members are restarted",
     not_ordered="no rolling restart was under way",
@@ -98,7 +95,6 @@ DEFRAG = Round(
     command=Command("e2d defrag"),
     doing="being defragmented",
     done="defragmented",
-    skipped="it is a learner",
     limit=900.0,
     cancelled="the defragmentation is cancelled: no other member gets a turn",
     not_ordered="no defragmentation was ordered",
@@ -301,7 +297,7 @@ def _news(kind: Round, order: int, status: Status) -> Iterator[str]:
     if restart is None or restart.order < order:
         return
     for name in restart.skipped:
-        yield f"{name} is skipped: {kind.skipped}"
+        yield f"{name} is skipped: it is a learner"
     for name in restart.restarted:
         yield f"{name} was {kind.done} and serves"
     if restart.restarting is not None:

@@ -128,7 +128,7 @@ class NodeSummary:
 
     :param ready: whether etcd serves there with quorum.
     :param details: its warnings, the most urgent first.
-    :param warnings: ``details`` as lines of text, which scripts and older nodes read.
+    :param warnings: ``details`` as lines of text, for scripts and for gossip.
     :param certificates_expire_at: the earliest expiry of its certificates; None without
         TLS.
     :param serving_since: when its etcd first answered; None unless it serves.
@@ -198,11 +198,11 @@ class NodeSummary:
         """
         Decode a gossiped status summary.
 
-        :return: None if it is invalid: the sender then counts as an older e2d.
+        :return: None if it is invalid.
         """
         match values:
             case [bool(ready), list(lines), list(jobs), expiry, *later]:
-                rest = iter(later)  # an older node sends fewer
+                rest = iter(later)
                 fields = iter(_list(next(rest, None)))
                 texts = (
                     _cut(line) for line in lines[:MAX_WARNINGS] if isinstance(line, str)
@@ -254,7 +254,7 @@ def _warning(line: str, fields: object) -> NodeWarning:
             message = line.removeprefix(f"{code}: ")
             remedy = line[remedy_start:] or None  # also if the line was cut before it
             text = message[:text_length] if remedy else message
-            commands = iter(later)  # an older node sends none
+            commands = iter(later)  # left out if there are none
             text = with_commands(text, next(commands, None), is_foreign=True)
             if remedy is not None:
                 remedy = with_commands(remedy, next(commands, None), is_foreign=True)

@@ -85,11 +85,11 @@ class EventCase(SynchronousTestCase):
     """
     Node 1, which has the lowest id.
 
-    :ivar older: the names of the nodes whose e2d is from before hooks.
+    :ivar unsummarized: the names of the nodes whose reports have no summary.
     :ivar said: the summary of the other nodes.
     """
 
-    older: tuple[str, ...] = ()
+    unsummarized: tuple[str, ...] = ()
     said = NodeSummary(ready=True)
     policy = THREE
     failed_at = None
@@ -108,7 +108,7 @@ class EventCase(SynchronousTestCase):
         at = NOON + timedelta(seconds=self.now)
         reports = tuple(
             evolve(each, state=evolve(each.state, summary=self.said))
-            if each.name not in self.older
+            if each.name not in self.unsummarized
             else each
             for each in seen.reports
         )
@@ -312,10 +312,10 @@ class SenderTests(EventCase):
         self.assertEqual(self.turn(back, seconds=60), ["leader-changed"])
         self.assertEqual(self.turn(self.seen, seconds=10), [])
 
-    def test_older_nodes(self) -> None:
-        """They know no hooks, and are not waited for."""
+    def test_unsummarized_nodes(self) -> None:
+        """They are not waited for."""
         self.turn(self.seen, seconds=45)
-        self.older = (name(2), name(3))
+        self.unsummarized = (name(2), name(3))
         self.assertEqual(self.turn(behind(cluster(leader=2))), ["leader-changed"])
 
     def test_new_voter(self) -> None:
@@ -595,10 +595,10 @@ class BackupTests(EventCase):
         self.assertEqual(self.lasts(FAILING), [])
         self.assertEqual(self.lasts(store=None), ["backup-recovered"])
 
-    def test_older_node(self) -> None:
+    def test_unsummarized_node(self) -> None:
         """It would not tell of its failure."""
         self.lasts(FAILING)
-        self.older = (name(2),)
+        self.unsummarized = (name(2),)
         self.assertEqual(self.lasts(), [])
 
     def test_restart(self) -> None:

@@ -211,7 +211,7 @@ class LeaderTests(PerformanceCase):
         self.nodes[0].alive = False
         self.assertIn("link (no measurements from db2)", self.scrape()[0])
 
-    def test_older_node(self):
+    def test_node_without_measurements(self):
         """Its silence does not mean that its disk is fast. A spare is not named."""
         self.seen.members += [EtcdMember(member_id=n, name=f"db{n}") for n in (1, 3)]
         self.nodes += [node("db3"), node("spare")]

@@ -25,7 +25,7 @@ SPACE = Space(
 
 
 def seen(size=500, in_use=400, alarms=(), **changes):
-    """Three members, of which the others have an older e2d. Sizes are in MB."""
+    """Three members, of which the others report no quota. Sizes are in MB."""
     found = seen_by(sizes=(size * MB,) * 3, in_use=in_use * MB, alarms=alarms)
     return evolve(found, **{"space": SPACE, **changes})
 

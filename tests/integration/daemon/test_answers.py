@@ -1,4 +1,4 @@
-"""Commands read the answers of older daemons, and refuse malformed ones."""
+"""Commands read the answers of other releases, and refuse malformed ones."""
 
 from __future__ import annotations
 
@@ -39,9 +39,8 @@ class AnswerTests(SynchronousTestCase):
         return done.stdout
 
     def test_other_fields(self) -> None:
-        """A preview needs no serial, and --json prints it as it was sent."""
+        """A preview may have more fields, and --json prints it as it was sent."""
         sent = {**ORDER, "later": 1}
-        del sent["serial"]
         done = run("recover --dry-run --json", "/recover/preview", sent)
         self.assertEqual(json.loads(done.stdout), sent)
 
