@@ -252,7 +252,6 @@ _MENTIONS = {
     "cli/keys/restore_keys.py": {"e2d keys history"},
     "cli/keys/undo_output.py": {"e2d keys history"},
     "cluster/recovery/choosing.py": {"e2d recover --stop"},
-    "cluster/restarts/orders.py": {"e2d defrag"},
     "config/configuration.py": {"e2d run --insecure", "e2d run --listen all"},
     "config/kinds.py": {"e2d config show"},
     "config/sections/etcd.py": {"e2d restart --rolling"},
