@@ -10,10 +10,11 @@ from jsonschema import Draft202012Validator
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from docs.tools.config_reference import reference
 from e2d.config import load, show
 from e2d.config.configuration import KEYS
 from e2d.config.keys import ALPHA, BETA
-from e2d.config.reference import reference, schema, written_default
+from e2d.config.reference import schema, written_default
 from tests.config.golden import FIXTURES, valid_files
 from tests.config.loading import HOST, beta, loaded
 from tests.options import slow

@@ -27,7 +27,7 @@ from .stages import (
 VERSION: str = runpy.run_path(str(ROOT / "e2d/__init__.py"))["__version__"]
 
 _SOURCES = "e2d twisted setup.cfg pyproject.toml README.md LICENSE"
-_MANUAL_SOURCES = "scripts/build-manuals"
+_MANUAL_SOURCES = "scripts/build-manuals docs/tools/config_reference.py"
 _FILES = {
     "libexec": "packaging/libexec",
     "libexec/activate": "packaging/bundle/activate",
