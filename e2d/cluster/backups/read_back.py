@@ -68,7 +68,7 @@ def lost_writes(situation: Situation) -> Problem | None:
         store.asked_at - observation.since[written],
         *(cluster.still_for for cluster in store.clusters),
     )
-    interval = max(HEARTBEAT_SECONDS, store.clusters[-1].interval or 0.0)  # 60 s in 1.0
+    interval = max(HEARTBEAT_SECONDS, store.clusters[-1].interval or 0.0)
     # A check is late if this process was suspended, and then it wrote nothing either.
     late = max(0.0, store.unasked_for - RESTING_SECONDS)
     if still - late <= interval + _DELAY_SECONDS:
