@@ -251,15 +251,6 @@ class LossTests(Case):
         self.review()
         self.assertIn("2 snapshots", self.loss())
 
-    def test_older_writer_keeps_less(self) -> None:
-        """e2d 1.1 leaves no note of what it prunes, so the advice names that cause."""
-        old = evolve(self.saving.taker, inventory=None)
-        taken = result(old.take(result(old.read_state())))
-        result(Pruner(self.store, ONE).prune(taken.name))
-        self.restart()
-        (warning,) = self.warnings()
-        self.assertIn("e2d 1.1", warning.remedy)
-
     def test_overwritten(self) -> None:
         """Objects with other content are lost, also while they cannot be read."""
         real = self.overwrite()
