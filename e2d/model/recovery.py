@@ -17,9 +17,6 @@ from e2d.model.bootstrap import InitialMember
 from e2d.model.etcd import EtcdMember, LogPosition, LongLock
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 
-MIN_RESTORED_INDEX = 10**11
-"""Restored data begins at this Raft index or above."""
-
 ORIGINAL = "original"
 """The object name that stands for Go e2d's snapshot. No other object has this name."""
 

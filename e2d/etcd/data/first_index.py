@@ -30,10 +30,9 @@ from e2d.etcd.data.wal import (
 )
 from e2d.etcd.data.wal_commit import append_records
 from e2d.etcd.data.wal_tail import records_backwards
-from e2d.model.recovery import MIN_RESTORED_INDEX
 from e2d.support.editing import edit_database
 
-_UNSEEN_ENTRIES = MIN_RESTORED_INDEX
+_UNSEEN_ENTRIES = 10**11
 """How far a cluster may be beyond its last known index: a month of 38,000 a second."""
 
 _MIN_MARGIN = 10**7
@@ -56,7 +55,7 @@ def choose_first_index(now_at: datetime, *known: int) -> int:
     """
     by_clock = int(now_at.timestamp() * 1_000_000)
     highest = max((index for index in known if index < _MAX_KNOWN_INDEX), default=0)
-    if by_clock > max(highest - _UNSEEN_ENTRIES, MIN_RESTORED_INDEX):
+    if by_clock > max(highest - _UNSEEN_ENTRIES, _UNSEEN_ENTRIES):
         return max(by_clock, highest + _MIN_MARGIN)
     return highest + _UNSEEN_ENTRIES
 
