@@ -69,7 +69,7 @@ jobs:
             aardvark-dns catatonit crun dnsmasq-base iptables netavark
       - uses: actions/checkout@v7
         with:
-          # The tests of upgrades run earlier releases.
+          # The tests of upgrades run the last release.
           fetch-depth: 0
           persist-credentials: false
       - name: Let root use the runner's checkout

@@ -1,4 +1,4 @@
-"""Installs an old release of e2d on a node, or this e2d again."""
+"""Installs the last release of e2d on a node, or this e2d again."""
 
 from __future__ import annotations
 
@@ -16,31 +16,15 @@ from tests.harness.nodes.daemon import Daemon
 from tests.packaging.tree import ROOT
 
 __all__ = [
-    "LAST",
-    "OLD_WATCH",
     "PREVIOUS",
     "PREVIOUS_VERSION",
-    "RELEASE_1_3",
-    "RELEASE_1_5",
     "install",
     "old_source",
 ]
 
 
-LAST = "ba3a8d1"
-"""The last release without a change log."""
-
-
-RELEASE_1_3 = "a3f33ebb"
-
-
-RELEASE_1_5 = "c888eb71"
-
 PREVIOUS, PREVIOUS_VERSION = "01071891", "1.6.0"
-"""The newest release, from which ``make test-release`` upgrades."""
-
-OLD_WATCH = 3 * 60
-"""Seconds that a restore waits if 1.0 or older wrote the last heartbeat."""
+"""The last release, and the only one that tests run. Older ones left fixtures."""
 
 
 @cache

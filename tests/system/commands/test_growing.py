@@ -16,7 +16,6 @@ from tests.harness.machines.network import Network, namespaces_missing
 from tests.harness.manual.growing import Steps
 from tests.harness.manual.pages import shell_at
 from tests.harness.nodes.clusters import RESEATING
-from tests.harness.nodes.releases import RELEASE_1_3, old_source
 from tests.harness.snapshots.steady_writes import meanwhile
 from tests.harness.watching import is_running, until
 from tests.options import long, scaled
@@ -187,18 +186,3 @@ class GrowingTests(SynchronousTestCase):
         self.file.write_text(f"apiVersion: e2d.crit.sh/v1beta1\n{data_dir}\n")
         self.start()
         self.grow("etcdctl")
-
-    @long
-    def test_after_1_3(self):
-        """e2d 1.3 has accepted the size, and a copy has created a cluster."""
-        old = f"PYTHONPATH={old_source(RELEASE_1_3)}"
-        self.sh(f"{old} e2d init")
-        self.copy_to(2)
-        self.start(f"{old} {RUN}")
-        self.sh(f"{old} e2d scale 3")
-        until("it is on record", lambda: self.status()["cluster"]["size"] == 3)
-        self.sh(f"{old} {RUN}", 2)
-        self.sh(SERVING, 2)
-        self.stop(2)
-        self.sh("mv node-data second-cluster", 2)
-        self.grow(WITH_TLS)

@@ -8,8 +8,6 @@ import re
 import shutil
 from pathlib import Path
 
-from twisted.trial.unittest import SkipTest
-
 from e2d.cli.init.files import cluster_secrets
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.containers.compose import (
@@ -26,7 +24,6 @@ from tests.harness.containers.podman import IMAGE, Podman
 from tests.harness.containers.writer import Writer
 from tests.harness.etcd.lines import newest
 from tests.harness.manual.installing import script
-from tests.harness.nodes.releases import RELEASE_1_5
 from tests.harness.packaging.environments import must, run
 from tests.harness.stories import step
 from tests.harness.watching import until
@@ -220,19 +217,15 @@ class ComposeTests(ComposeTestCase):
             self.compose(line)
         self.assertIn("true", self.compose("exec etcd-0 e2d etcdctl auth status"))
 
-    def test_init_of_1_5(self) -> None:
-        """Its cluster goes on after ``git pull``, and halts on the tracked file."""
-        for name in ("compose.yaml", "init.sh"):
-            old = run("git", "-C", ROOT, "show", f"{RELEASE_1_5}:deploy/compose/{name}")
-            if old.code:
-                raise SkipTest(f"needs a clone with the commit {RELEASE_1_5}")
-            (self.project / name).write_text(old.out)
-        for line in (INIT, *START):
+    def test_keys_in_config(self) -> None:
+        """Init of 1.5 put its files there. The cluster halts on the tracked file."""
+        self.compose(INIT)
+        for name in ("e2d.yaml", "pki"):
+            (self.project / "node" / name).replace(self.project / "config" / name)
+        shutil.rmtree(self.project / "node")
+        (self.project / ".env").unlink()
+        for line in START:
             self.compose(line)
-        for name in ("compose.yaml", "init.sh"):
-            shutil.copy(ROOT / "deploy/compose" / name, self.project)
-        for service in SERVICES:
-            self.compose(f"up --detach --no-deps {service}")
         self.assert_greets()
         self.assertIn("/compose/config/pki", self.refusal_of_init())
         self.compose("down")

@@ -11,7 +11,6 @@ from tests.harness.etcd.lines import on_each_line
 from tests.harness.etcd.tokens import assert_refused, log_in
 from tests.harness.nodes.cluster_node import Node
 from tests.harness.nodes.clusters import FORMING, Cluster
-from tests.harness.nodes.releases import LAST, install
 from tests.harness.snapshots.restores import RestoreTestCase, command, lose, save
 from tests.harness.watching import until
 from tests.options import long
@@ -112,12 +111,9 @@ class PreviewTests(RestoreTestCase):
         """What it prints before it would ask."""
         return command(node, "snapshot", "restore", "--dry-run", *words).out
 
-    def saved(self, node: Node, release: str | None = None) -> str:
-        """The version of a snapshot that a release takes."""
-        install(node, release)
-        version = command(node, "snapshot", "save").out.split()[1]
-        install(node)
-        return version
+    def saved(self, node: Node) -> str:
+        """The version of a new snapshot."""
+        return command(node, "snapshot", "save").out.split()[1]
 
     def test_kubernetes(self, etcd: EtcdLine) -> None:
         """Its precautions are shown only if it uses the cluster."""
@@ -130,7 +126,7 @@ class PreviewTests(RestoreTestCase):
         self.assertRegex(self.preview(node), "(?s)volumes.*Jobs.*crictl stop")
 
     def test_differences(self, etcd: EtcdLine) -> None:
-        """They are named, for a file and for the snapshots of each release."""
+        """They are named, for a file and for a snapshot in the store."""
         rarely = {**self.directory(), "interval": "1h"}
         cluster = self.backed_up(
             etcd, requiredClusterSize=1, discovery=None, snapshot=rarely
@@ -138,13 +134,11 @@ class PreviewTests(RestoreTestCase):
         node = cluster.add("n1")
         node.configure(etcd={**node.keys["etcd"], **LOGIN})
         node.serve()
-        snapshot = node.keys["snapshot"].items()
-        node.configure(snapshot={k: v for k, v in snapshot if k != "continuous"})
         for words in ("user add ann:a", "user add bob:b", "role add app"):
             node.ctl(*words.split())
         file = str(node.root / "saved.db")
         node.ctl("snapshot", "save", file)
-        old = [file, *(self.saved(node, each) for each in (LAST, "5d52910", None))]
+        old = [file, self.saved(node)]
         same = "Users and roles stay the same.\nAuthentication stays off.\n"
         self.assertIn(same, self.preview(node, old[1]))
         for words in (
@@ -172,6 +166,3 @@ class PreviewTests(RestoreTestCase):
         self.assertIn("today's: etcd is not serving.\n", self.preview(node, secured))
         self.assertIn("Authentication will be on.", self.preview(node, secured))
         self.assertIn("will be OFF", self.preview(node, old[1]))
-        (stored,) = self.store.glob(f"*/*/*{old[1]}.snap")
-        stored.write_bytes(b"damaged")
-        self.assertIn("may be OFF", self.preview(node, old[1]))

@@ -315,35 +315,7 @@ class KeyTests(ChoiceCase):
 
 @long
 class ReleaseTests(ChoiceCase):
-    """Beside e2d 1.0.0."""
-
-    def test_auth_in_old_store(self) -> None:
-        """Its manifests do not tell of authentication, so the snapshots are read."""
-        cluster = self.backed_up(
-            newest(),
-            requiredClusterSize=1,
-            discovery=None,
-            snapshot={**self.directory(), **LOGGED},
-        )
-        node = cluster.add("n1")
-        node.configure(etcd={**node.keys["etcd"], "auth": LOGIN})
-        install(node, "5d52910")
-        node.serve()
-        node.ctl("user", "add", f"root:{PASSWORD}")
-        self.stored(self.put(cluster, node), node)
-        node.ctl("auth", "enable")
-        node.options = (f"--user=root:{PASSWORD}",)
-        unprotected = self.put(cluster, node)
-        self.put(cluster, node)
-        command(node, "snapshot", "save")
-        self.stored(protected := self.put(cluster, node), node)
-        node.stop()
-        install(node)
-        refused = command(
-            node, "snapshot", "verify", f"--revision={unprotected}", code=1
-        )
-        self.assertIn("authentication may have been on", refused.err)
-        self.assertEqual(self.fetch(node, f"--revision={protected}")[1], protected)
+    """Beside the last release."""
 
     def test_mixed(self) -> None:
         """Old and new nodes write one log in turns, and either restores all of it."""

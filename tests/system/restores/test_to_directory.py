@@ -211,8 +211,9 @@ class LineTests(Case):
         machines = list(map(self.agent, members))
         for member in members:
             wipe(member)
-        machines[1].configure(etcd={"quotaBackendBytes": QUOTA})
-        members[1].arguments.append(f"--quota-backend-bytes={QUOTA}")
+        for machine, member in zip(machines[1:], members[1:], strict=True):
+            machine.configure(etcd={"quotaBackendBytes": QUOTA})
+            member.arguments.append(f"--quota-backend-bytes={QUOTA}")
         install(machines[2], PREVIOUS)
         outputs = [machines[0].command(*BUILD, "--member=n1")]
         commands = re.findall("^  e2d (.*)", outputs[0], re.MULTILINE)

@@ -5,7 +5,6 @@ from pathlib import Path
 
 from tests.harness.etcd.lines import newest
 from tests.harness.nodes.clusters import FORMING
-from tests.harness.nodes.releases import OLD_WATCH
 from tests.harness.snapshots.change_log import LogCase
 from tests.harness.snapshots.restores import await_code, command, lose
 from tests.options import long
@@ -14,7 +13,7 @@ from tests.options import long
 def restore_by_itself(node) -> None:
     """Start a lost node, with an interval that keeps its countdown short."""
     node.configure(snapshot={**node.keys["snapshot"], "interval": "10s"})
-    node.serve(OLD_WATCH + FORMING)
+    node.serve(FORMING)
     assert "E2D-W23" in node.log()
 
 

@@ -1,29 +1,16 @@
-"""The snapshot count that e2d gives etcd 3.5 disturbs no existing node."""
+"""The snapshot count that e2d gives etcd 3.5 is only a default."""
 
 from tests.harness.etcd.lines import line_at_hand
 from tests.harness.nodes.daemon import DaemonTestCase
-from tests.harness.nodes.releases import RELEASE_1_5, install
 
 
 class SnapshotCountTests(DaemonTestCase):
     """A single node runs etcd 3.5."""
 
-    def test_waits_for_next_start(self) -> None:
-        """The default causes no restart and no warning. The operator's count wins."""
+    def test_own_count(self) -> None:
+        """The operator's count replaces the default, after a restart."""
         node = self.daemon(line_at_hand("3.5"))
-        install(node, RELEASE_1_5)
         node.serve()
-        pid = node.etcd_pid()
-        self.assertNotIn("snapshot-count", node.etcd_arguments())
-
-        install(node)
-        self.assertEqual(node.e2d("reexec").code, 0)
-        node.wait_ready()
-        self.assertTrue(node.status()["etcd"]["adopted"])
-        self.assertEqual(node.etcd_pid(), pid)
-        self.assertNotIn("restart to apply", node.e2d("status").out + node.log())
-
-        self.assertEqual(node.e2d("restart", "--yes").code, 0)
         self.assertEqual(node.etcd_arguments()["snapshot-count"], "10000")
 
         node.configure(etcd={**node.keys["etcd"], "extraArgs": {"snapshot-count": 500}})

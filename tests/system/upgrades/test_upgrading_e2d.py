@@ -27,8 +27,9 @@ REEXEC, LOOK, SAVE, CHECK = 1, 2, 3, 4
 
 _CAUSED = (
     "unsafeNoFsync|backups are not encrypted|Cannot gossip with .* Connection refused"
+    "|E2D-W01: this member's data is older than the backups"
 )
-"""True warnings: of the configuration, and of a stopped seed."""
+"""True warnings: of the configuration, a stopped seed, and writes during a restart."""
 
 _CUT_OFF = r"Cannot gossip with \S+:{port} .* closed the connection without a reply"
 """A node that stops aborts the exchanges that are under way."""
@@ -140,12 +141,12 @@ class UpgradeTests(LogCase):
         first, second, leader = self.begin()
         with self.writer.writing():
             command(leader, "snapshot", "save")
-            oldest = self.listing(leader)["snapshots"][-1]["version"]
+            saved = self.listing(leader)["snapshots"][-1]["version"]
             self.reexec(first)
             self.restart(second)
             self.reexec(leader)
             self.stored(self.writer.next_write().revision, *self.nodes)
-            command(first, "snapshot", "verify", oldest)
+            command(first, "snapshot", "verify", saved)
         self.assert_restorable(first)
 
     @long
