@@ -333,7 +333,7 @@ class Store:
                 return held is not None and held.value == condition.operand
             case CompareTarget.VERSION:
                 number = 0 if held is None else held.version
-            case CompareTarget.MOD_REVISION:
+            case _:
                 number = 0 if held is None else held.mod_revision
         assert isinstance(condition.operand, int)
         return number == condition.operand
