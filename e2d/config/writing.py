@@ -221,7 +221,7 @@ def agent_settings(configuration: Configuration) -> tuple[Setting, ...]:
 
 
 def _setting(key: Key[object], value: object) -> Setting:
-    # A node without the change log deletes the logs of others. e2d 1.5 compares this.
+    # A node without the change log deletes the logs of others.
     keeps_log = key.path == "snapshot.continuous.enabled"
     keeps = value if keeps_log or key.cautious is Cautious.LONGER else 0
     assert isinstance(keeps, int | float)
