@@ -327,16 +327,17 @@ class Store:
 
     def _holds(self, condition: Compare) -> bool:
         held = self._at(condition.key, self.revision)
-        match condition.target:
-            case CompareTarget.VALUE:
-                assert isinstance(condition.operand, bytes)
-                return held is not None and held.value == condition.operand
-            case CompareTarget.VERSION:
-                number = 0 if held is None else held.version
-            case _:
-                number = 0 if held is None else held.mod_revision
+        if condition.target is CompareTarget.VALUE:
+            assert isinstance(condition.operand, bytes)
+            return held is not None and held.value == condition.operand
         assert isinstance(condition.operand, int)
-        return number == condition.operand
+        if held is None:
+            return condition.operand == 0
+        numbers = {
+            CompareTarget.VERSION: held.version,
+            CompareTarget.MOD_REVISION: held.mod_revision,
+        }
+        return numbers[condition.target] == condition.operand
 
     def _check_put(self, put: Put) -> None:
         _check_key(put.key)
