@@ -174,7 +174,8 @@ class PlanReport:
     :param look_again_seconds: the time until the loop runs again, unless something
         wakes it.
     :param usual_seconds: for how long a healthy cluster may wait like this.
-    :param cancels_recovery: whether the action cancels a recovery that has failed.
+    :param cancels_recovery: whether the action cancels a recovery that has failed. A
+        daemon of 1.6 sends None while it starts, or restarts etcd.
     """
 
     kind: str
@@ -184,7 +185,7 @@ class PlanReport:
     steps: tuple[str, ...]
     look_again_seconds: float
     usual_seconds: float = field(default=0.0, metadata={"json": False})
-    cancels_recovery: bool = False
+    cancels_recovery: bool | None = False
 
 
 @frozen(kw_only=True)

@@ -34,6 +34,12 @@ class StatusTests(SynchronousTestCase):
         status = from_json(Status, json.loads((FIXTURES / "1.6.json").read_text()))
         self.assertEqual((status.node.name, status.ready), ("n3", True))
 
+    def test_last_release_starting(self) -> None:
+        """While it starts, or restarts etcd, a daemon of 1.6 sends this as null."""
+        document = json.loads((FIXTURES / "1.6.json").read_text())
+        document["plan"]["cancels_recovery"] = None
+        self.assertFalse(from_json(Status, document).plan.cancels_recovery)
+
     def test_newer_daemon(self) -> None:
         """Unknown fields are ignored, at any depth."""
         document = sent(full_report())
