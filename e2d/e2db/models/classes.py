@@ -10,7 +10,7 @@ from collections.abc import Container, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from types import GenericAlias
-from typing import Any, TypeAliasType, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 
 import attrs
 
@@ -188,7 +188,8 @@ def _evaluate(owner: type, name: str) -> Hint:
 
 def is_alias(hint: Hint) -> bool:
     """Whether a hint was made by the statement ``type``. It may have arguments."""
-    return isinstance(origin_of(hint), TypeAliasType)
+    # By name, since typing_extensions has a class of its own before Python 3.15.
+    return type(origin_of(hint)).__name__ == "TypeAliasType"
 
 
 def unaliased(hint: Hint) -> Hint:

@@ -16,6 +16,7 @@ SOURCE = """
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
 from typing import Annotated, Literal
+from typing_extensions import TypeAliasType
 from e2d import e2db
 
 type Key[T] = Annotated[T, e2db.PrimaryKey]
@@ -40,6 +41,7 @@ type Markers = (e2db.Unique, e2db.Encrypted)
 type Tree[T] = list[Tree[T]]
 type Loop = Loop
 type Unknown[T] = Annotated[T, Missing]
+Backported = TypeAliasType("Backported", e2db.Encrypted)
 
 @dataclass
 class Box[T]:
@@ -72,6 +74,10 @@ class AliasTests(SynchronousTestCase):
             for kind in (self.model(hint), self.model(plain))
         )
         self.assertEqual(expected, found)
+
+    def test_backported(self) -> None:
+        """An alias of ``typing_extensions`` keeps its marker, too."""
+        self.assert_same("Annotated[str, Backported]", "Annotated[str, e2db.Encrypted]")
 
     def assert_refused(self, words: str, hint: str, *bases: type) -> None:
         """An annotation raises `InvalidModel`."""
