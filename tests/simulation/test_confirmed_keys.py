@@ -113,7 +113,7 @@ class ConfirmedKeysTests(SynchronousTestCase):
         """See `smaller_size`."""
         self.check(
             smaller_size,
-            (CONFIRMED, "        if has_older:", "        if True:"),
+            (CONFIRMED, "stored == agreed_size(membership, confirmed)", "True"),
             ("snapshots.writing.duties", "keys.size if keys else None", "None"),
         )
 
