@@ -42,7 +42,6 @@ _HARMLESS = re.compile(
 )
 _NOT_PRINTED = {
     "advice/__init__.py",
-    "shell.py",
     "etcd/scratch/restore_tool.py",
     "etcd/scratch/tools.py",
 }
