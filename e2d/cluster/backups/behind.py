@@ -121,15 +121,22 @@ def held_back(situation: Situation) -> Wait | Halt | None:
         situation, stored
     ):
         return None
+    remedy = Advice(
+        "start e2d on the other voters; if they are gone for good, run ",
+        Command("e2d recover", *_gone_option(situation)),
+    )
     return Wait(
         code=Code.STARTING,
         reason="this member's data is older than the backups, so etcd starts once a"
         " voter with newer data is reachable by gossip",
-        remedy=Advice(
-            "start e2d on the other voters; if they are gone for good, run ",
-            Command("e2d recover", *_gone_option(situation)),
-        ),
+        # Every follower that restarts during writes waits so for a moment.
+        remedy=remedy if _has_listened(situation) else None,
     )
+
+
+def _has_listened(situation: Situation) -> bool:
+    observation = situation.observation
+    return observation.now - observation.started >= situation.policy.listen_patience
 
 
 def _voter_count(situation: Situation) -> int:
@@ -175,10 +182,10 @@ def _serves_unheard(situation: Situation, stored: StoredCluster) -> bool:
 
     Their heartbeat goes on if only gossip is broken. Go e2d reports nothing.
     """
-    observation = situation.observation
-    if observation.now - observation.started < situation.policy.listen_patience:
+    if not _has_listened(situation):
         return False
-    return stored.alive_after is not None or bool(undecodable_members(observation))
+    undecodable = undecodable_members(situation.observation)
+    return stored.alive_after is not None or bool(undecodable)
 
 
 def _gone_option(situation: Situation) -> Sequence[str]:

@@ -151,6 +151,11 @@ class FollowerTests(SynchronousTestCase):
         """It waits."""
         self.assertIs(code(self.seen, THREE), Code.STARTING)
 
+    def test_advice(self) -> None:
+        """A recovery is advised only once gossip has had time to find the others."""
+        self.assertIsNone(step(evolve(self.seen, started=NOW), THREE).remedy)
+        self.assertIn("e2d recover", step(self.seen, THREE).remedy)
+
     def test_released(self) -> None:
         """One voter is enough that has newer data, reports none, or serves."""
         self.assertIsNone(verdict(hears(self.seen, 2, NEW)))

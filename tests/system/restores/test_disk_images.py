@@ -3,6 +3,7 @@
 import re
 import shlex
 import shutil
+from functools import partial
 from pathlib import Path
 
 from tests.harness.clients.load import Writers
@@ -297,7 +298,8 @@ class ClusterTests(ImageCase):
         leader.crash()
         other.crash()
         follower.start()
-        remedy = await_code(follower, "E2D-W01", "older than the backups")["remedy"]
+        waits = partial(await_code, follower, "E2D-W01", "older than the backups")
+        remedy = until("it has listened for the others", lambda: waits()["remedy"])
         (words,) = commands_in(remedy)
         for node in (leader, other):
             node.lose_volume()

@@ -27,9 +27,8 @@ REEXEC, LOOK, SAVE, CHECK = 1, 2, 3, 4
 
 _CAUSED = (
     "unsafeNoFsync|backups are not encrypted|Cannot gossip with .* Connection refused"
-    "|E2D-W01: this member's data is older than the backups"
 )
-"""True warnings: of the configuration, a stopped seed, and writes during a restart."""
+"""True warnings: of the configuration, and a stopped seed."""
 
 _CUT_OFF = r"Cannot gossip with \S+:{port} .* closed the connection without a reply"
 """A node that stops aborts the exchanges that are under way."""
