@@ -22,10 +22,10 @@ from e2d.cluster.backups.drills import drill_view
 from e2d.cluster.backups.scheduling import Reason
 from e2d.cluster.recovery.steps import CompareKeys, StartJob
 from e2d.cluster.steps import RemovalReason
-from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.etcd.client.connection import Connection
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.interfaces import EtcdUnavailable
+from e2d.loop.recovery_steps import RecoveryRunner
 from e2d.model import Address, DataKind, NodeStatus
 from e2d.status.json_form import to_json
 from e2d.support.jobs import JobRunner
@@ -33,8 +33,8 @@ from simulation.etcd.client import FakeEtcdClient
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.cli.daemons import status
 from tests.cluster import builders, removals
-from tests.convergence import members
 from tests.etcd.client.channels import AtOnce, Header, SilentChannel
+from tests.loop import members
 from tests.options import slow
 from tests.snapshots.restoring.drill.cases import DrillCase
 from tests.snapshots.writing.cases import SavingCase

@@ -3,7 +3,7 @@ Decides what this node does next: an observation in, one plan out. Pure.
 
 The rules are tried in order, and the first that returns something decides.
 `e2d.cluster.guards` says what forbids a step, whichever rule wants it. The steps are
-values: only `e2d.convergence.act` carries them out.
+values: only `e2d.loop.act` carries them out.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 The actions that a node can take, as values: comparable, printable and without
 behaviour.
 
-`e2d.convergence.act` carries them out. The preconditions that a step states are checked
+`e2d.loop.act` carries them out. The preconditions that a step states are checked
 right before it runs. A membership change requires the member ids that it was planned
 for, and the same target size if it depends on the size.
 """

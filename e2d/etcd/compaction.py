@@ -36,7 +36,7 @@ IDLE_SECONDS = 1.0
 """
 Seconds between two checks of whether to compact early.
 
-A check only reads the convergence loop's last observation, so it costs nothing.
+A check only reads the control loop's last observation, so it costs nothing.
 """
 
 FAST_SECONDS = 0.25

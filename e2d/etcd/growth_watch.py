@@ -20,7 +20,7 @@ class GrowthWatch(InterruptibleService):
     """
     Samples the bytes in use in etcd's database, to track its growth.
 
-    It reads the convergence loop's last observation, and so asks etcd nothing.
+    It reads the control loop's last observation, and so asks etcd nothing.
 
     :param compaction_interval: returns the seconds between two compactions.
     :param quota_bytes: returns etcd's quota; 0 or less if it has none or is not known.

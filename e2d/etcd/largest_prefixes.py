@@ -37,7 +37,7 @@ QUIET_SECONDS = 5.0
 """
 Seconds between two checks for the alarm NOSPACE while there is none.
 
-The convergence loop would not see an alarm sooner.
+The control loop would not see an alarm sooner.
 """
 
 REST_SECONDS = 60.0

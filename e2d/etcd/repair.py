@@ -82,7 +82,7 @@ class SpaceRepair(InterruptibleService):
     """
     Repairs a full etcd database: compacts, defragments and disarms the alarm NOSPACE.
 
-    It runs beside the convergence loop, since these steps may take minutes.
+    It runs beside the control loop, since these steps may take minutes.
 
     :param client: the client of this node's own member.
     :param snapshots: None if no store is configured.

@@ -18,7 +18,7 @@ from e2d.status.report import PlanReport
 from e2d.support.decision_log import DecisionLog, PlanLog
 from e2d.support.loop_health import LoopHealth, LoopMonitor
 
-_LOG = Logger(namespace="e2d.convergence.service")
+_LOG = Logger(namespace="e2d.loop.service")
 """The logger for the control loop's plans, in the namespace of the loop's service."""
 
 
@@ -27,7 +27,7 @@ class LoopState:
     """
     The control loop's last observation and plan, and its health.
 
-    ``ConvergenceService`` updates this object. It is created first, so that all other
+    ``LoopService`` updates this object. It is created first, so that all other
     parts of the daemon can use it.
 
     :ivar last_keys: e2d's keys in etcd, when they could last be read.

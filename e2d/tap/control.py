@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING
 from e2d.api import control_commands
 from e2d.cluster.diagnosis.settings import has_minority_store
 from e2d.cluster.restarts.record import Task
-from e2d.convergence.etcd_queries import EtcdQueries
-from e2d.convergence.node_control import NodeControl
-from e2d.convergence.operator_requests import OperatorRequests
-from e2d.convergence.recovery_orders import RecoveryOrders
-from e2d.convergence.reporter import Reporter
-from e2d.convergence.reservations import Reservations
-from e2d.convergence.restarts import RestartOrders
-from e2d.convergence.waiting import NodeChecks
 from e2d.etcd.building import Etcd
 from e2d.interfaces import Command, IGossipRing
+from e2d.loop.etcd_queries import EtcdQueries
+from e2d.loop.node_control import NodeControl
+from e2d.loop.operator_requests import OperatorRequests
+from e2d.loop.recovery_orders import RecoveryOrders
+from e2d.loop.reporter import Reporter
+from e2d.loop.reservations import Reservations
+from e2d.loop.restarts import RestartOrders
+from e2d.loop.waiting import NodeChecks
 from e2d.support.machine.clock import wall_clock
 from e2d.tap.configuration import policy_of
 from e2d.tap.loop import Loop, make_authentication

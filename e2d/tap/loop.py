@@ -12,15 +12,6 @@ from attrs import define, evolve
 from e2d.cluster.observation import Observation
 from e2d.config.configuration import Configuration
 from e2d.config.writing import shared_settings
-from e2d.convergence.act import StepRunner
-from e2d.convergence.defrag_job import DefragJob
-from e2d.convergence.etcd_queries import EtcdQueries
-from e2d.convergence.handover import Handover
-from e2d.convergence.membership_changes import MembershipChanger
-from e2d.convergence.observe import Observer
-from e2d.convergence.recovery_steps import RecoveryRunner
-from e2d.convergence.restarts import RestartRunner
-from e2d.convergence.service import ConvergenceService
 from e2d.etcd.authentication import Authentication
 from e2d.etcd.building import Etcd
 from e2d.etcd.data.database import read_auth_enabled, read_user
@@ -28,6 +19,15 @@ from e2d.etcd.defrag import Defragmenter
 from e2d.etcd.process.procfs import Processes
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import IEtcdTools, IGossipRing
+from e2d.loop.act import StepRunner
+from e2d.loop.defrag_job import DefragJob
+from e2d.loop.etcd_queries import EtcdQueries
+from e2d.loop.handover import Handover
+from e2d.loop.membership_changes import MembershipChanger
+from e2d.loop.observe import Observer
+from e2d.loop.recovery_steps import RecoveryRunner
+from e2d.loop.restarts import RestartRunner
+from e2d.loop.service import LoopService
 from e2d.model import Absent, HoldsMember, JobKind, NodeName
 from e2d.model.summary import Setting
 from e2d.support.jobs import JobRunner
@@ -122,7 +122,7 @@ def make_loop(
         restarts=restarts,
         enable_auth=authentication.enable,
     )
-    service = ConvergenceService(
+    service = LoopService(
         clock=reactor,
         wall_clock=wall_clock,
         state=loop,

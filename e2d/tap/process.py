@@ -45,7 +45,7 @@ from e2d.tap.settings import Settings
 
 if TYPE_CHECKING:
     from e2d.cluster.steps import Wait
-    from e2d.convergence.restarts import TrialReload
+    from e2d.loop.restarts import TrialReload
 
 _log = Logger(namespace="e2d.tap.Daemon")
 

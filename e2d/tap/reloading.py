@@ -109,7 +109,7 @@ class Reloader:
         Yields the changed keys that were not applied, because they need a restart of
         e2d.
 
-        See `e2d.convergence.restarts.TrialReload`.
+        See `e2d.loop.restarts.TrialReload`.
         """
         async with self._trial:
             before = self._loaded.configuration

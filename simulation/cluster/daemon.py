@@ -26,17 +26,6 @@ from twisted.logger import ILogObserver, LogEvent, Logger, LogLevel, formatEvent
 from e2d.cluster.membership.confirmed import ConfirmedKeys
 from e2d.cluster.policy import Policy
 from e2d.cluster.restarts.record import Task
-from e2d.convergence.act import StepRunner
-from e2d.convergence.node_control import NodeControl
-from e2d.convergence.observe import Observer
-from e2d.convergence.operator_requests import OperatorRequests
-from e2d.convergence.recovery_orders import RecoveryOrders
-from e2d.convergence.recovery_steps import RecoveryRunner
-from e2d.convergence.reporter import Reporter
-from e2d.convergence.reservations import Reservations
-from e2d.convergence.restarts import RestartOrders
-from e2d.convergence.service import ConvergenceService
-from e2d.convergence.waiting import NodeChecks
 from e2d.discovery.service import DiscoveryService
 from e2d.etcd.client.errors import NoConnection
 from e2d.etcd.client.peer_identity import ANSWER_SECONDS
@@ -47,6 +36,17 @@ from e2d.interfaces import (
     IEtcdPeers,
     IGossipRing,
 )
+from e2d.loop.act import StepRunner
+from e2d.loop.node_control import NodeControl
+from e2d.loop.observe import Observer
+from e2d.loop.operator_requests import OperatorRequests
+from e2d.loop.recovery_orders import RecoveryOrders
+from e2d.loop.recovery_steps import RecoveryRunner
+from e2d.loop.reporter import Reporter
+from e2d.loop.reservations import Reservations
+from e2d.loop.restarts import RestartOrders
+from e2d.loop.service import LoopService
+from e2d.loop.waiting import NodeChecks
 from e2d.model import ChildFailed, ChildState, HoldsMember, NodeName, Serving, Starting
 from e2d.snapshots.writing.changes.service import ChangeLogService
 from e2d.support.jobs import JobRunner
@@ -186,7 +186,7 @@ class SimulatedDaemon:
     defects: list[str] = field(factory=list, init=False)
     membership: IGossipRing = field(init=False)
     loop: LoopState = field(init=False)
-    service: ConvergenceService = field(init=False)
+    service: LoopService = field(init=False)
     view: Reporter = field(init=False)
     control: NodeControl = field(init=False)
     confirmed: ConfirmedKeys = field(init=False)
@@ -337,7 +337,7 @@ class SimulatedDaemon:
             )
         )
 
-    def _compose(self) -> ConvergenceService:
+    def _compose(self) -> LoopService:
         parts, world, name = self.parts, self.simulation.world, self.host.name
         random = self.simulation.random
         directory = parts.directory(self.host.machine.mount)

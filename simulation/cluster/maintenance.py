@@ -6,7 +6,7 @@ from collections import Counter
 
 from attrs import define, field
 
-from e2d.convergence.membership_changes import MAX_DECISION_AGE
+from e2d.loop.membership_changes import MAX_DECISION_AGE
 from e2d.model import Stopping
 from simulation.cluster.daemon import Host
 from simulation.cluster.simulation import ClusterSimulation

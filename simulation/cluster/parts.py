@@ -6,22 +6,22 @@ from collections.abc import Callable
 
 from attrs import frozen
 
-from e2d.convergence.act import StepRunner
-from e2d.convergence.defrag_job import DefragJob
-from e2d.convergence.etcd_queries import EtcdQueries
-from e2d.convergence.handover import Handover
-from e2d.convergence.membership_changes import MembershipChanger
-from e2d.convergence.observe import Observer
-from e2d.convergence.recovery_orders import RecoveryOrders
-from e2d.convergence.recovery_steps import RecoveryRunner
-from e2d.convergence.reservations import Reservations
-from e2d.convergence.restarts import RestartRunner
-from e2d.convergence.service import ConvergenceService
 from e2d.etcd.copy_check import CopyCheck
 from e2d.etcd.repair import SpaceRepair
 from e2d.interfaces import (
     IEtcdDataDirectory,
 )
+from e2d.loop.act import StepRunner
+from e2d.loop.defrag_job import DefragJob
+from e2d.loop.etcd_queries import EtcdQueries
+from e2d.loop.handover import Handover
+from e2d.loop.membership_changes import MembershipChanger
+from e2d.loop.observe import Observer
+from e2d.loop.recovery_orders import RecoveryOrders
+from e2d.loop.recovery_steps import RecoveryRunner
+from e2d.loop.reservations import Reservations
+from e2d.loop.restarts import RestartRunner
+from e2d.loop.service import LoopService
 from e2d.snapshots.reading.change_log import LogReader
 from e2d.snapshots.reading.polling import StoreCheck
 from e2d.snapshots.writing.changes.recording import Recorder
@@ -49,7 +49,7 @@ class DaemonParts:
     step_runner: type[StepRunner] = StepRunner
     changer: type[MembershipChanger] = MembershipChanger
     handover: type[Handover] = Handover
-    service: type[ConvergenceService] = ConvergenceService
+    service: type[LoopService] = LoopService
     recovery: type[RecoveryRunner] = RecoveryRunner
     orders: type[RecoveryOrders] = RecoveryOrders
     restarts: type[RestartRunner] = RestartRunner

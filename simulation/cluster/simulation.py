@@ -1,7 +1,7 @@
 """
 Whole clusters in memory: the real loops of e2d on machines that fail, on one clock.
 
-On each machine runs a real `e2d.convergence.service.ConvergenceService` with all its
+On each machine runs a real `e2d.loop.service.LoopService` with all its
 parts. `simulation.etcd.world` has etcd, disks and the network between members, and
 `simulation.cluster.ring` the gossip ring. All chance comes from one seed: the same seed
 gives the same run.

@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.api import control_commands
 from e2d.api.documents import decisions_document, readiness_document, status_document
 from e2d.api.resources import ReadHandlers
-from e2d.convergence.waiting import NodeChecks
+from e2d.loop.waiting import NodeChecks
 from e2d.status.report import AgentReport, Decision
 from simulation.fake_daemon import FakeDaemon
 from tests.api.all_metrics import all_metrics, complete_report

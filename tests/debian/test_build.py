@@ -67,7 +67,7 @@ class LibraryTests(DebianTestCase):
     def test_libraries(self) -> None:
         """Those of the code that uses libraries pass with them."""
         self.assert_pass(
-            "api", "archive", "cli", "config", "convergence", "discovery", "etcd",
+            "api", "archive", "cli", "config", "discovery", "etcd", "loop",
             "gossip", "pki", "snapshots", "tap",
             "test_private_names", "integration.etcd.test_private_names",
             "integration.etcd.test_etcd_client", "integration.snapshots.test_drill",

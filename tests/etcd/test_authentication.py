@@ -16,14 +16,14 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cluster.steps import JoinCluster, RestartMember
 from e2d.config import ConfigurationError, HostFacts, load
 from e2d.config.configuration import Configuration
-from e2d.convergence.act import StepRunner
-from e2d.convergence.observe import Observer
 from e2d.etcd.authentication import Authentication
 from e2d.etcd.client.access import client_tls, etcd_login
 from e2d.etcd.client.session import Login
 from e2d.etcd.process.command_line import EtcdSettings
 from e2d.etcd.process.versions import password_refusal
 from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient
+from e2d.loop.act import StepRunner
+from e2d.loop.observe import Observer
 from e2d.model import EtcdVersion
 from e2d.rpc import methods
 from e2d.rpc.methods import Fields, Method

@@ -1,7 +1,7 @@
 """
 Mutants of the decisions: one rule is changed, and an invariant must notice it.
 
-A mutant is a copy of the modules of `e2d.cluster` and `e2d.convergence` that have
+A mutant is a copy of the modules of `e2d.cluster` and `e2d.loop` that have
 behaviour, loaded under a name of its own with one piece of text replaced. Values
 (observations, steps, policies, keys) are shared.
 
@@ -61,12 +61,12 @@ from tests.simulation.changed import Edit, load_changed, modules_in
 __all__ = ["COPIED", "DISK_MUTANTS", "MUTANTS", "STORED", "ClusterMutant"]
 
 _PARTS = (
-    "convergence.observe",
-    "convergence.etcd_queries",
-    "convergence.act",
-    "convergence.membership_changes",
-    "convergence.handover",
-    "convergence.service",
+    "loop.observe",
+    "loop.etcd_queries",
+    "loop.act",
+    "loop.membership_changes",
+    "loop.handover",
+    "loop.service",
 )
 COPIED = (
     *modules_in(
@@ -75,7 +75,7 @@ COPIED = (
         *("recovery.steps", "restarts.record", "restarts.steps", "steps", "wording"),
     ),
     *_PARTS,
-    "convergence.change_lock",
+    "loop.change_lock",
     "status.node_status",
     "status.removal_status",
 )
@@ -191,12 +191,12 @@ class ClusterMutant:
         """Load the changed parts of a daemon."""
         modules = load_changed(self.name, COPIED, self.edits, _PARTS)
         return DaemonParts(
-            observer=modules["convergence.observe"].Observer,
-            queries=modules["convergence.etcd_queries"].EtcdQueries,
-            step_runner=modules["convergence.act"].StepRunner,
-            changer=modules["convergence.membership_changes"].MembershipChanger,
-            handover=modules["convergence.handover"].Handover,
-            service=modules["convergence.service"].ConvergenceService,
+            observer=modules["loop.observe"].Observer,
+            queries=modules["loop.etcd_queries"].EtcdQueries,
+            step_runner=modules["loop.act"].StepRunner,
+            changer=modules["loop.membership_changes"].MembershipChanger,
+            handover=modules["loop.handover"].Handover,
+            service=modules["loop.service"].LoopService,
         )
 
 
@@ -288,7 +288,7 @@ MUTANTS = (
     ClusterMutant(
         name="what is on record of who is gone is cleared to the end of all keys",
         defect="too many keys are cleared",
-        module="convergence.membership_changes",
+        module="loop.membership_changes",
         old="""        Delete(key(member_id))
         for member_id in gone
         for key in (removal_request_key, leaving_key)""",
@@ -358,7 +358,7 @@ MUTANTS = (
     ),
     ClusterMutant(
         name="two change the membership at once",
-        module="convergence.membership_changes",
+        module="loop.membership_changes",
         old="not await lock.take(LEASE_SECONDS):",
         new="not await lock.take(LEASE_SECONDS) and False:",
         properties={"one"},
@@ -367,7 +367,7 @@ MUTANTS = (
         besides=(
             *TWO_ACTORS,
             (
-                "convergence.membership_changes",
+                "loop.membership_changes",
                 "_records_before(step)):",
                 "_records_before(step)) and False:",
             ),
@@ -375,7 +375,7 @@ MUTANTS = (
     ),
     ClusterMutant(
         name="nothing is compared before acting",
-        module="convergence.membership_changes",
+        module="loop.membership_changes",
         old="        _check_members(step, await leader.members())\n",
         new="        await leader.members()\n",
         properties={"haste", "floor"},
@@ -385,7 +385,7 @@ MUTANTS = (
     ),
     ClusterMutant(
         name="what was decided before it stood still is done",
-        module="convergence.membership_changes",
+        module="loop.membership_changes",
         old="        self.check_fresh()\n",
         new="",
         properties={"haste"},
@@ -513,7 +513,7 @@ MUTANTS = (
     ClusterMutant(
         name="every cluster has the same token",
         defect="one token for all clusters",
-        module="convergence.act",
+        module="loop.act",
         old="token=proposal.proposal_id",
         new='token="etcd-cluster"',
         properties={"token"},
@@ -606,7 +606,7 @@ MUTANTS = (
     ),
     ClusterMutant(
         name="it is not written down for whom a member is added",
-        module="convergence.membership_changes",
+        module="loop.membership_changes",
         old="    if isinstance(step, AddMember):",
         new="    if False:",
         properties={"convergence", "repair"},
@@ -632,7 +632,7 @@ MUTANTS = (
     ),
     ClusterMutant(
         name="the key of a change has no end",
-        module="convergence.change_lock",
+        module="loop.change_lock",
         old="again = Put(CHANGE, self._value, self._lease)",
         new="again = Put(CHANGE, self._value, None)",
         properties={"convergence", "repair"},
@@ -640,7 +640,7 @@ MUTANTS = (
     ),
     ClusterMutant(
         name="an etcd that runs is not adopted",
-        module="convergence.act",
+        module="loop.act",
         old="        if await self._server.adopt():",
         new="        if False:",
         properties={"convergence", "defect"},

@@ -22,12 +22,12 @@ REPORTED = "cluster.restarts.reported"
 RULES = "cluster.restarts.rules"
 
 _CLASSES = {
-    "observer": ("convergence.observe", "Observer"),
-    "service": ("convergence.service", "ConvergenceService"),
-    "step_runner": ("convergence.act", "StepRunner"),
-    "changer": ("convergence.membership_changes", "MembershipChanger"),
-    "restarts": ("convergence.restarts", "RestartRunner"),
-    "defrag": ("convergence.defrag_job", "DefragJob"),
+    "observer": ("loop.observe", "Observer"),
+    "service": ("loop.service", "LoopService"),
+    "step_runner": ("loop.act", "StepRunner"),
+    "changer": ("loop.membership_changes", "MembershipChanger"),
+    "restarts": ("loop.restarts", "RestartRunner"),
+    "defrag": ("loop.defrag_job", "DefragJob"),
     "repair": ("etcd.repair", "SpaceRepair"),
 }
 
@@ -93,7 +93,7 @@ MUTANTS = {
         [
             (RULES, "successor(membership) if leads else None", "None"),
             (RULES, 'if leads and not turn["successor"]', "if False"),
-            ("convergence.restarts", "await self._require_follower()", "pass"),
+            ("loop.restarts", "await self._require_follower()", "pass"),
         ],
         "leader",
         stories.all_fragmented,
@@ -104,7 +104,7 @@ MUTANTS = {
     "snapshot": Mutant(
         [
             (DEFRAG, "if observation.space.snapshot_open", "if False"),
-            ("convergence.defrag_job", ".snapshot_open:", " is None:"),
+            ("loop.defrag_job", ".snapshot_open:", " is None:"),
         ],
         "snapshot",
         stories.slow_snapshots,
@@ -123,7 +123,7 @@ MUTANTS = {
     "any_coordinator_removes": Mutant(
         [
             (CHANGES, "membership.leader == membership.local_id and ", ""),
-            ("convergence.membership_changes", "is not self._client:", "is None:"),
+            ("loop.membership_changes", "is not self._client:", "is None:"),
         ],
         "sends remove",
         stories.lost_while_leader_has_no_e2d,
@@ -153,13 +153,13 @@ MUTANTS = {
         seed=3,
     ),
     "alarm_is_forgotten": Mutant(
-        [("convergence.observe", "missed_stops |= ", "missed_stops = ")],
+        [("loop.observe", "missed_stops |= ", "missed_stops = ")],
         "seat",
         partial(stories.alarm_ends_in_reboot, forgotten=True),
         seed=3,
     ),
     "other_stops_are_forgotten": Mutant(
-        [("convergence.observe", "missed_stops |= ", "missed_stops = ")],
+        [("loop.observe", "missed_stops |= ", "missed_stops = ")],
         "seat",
         stories.last_to_stop_is_late,
         seed=3,

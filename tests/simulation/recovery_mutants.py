@@ -30,8 +30,8 @@ _TWINS = "cluster.diagnosis.twins"
 _VIEW = "cluster.recovery.view"
 _WATCHING = "cluster.recovery.watching"
 _WITHDRAWING = "cluster.recovery.withdrawing"
-_OBSERVE = "convergence.observe"
-_STEPS = "convergence.recovery_steps"
+_OBSERVE = "loop.observe"
+_STEPS = "loop.recovery_steps"
 _FIRST_WRITE = "operations.first_write"
 _HISTORIES = "archive.histories"
 _CHECK = "snapshots.reading.polling"
@@ -47,7 +47,7 @@ _COPIED = (
     *COPIED,
     _FIRST_WRITE,
     _STEPS,
-    "convergence.recovery_orders",
+    "loop.recovery_orders",
     "snapshots.writing.duties",
     _CHECK,
     _CLAIMS,
@@ -95,14 +95,14 @@ def changed_parts(name: str, edits: tuple[Edit, ...]) -> DaemonParts:
     """The parts of a daemon with changed sources."""
     modules = load_changed(name, _COPIED, edits, _COPIED)
     return DaemonParts(
-        observer=modules["convergence.observe"].Observer,
-        queries=modules["convergence.etcd_queries"].EtcdQueries,
-        step_runner=modules["convergence.act"].StepRunner,
-        changer=modules["convergence.membership_changes"].MembershipChanger,
-        handover=modules["convergence.handover"].Handover,
-        service=modules["convergence.service"].ConvergenceService,
+        observer=modules["loop.observe"].Observer,
+        queries=modules["loop.etcd_queries"].EtcdQueries,
+        step_runner=modules["loop.act"].StepRunner,
+        changer=modules["loop.membership_changes"].MembershipChanger,
+        handover=modules["loop.handover"].Handover,
+        service=modules["loop.service"].LoopService,
         recovery=modules[_STEPS].RecoveryRunner,
-        orders=modules["convergence.recovery_orders"].RecoveryOrders,
+        orders=modules["loop.recovery_orders"].RecoveryOrders,
         duties=modules["snapshots.writing.duties"].SnapshotDuties,
         store_check=modules[_CHECK].StoreCheck,
         claims=modules[_CLAIMS].StoreClaims,

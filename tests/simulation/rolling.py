@@ -36,7 +36,7 @@ ALL_WANT: Edit = (
 """Nodes do not queue, as when each has a reason of its own: only the lock is left."""
 
 NO_LOCK: Edit = (
-    "convergence.change_lock",
+    "loop.change_lock",
     "transact(expected, writes, [])",
     "transact([], writes, [])",
 )
@@ -45,16 +45,16 @@ NO_LOCK: Edit = (
 def changed(*edits: Edit) -> DaemonParts:
     """The parts of a daemon with changed sources."""
     wanted = [
-        f"convergence.{each}"
+        f"loop.{each}"
         for each in ("service", "act", "membership_changes", "restarts", "reservations")
     ]
-    copied = (*COPIED, "convergence.restarts", "convergence.reservations")
+    copied = (*COPIED, "loop.restarts", "loop.reservations")
     service, act, changes, restarts, reservations = load_changed(
         "restarts", copied, edits, wanted
     ).values()
     return evolve(
         REAL_PARTS,
-        service=service.ConvergenceService,
+        service=service.LoopService,
         step_runner=act.StepRunner,
         changer=changes.MembershipChanger,
         restarts=restarts.RestartRunner,

@@ -83,12 +83,10 @@ def moves(run: RecoveryRun) -> None:
 
 def mutant(module: str, old: str, new: str):
     """The parts of a daemon in which one text is replaced."""
-    wanted = (_CHECK, "convergence.service")
+    wanted = (_CHECK, "loop.service")
     edits = [(module, old, new)]
     check, service = load_changed(old, (*COPIED, _CHECK), edits, wanted).values()
-    return evolve(
-        REAL_PARTS, copy_check=check.CopyCheck, service=service.ConvergenceService
-    )
+    return evolve(REAL_PARTS, copy_check=check.CopyCheck, service=service.LoopService)
 
 
 class CopyTests(SynchronousTestCase):

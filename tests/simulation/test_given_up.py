@@ -7,8 +7,8 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice import ELSEWHERE, Advice, Command, commands_of
-from e2d.convergence.restarts import RestartRunner
 from e2d.interfaces import ConfigurationRefused
+from e2d.loop.restarts import RestartRunner
 from e2d.status.sentences import restart_reason
 from simulation.cluster.parts import REAL_PARTS
 from tests.options import slow

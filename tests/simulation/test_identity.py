@@ -13,8 +13,8 @@ from e2d.archive.names import ClusterFolder
 from e2d.cluster import etcd_keys as keys
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.cluster.restarts.record import RESTART, RestartRecord, encode_restart
-from e2d.convergence.identity import first_identity
 from e2d.interfaces import Put
+from e2d.loop.identity import first_identity
 from e2d.model import ClusterID, MemberID, NodeID, Pause
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import RecoveryScenario
@@ -246,18 +246,16 @@ class IdentityMutantTests(SynchronousTestCase):
 
     def test_key_is_believed(self) -> None:
         """The disk does not count."""
-        self.caught(
-            overwritten, "convergence.observe", "believed_keys(keys, own)", "keys"
-        )
+        self.caught(overwritten, "loop.observe", "believed_keys(keys, own)", "keys")
 
     def test_record_is_not_read(self) -> None:
         """Only the memory of the process counts."""
         old = " or await self._directory.identity()"
-        self.caught(while_stopped, "convergence.observe", old, "")
+        self.caught(while_stopped, "loop.observe", old, "")
 
     def test_nobody_gives_way(self) -> None:
         """Nodes whose disks disagree overwrite each other for ever."""
         old = "believed_keys(keys, own)"
         unmarked = "believed_keys(evolve(keys, put_back=None), own)"
         new = f"{old} if keys.lineage == own.lineage else {unmarked}"
-        self.caught(disks_disagree, "convergence.observe", old, new)
+        self.caught(disks_disagree, "loop.observe", old, new)

@@ -14,10 +14,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cluster.restarts.record import UNUSED_SECONDS
 from e2d.cluster.restarts.reservation import reservation_conditions
 from e2d.cluster.situation import Situation
-from e2d.convergence import node_control
-from e2d.convergence.membership_changes import StepRefused
-from e2d.convergence.restarts import RestartRunner
 from e2d.interfaces import ClusterChangeRefused, ConfigurationRefused
+from e2d.loop import node_control
+from e2d.loop.membership_changes import StepRefused
+from e2d.loop.restarts import RestartRunner
 from e2d.status.document import status_of, turn_of
 from simulation.cluster.daemon import Host
 from simulation.cluster.fault_injector import FaultInjector

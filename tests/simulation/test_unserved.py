@@ -125,7 +125,7 @@ class UnservedTests(SynchronousTestCase):
     @thorough
     def test_mutant_stops(self) -> None:
         """If standing still counts as progress, the needed follower may stop."""
-        name = "convergence.etcd_queries"
+        name = "loop.etcd_queries"
         edit = (name, "<= applied", "< applied")
         queries = load_changed("still", [name], [edit], [name])[name].EtcdQueries
         cluster = self.cluster(parts=evolve(REAL_PARTS, queries=queries))

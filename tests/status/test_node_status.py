@@ -46,7 +46,7 @@ from simulation.contracts.membership import announcement
 from simulation.membership import claim
 from tests.cluster.builders import step
 from tests.cluster.restores import HEALTHY, POLICY, survivor, typed, with_holder
-from tests.convergence.one_node import FOUNDING
+from tests.loop.one_node import FOUNDING
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 SEEN = Observation(

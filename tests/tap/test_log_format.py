@@ -13,7 +13,7 @@ from e2d.tap.log_format import json_line, text_line
 EVENT: LogEvent = {
     "log_time": 1767268800.25,
     "log_level": LogLevel.warn,
-    "log_namespace": "e2d.convergence",
+    "log_namespace": "e2d.loop",
     "log_format": "{code}: {reason}",
     "log_source": object(),
     "code": "E2D-W01",
@@ -30,7 +30,7 @@ class LineTests(SynchronousTestCase):
         """Time, level, who, what."""
         self.assertEqual(
             text_line(EVENT),
-            "2026-01-01T12:00:00.250Z [warn] e2d.convergence: E2D-W01: etcd starts\n",
+            "2026-01-01T12:00:00.250Z [warn] e2d.loop: E2D-W01: etcd starts\n",
         )
 
     def test_json(self) -> None:
@@ -40,7 +40,7 @@ class LineTests(SynchronousTestCase):
             {
                 "time": "2026-01-01T12:00:00.250Z",
                 "level": "warn",
-                "namespace": "e2d.convergence",
+                "namespace": "e2d.loop",
                 "message": "E2D-W01: etcd starts",
                 "code": "E2D-W01",
                 "reason": "etcd starts",

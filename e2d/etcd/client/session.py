@@ -62,7 +62,7 @@ Seconds to wait for a login token from another etcd member, or for the renewal o
 token that may be invalid.
 
 A call may wait this long twice. Both waits must fit into the 2 s that
-`e2d.convergence.etcd_queries` allows for reading another member's status.
+`e2d.loop.etcd_queries` allows for reading another member's status.
 """
 
 _MAX_PASSWORD = 4096

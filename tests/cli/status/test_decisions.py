@@ -10,7 +10,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.status.decisions import decision_lines, mentions, names_of
-from e2d.convergence.act import NOTHING_TO_DO
+from e2d.loop.act import NOTHING_TO_DO
 from e2d.status.document import status_of
 from e2d.status.report import Decision, PlanReport
 from simulation.fake_daemon import gossiping_report, ring_member, starting_report

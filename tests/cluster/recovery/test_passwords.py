@@ -8,8 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cluster.observation import DeclaredAuth
 from e2d.cluster.recovery.commands import RecoveryCommand
 from e2d.cluster.situation import Situation
-from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.interfaces import ClusterChangeRefused
+from e2d.loop.recovery_orders import RecoveryOrders
 from tests.cluster.restores import HEALTHY, POLICY, SOURCE
 
 RESTORE = RecoveryCommand(by="test", snapshot=SOURCE)

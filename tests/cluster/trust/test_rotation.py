@@ -17,9 +17,9 @@ from e2d.cluster.trust.reloading import (
     wants_reload,
 )
 from e2d.cluster.trust.rotation import Rotation, rotation_of
-from e2d.convergence.membership_changes import StepRefused
-from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.gossip.codec.peer_state import peer_state_values, read_peer_state
+from e2d.loop.membership_changes import StepRefused
+from e2d.loop.recovery_steps import RecoveryRunner
 from e2d.model import EtcdRole, GossipState, Serving
 from e2d.model.trust import CAFile, RotationOrder, Stage, TrustReport
 from simulation.etcd.server import FakeEtcdServer

@@ -58,7 +58,7 @@ RING_AND_BACKUPS = {
 NOT_IN_AN_AGENT = {
     "botocore",
     "e2d.cluster.planning",
-    "e2d.convergence",
+    "e2d.loop",
     "e2d.discovery.service",
     "e2d.etcd.data.directory",
     "e2d.etcd.data.stage_check",

@@ -8,7 +8,7 @@ from twisted.logger import LogLevel
 
 from e2d.interfaces import ObjectMissing, RemovalDenied, StoreError
 from e2d.model.codes import Code
-from tests.convergence.one_node import OneNode
+from tests.loop.one_node import OneNode
 from tests.options import slow
 from tests.snapshots.samples import parts
 from tests.snapshots.saved import INTERVAL

@@ -1,1 +1,0 @@
-"""The loop of a node: observe, decide, act. Start with `e2d.convergence.service`."""
