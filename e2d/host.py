@@ -23,8 +23,8 @@ from e2d.config.own_address import (
     decide_address,
     usable_addresses,
 )
+from e2d.formats.text_files import MAX_SECRET_BYTES, text_of
 from e2d.support.config_directory import directory_of, issues_into
-from e2d.text_files import MAX_SECRET_BYTES, text_of
 
 _LOOKUP_SECONDS = 2.0
 """The longest that DNS may delay a command, or the start of a member."""

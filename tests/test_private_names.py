@@ -53,7 +53,7 @@ OWN = {
     "e2d.gossip.rejoin.peer_cache": {"_peers"},
     "e2d.snapshots.stores.s3.client": {"_at"},
     "e2d.snapshots.stores.wrappers": {"_upload"},
-    "e2d.histograms": {"_bucket", "_sum"},
+    "e2d.formats.histograms": {"_bucket", "_sum"},
     "e2d.status.limits": {"_bytes", "_certificate_seconds"},
     "e2d.support.machine.usage": {"_bytes", "_inodes"},
 }

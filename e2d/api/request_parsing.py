@@ -15,7 +15,6 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import NoReturn
 
-from e2d import fields as check
 from e2d.archive.names import SnapshotName
 from e2d.cluster.etcd_keys import MAX_SIZE
 from e2d.cluster.membership.requests import size_problem
@@ -23,7 +22,8 @@ from e2d.cluster.recovery.commands import RecoveryCommand
 from e2d.cluster.recovery.documents import MAX_ITEMS
 from e2d.cluster.recovery.withdrawing import GivenOrder
 from e2d.config.sections.gossip import parse_ring_key
-from e2d.fields import Fields, InvalidDocument, Mismatch
+from e2d.formats import fields as check
+from e2d.formats.fields import Fields, InvalidDocument, Mismatch
 from e2d.interfaces import ORIGINAL
 from e2d.model import GIVEN_FILE, KeyName, Pause, SnapshotSource, is_lineage
 from e2d.model.trust import Stage

@@ -48,7 +48,6 @@ from datetime import datetime, timedelta
 
 from attrs import evolve, frozen
 
-from e2d import fields as check
 from e2d.advice import Advice, Command
 from e2d.advice.recovery import KEEP_LATER_WRITES
 from e2d.archive.contents import Contents
@@ -57,6 +56,7 @@ from e2d.archive.history import History, Point
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.refusals import Alternative, Incomplete, NotListed, NotRestorable
+from e2d.formats import fields as check
 from e2d.model import GIVEN_FILE, ClusterID, MemberID, RestoreProposal, SnapshotSource
 
 MAX_WATCHED = 8

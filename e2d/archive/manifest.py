@@ -25,7 +25,6 @@ from hmac import compare_digest
 
 from attrs import asdict, evolve, field, frozen
 
-from e2d import fields as check
 from e2d.advice import Advice, Command
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, KeyMissing, LaterFormat
@@ -36,7 +35,8 @@ from e2d.archive.passphrase_signatures import (
 )
 from e2d.archive.recipients import Passphrase
 from e2d.archive.sealing import WrappedKey
-from e2d.fields import Fields, InvalidDocument, Mismatch
+from e2d.formats import fields as check
+from e2d.formats.fields import Fields, InvalidDocument, Mismatch
 from e2d.model import EtcdMember, EtcdRole, MemberID, Revision, format_id
 from e2d.model.instances import instance_fields, read_instance_id, read_scopes
 

@@ -52,7 +52,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from e2d.archive.errors import KeyMissing, bad_snapshot
 from e2d.archive.sealing import KEY_BYTES, WrappedKey
-from e2d.text_files import bytes_of, text_of
+from e2d.formats.text_files import bytes_of, text_of
 
 _OAEP = OAEP(mgf=MGF1(SHA256()), algorithm=SHA256(), label=None)
 _PSS = PSS(mgf=MGF1(SHA256()), salt_length=SHA256.digest_size)

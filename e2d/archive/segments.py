@@ -56,7 +56,6 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from e2d import fields as check
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import MAX_MANIFEST_BYTES, encode_with_signer
 from e2d.archive.names import ClusterFolder
@@ -64,7 +63,8 @@ from e2d.archive.passphrase_signatures import with_passphrase_signature
 from e2d.archive.recipients import Passphrase
 from e2d.archive.rows import numbers_in
 from e2d.archive.sealing import TAG_BYTES, ByteReader, WrappedKey
-from e2d.fields import Fields, InvalidDocument, Mismatch
+from e2d.formats import fields as check
+from e2d.formats.fields import Fields, InvalidDocument, Mismatch
 from e2d.model.changes import Change
 
 MAGIC = b"e2d changes 1\n"

@@ -41,9 +41,9 @@ from e2d.config.needs import EVERYTHING, Needs
 from e2d.config.original_flags import OriginalFlags
 from e2d.config.sections.gossip import parse_ring_keys
 from e2d.config.sections.snapshot import other_scheme
+from e2d.formats.text_files import text_of
 from e2d.host import host_facts, this_host
 from e2d.model.codes import Code, is_acknowledged
-from e2d.text_files import text_of
 
 if TYPE_CHECKING:
     from e2d.etcd.certs.leaves import Leaf

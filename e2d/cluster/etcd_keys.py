@@ -18,11 +18,11 @@ from datetime import UTC, datetime
 
 from attrs import asdict, evolve, field, frozen
 
-from e2d import fields as check
 from e2d.advice.problem import Problem
 from e2d.cluster.key_text import cited, count, operator, word
 from e2d.cluster.restarts.record import RESTART, RestartRecord, read_restart
-from e2d.fields import Fields, InvalidDocument
+from e2d.formats import fields as check
+from e2d.formats.fields import Fields, InvalidDocument
 from e2d.model import (
     ClusterID,
     MemberID,

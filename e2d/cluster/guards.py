@@ -99,6 +99,7 @@ from e2d.cluster.steps import (
     Wait,
 )
 from e2d.cluster.wording import list_names, list_with_states
+from e2d.formats.peer_urls import address_in, usual_spelling
 from e2d.model import (
     ClusterID,
     NeverWritten,
@@ -109,7 +110,6 @@ from e2d.model import (
     format_id,
 )
 from e2d.model.codes import Code
-from e2d.peer_urls import address_in, usual_spelling
 
 
 def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step

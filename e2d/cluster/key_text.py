@@ -12,9 +12,9 @@ from __future__ import annotations
 
 import re
 
-from e2d import fields as check
 from e2d.advice import printable
 from e2d.advice.drills import KEY_SAYS
+from e2d.formats import fields as check
 
 MAX_QUOTED = 600
 """

@@ -26,7 +26,7 @@ from e2d.config.portable import resolve_paths
 from e2d.config.problems import ConfigurationError, Findings, Place, Problem
 from e2d.config.settings import Given, Settings, is_for_agent, read_settings
 from e2d.config.writing import in_one_line
-from e2d.text_files import text_of
+from e2d.formats.text_files import text_of
 
 DEFAULT_FILE = "config.yaml"
 """The configuration file to look for in the working directory if none is named."""

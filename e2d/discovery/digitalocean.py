@@ -28,11 +28,11 @@ from e2d.advice.failure import Failure
 from e2d.discovery.context import ProviderContext
 from e2d.discovery.http import Session, Web, base_url, http_failure
 from e2d.discovery.service import MAX_INSTANCES
+from e2d.formats.text_files import first_line, text_of
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
 from e2d.support.files import read_file
 from e2d.support.web import Reply
-from e2d.text_files import first_line, text_of
 
 API_URL = "https://api.digitalocean.com"
 METADATA_URL = "http://169.254.169.254"

@@ -21,10 +21,10 @@ from e2d.advice.failure import Failure
 from e2d.config.endpoints import GOSSIP_PORT, read_peer
 from e2d.config.problems import quoted
 from e2d.discovery.context import ProviderContext
+from e2d.formats.text_files import text_of
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Address, Instance
 from e2d.support.files import RunInPool, read_file
-from e2d.text_files import text_of
 
 MAX_FILE_BYTES = 64 * 1024
 """The maximum size of the peers file: a thousand lines with names and comments."""

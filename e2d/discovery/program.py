@@ -18,10 +18,10 @@ from e2d.config.endpoints import read_peer
 from e2d.config.problems import quoted
 from e2d.discovery.context import ProviderContext
 from e2d.discovery.documents import read_instance
+from e2d.formats.text_files import text_of
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Instance
 from e2d.support.programs import find_program, run_program, why_not_found
-from e2d.text_files import text_of
 
 
 @implementer(IDiscovery)

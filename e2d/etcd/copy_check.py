@@ -22,9 +22,9 @@ from twisted.logger import Logger
 from e2d.cluster.observation import Observation
 from e2d.etcd.client.errors import NoConnection
 from e2d.etcd.data.record_store import RecordStore
+from e2d.formats.peer_urls import address_in
 from e2d.interfaces import DataDirectoryError, EtcdUnavailable
 from e2d.model import ChildFailed, HoldsMember, Serving
-from e2d.peer_urls import address_in
 
 _RECORD = "served-at"
 

@@ -9,7 +9,7 @@ from attrs import define
 
 from twisted.logger import Logger
 
-from e2d.histograms import Metrics
+from e2d.formats.histograms import Metrics
 from e2d.interfaces import ILoop
 from e2d.model import Serving
 from e2d.status.performance import METRICS, SAMPLE_SECONDS, Performance

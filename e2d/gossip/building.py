@@ -27,6 +27,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.endpoints import is_unspecified
 from e2d.config.network import Listen
 from e2d.config.sections.gossip import GossipProfile
+from e2d.formats.text_files import text_of
 from e2d.gossip.addresses import address_of, peer_address
 from e2d.gossip.keys.configured import RingKeyError, configured_keys
 from e2d.gossip.keys.derived import DerivedKeys
@@ -48,7 +49,6 @@ from e2d.support.services import ResourceService
 from e2d.support.tree import Feature
 from e2d.swim.encryption import Keyring
 from e2d.swim.settings import LAN, LOCAL, WAN
-from e2d.text_files import text_of
 
 MAX_THREADS = 2
 """

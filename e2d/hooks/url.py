@@ -14,13 +14,13 @@ from attrs import field, frozen
 from e2d.advice.failure import Cause, Failure, cause_of, cause_of_code
 from e2d.config.secret import Secret
 from e2d.config.sections.hooks import MAX_URL_LENGTH, Hook, url_problem
+from e2d.formats.text_files import first_line
 from e2d.hooks.delivery import HookFailed
 from e2d.interfaces import IDaemonReactor
 from e2d.status.events import Event, event_document, one_line
 from e2d.support.connections import tls_problem
 from e2d.support.files import RunInPool
 from e2d.support.web import RequestFailed, Servers
-from e2d.text_files import first_line
 
 _SERVER = "the hook's host"
 _URL = "the hook's URL"

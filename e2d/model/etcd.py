@@ -9,8 +9,8 @@ from functools import cached_property
 
 from attrs import field, frozen
 
+from e2d.formats.peer_urls import usual_spellings
 from e2d.model.identities import ClusterID, MemberID, NodeName, Revision
-from e2d.peer_urls import usual_spellings
 
 MinorVersion = tuple[int, int]
 """A line of etcd's releases: major and minor version."""

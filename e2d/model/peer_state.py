@@ -6,6 +6,7 @@ from enum import Enum
 
 from attrs import field, frozen
 
+from e2d.formats.peer_urls import usual_spellings
 from e2d.model.bootstrap import BootstrapRecord, Invitation
 from e2d.model.etcd import DataEnd, LogPosition, MinorVersion, line_text, parse_line
 from e2d.model.gossip import MemberRef
@@ -14,7 +15,6 @@ from e2d.model.maintenance import MaintenanceReport
 from e2d.model.recovery import RecoveryState
 from e2d.model.summary import MAX_SETTING_TEXT, NodeSummary, Setting
 from e2d.model.trust import TrustReport
-from e2d.peer_urls import usual_spellings
 
 MAX_CONFIRMATIONS = 24
 """The most confirmations that are kept: one for the size, and one for each member."""

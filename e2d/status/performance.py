@@ -21,7 +21,7 @@ from attrs import define, field, frozen
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer
 from e2d.cluster.wording import list_names, times_text
-from e2d.histograms import Histogram, Metrics
+from e2d.formats.histograms import Histogram, Metrics
 from e2d.model import MemberID
 from e2d.model.codes import Code
 from e2d.model.limits import Usage

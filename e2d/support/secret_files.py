@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from e2d.advice import Advice, Command
+from e2d.formats.text_files import MAX_SECRET_BYTES, SecretLine, first_line, text_of
 from e2d.support.files import read_file
-from e2d.text_files import MAX_SECRET_BYTES, SecretLine, first_line, text_of
 
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration

@@ -18,7 +18,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.writing import shared_settings
 from e2d.etcd.building import Etcd
 from e2d.etcd.data.record_store import read_record, write_record
-from e2d.fields import Fields, converted, list_of, string
+from e2d.formats.fields import Fields, converted, list_of, string
 from e2d.interfaces import DataDirectoryError
 from e2d.status.report import Report
 from e2d.status.settings_status import reminder

@@ -18,8 +18,8 @@ from e2d.config.sections.hooks import Hook
 from e2d.discovery.file import _read_peers
 from e2d.discovery.program import _parse
 from e2d.etcd.client.session import Login
+from e2d.formats.text_files import SecretLine, bytes_of
 from e2d.hooks.url import read_url
-from e2d.text_files import SecretLine, bytes_of
 
 KEY = "ab" * 32
 PEERS = "# the nodes\n10.0.0.1 # not\x0c10.0.0.9\n10.0.0.2\n"

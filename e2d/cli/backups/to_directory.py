@@ -50,6 +50,7 @@ from e2d.etcd.data.first_index import choose_first_index
 from e2d.etcd.data.layout import require_plain_tree
 from e2d.etcd.data.membership import read_v2_content
 from e2d.etcd.process.versions import LINES, RELEASES_URL
+from e2d.formats.peer_urls import usual_spellings
 from e2d.interfaces import (
     SCRATCH_MEMBER,
     DataDirectoryError,
@@ -59,7 +60,6 @@ from e2d.interfaces import (
 )
 from e2d.model import GIVEN_FILE, NodeName, RestoredData, RestoreRequest, SnapshotSource
 from e2d.model.etcd import MinorVersion, line_text, parse_line
-from e2d.peer_urls import usual_spellings
 from e2d.snapshots.reading.choosing import Backup
 from e2d.snapshots.restoring.fetching import SnapshotFetcher, append_checksum
 from e2d.snapshots.restoring.restorer import Restorer

@@ -26,9 +26,9 @@ from e2d.config.problems import Findings
 from e2d.etcd.certs.pem_files import read_pem
 from e2d.etcd.process.command_line import LAUNCH_VARIABLE
 from e2d.etcd.process.procfs import Processes, stat_in_root
+from e2d.formats.text_files import text_of
 from e2d.support.files import database_in
 from e2d.support.machine.clock import wall_clock
-from e2d.text_files import text_of
 
 _ETCD = re.compile(r"etcd([-_.]?v?\d.*)?")
 _PROXIES = {"gateway", "grpc-proxy"}

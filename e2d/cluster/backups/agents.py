@@ -15,10 +15,10 @@ import json
 
 from attrs import evolve, frozen
 
-from e2d import fields as check
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.etcd_keys import AGENTS, fields_in
 from e2d.cluster.key_text import cited, is_abridged, word
+from e2d.formats import fields as check
 from e2d.model import ChangeLogState, MemberID, format_id
 from e2d.model.peer_state import read_settings
 from e2d.model.summary import Setting

@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from attrs import asdict, evolve, frozen
 
-from e2d import fields as check
 from e2d.cluster.etcd_keys import fields_in, printable_text
-from e2d.fields import InvalidDocument
+from e2d.formats import fields as check
+from e2d.formats.fields import InvalidDocument
 from e2d.model.store import ClusterFolder, SnapshotName
 
 _MAX_NAMED = 48

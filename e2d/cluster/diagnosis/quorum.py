@@ -41,6 +41,7 @@ from e2d.cluster.recovery.fencing import fences, unaccounted
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt
 from e2d.cluster.wording import list_names
+from e2d.formats.peer_urls import address_in
 from e2d.model import (
     DataKind,
     DataState,
@@ -57,7 +58,6 @@ from e2d.model import (
     VoterList,
 )
 from e2d.model.codes import Code
-from e2d.peer_urls import address_in
 
 _UNKNOWN_POSITION = LogPosition(term=0, index=0)
 

@@ -39,7 +39,7 @@ from e2d.cluster.diagnosis.tls import differs_in_tls, is_secure
 from e2d.cluster.membership.members import MemberView
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import UpdatePeerURL
-from e2d.peer_urls import address_in, second_spelling
+from e2d.formats.peer_urls import address_in, second_spelling
 
 
 def moved_conditions(situation: Situation) -> Sequence[Condition]:

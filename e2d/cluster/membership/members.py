@@ -22,6 +22,7 @@ from attrs import frozen
 from e2d.cluster.conditions import Behind
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import DATA_GONE, Peer, copies_of_this_disk
+from e2d.formats.peer_urls import address_in
 from e2d.model import (
     EtcdMember,
     EtcdRole,
@@ -33,7 +34,6 @@ from e2d.model import (
     PeerState,
     format_id,
 )
-from e2d.peer_urls import address_in
 
 STALLED_SECONDS = 20.0
 """

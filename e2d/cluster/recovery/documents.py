@@ -11,12 +11,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from e2d import fields as check
 from e2d.advice import cut, printable
 from e2d.advice.encoding import encode_commands, with_commands
 from e2d.cluster.etcd_keys import MAX_GENERATION, MAX_SIZE
 from e2d.cluster.leases import LONGEST_WAIT
-from e2d.fields import Fields, InvalidDocument
+from e2d.formats import fields as check
+from e2d.formats.fields import Fields, InvalidDocument
 from e2d.model import (
     ClusterID,
     InitialMember,

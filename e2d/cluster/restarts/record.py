@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 
 from e2d.advice import cut, printable
 from e2d.cluster.key_text import CUT, operator
-from e2d.fields import Fields, converted, list_of, nullable, number, string
+from e2d.formats.fields import Fields, converted, list_of, nullable, number, string
 from e2d.model import MemberID, format_id
 
 RESTART = b"/.e2d/restart"

@@ -9,7 +9,7 @@ from typing import Any
 
 from attrs import define
 
-from e2d.gob import (
+from e2d.formats.gob import (
     Kind,
     Limits,
     ListType,

@@ -47,11 +47,11 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from e2d.config.secret import Secret
+from e2d.formats.text_files import first_line
 from e2d.interfaces import EtcdError, EtcdRefused
 from e2d.rpc.errors import is_auth_disabled, is_learner_refusal
 from e2d.rpc.methods import Metadata
 from e2d.support.deadlines import TimedOut, within
-from e2d.text_files import first_line
 
 SHARED_TOKEN_SECONDS = 10.0
 """The greatest age, in seconds, at which a login token is reused for another member."""

@@ -11,7 +11,7 @@ from e2d.etcd.data.member_files import WAL, read_wal_head
 from e2d.etcd.data.membership import read_membership
 from e2d.etcd.data.record_store import read_record, remove_record, write_record
 from e2d.etcd.data.wal import WalError
-from e2d.fields import Fields, converted, list_of, string
+from e2d.formats.fields import Fields, converted, list_of, string
 from e2d.interfaces import DataDirectoryError
 
 _RECORD = "address"

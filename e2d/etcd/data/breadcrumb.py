@@ -27,7 +27,7 @@ from collections.abc import Iterator, Sequence
 
 from attrs import frozen
 
-from e2d.fields import Fields, integer, string
+from e2d.formats.fields import Fields, integer, string
 from e2d.model import ClusterID, MemberID, NodeID, NodeName
 from e2d.support.files import chown_to_data_owner, make_directory, read_file, write_file
 

@@ -61,7 +61,7 @@ from e2d.etcd.data.restored import (
     write_recovery_record,
 )
 from e2d.etcd.data.swap import check_can_set_aside, finish_swap, set_aside
-from e2d.fields import string
+from e2d.formats.fields import string
 from e2d.interfaces import DataDirectoryError, IEtcdDataDirectory
 from e2d.model import (
     BootstrapRecord,

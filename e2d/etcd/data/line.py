@@ -14,7 +14,7 @@ import os
 from e2d.etcd.data.database import read_stored_line
 from e2d.etcd.data.member_files import LINE_RECORD, WAL
 from e2d.etcd.data.record_store import read_field, write_record
-from e2d.fields import string
+from e2d.formats.fields import string
 from e2d.interfaces import DataDirectoryError
 from e2d.model.etcd import MinorVersion, line_text, parse_line
 from e2d.support.files import database_in

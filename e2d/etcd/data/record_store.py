@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from attrs import define, field
 
 from e2d.etcd.data.disk import disk_errors
-from e2d.fields import Fields, InvalidDocument, parse_json
+from e2d.formats.fields import Fields, InvalidDocument, parse_json
 from e2d.interfaces import DataDirectoryError
 from e2d.support.files import (
     RunInPool,

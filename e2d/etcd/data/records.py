@@ -18,11 +18,11 @@ from collections.abc import Callable, Mapping
 
 from attrs import frozen
 
-from e2d import fields as check
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import continues
 from e2d.etcd.data.record_store import fields_of, read_field, read_record, record_path
-from e2d.fields import Fields, InvalidDocument
+from e2d.formats import fields as check
+from e2d.formats.fields import Fields, InvalidDocument
 from e2d.interfaces import DataDirectoryError
 from e2d.model import (
     MAX_INITIAL_MEMBERS,

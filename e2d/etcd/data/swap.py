@@ -24,7 +24,7 @@ from e2d.etcd.data.record_store import (
     remove_record,
     write_record,
 )
-from e2d.fields import typed
+from e2d.formats.fields import typed
 from e2d.interfaces import DataDirectoryError
 from e2d.support.files import (
     NoRoom,

@@ -37,7 +37,7 @@ from e2d.etcd.process.command_line import (
 from e2d.etcd.process.gateway import gateway_in
 from e2d.etcd.process.procfs import Processes, RunningProcess
 from e2d.etcd.process.versions import is_supported
-from e2d.fields import Fields, list_of, typed
+from e2d.formats.fields import Fields, list_of, typed
 from e2d.model import AddressDrift, EtcdStart, EtcdVersion, InitialState, NodeName
 from e2d.model.trust import TrustedCAs
 

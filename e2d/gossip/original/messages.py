@@ -14,7 +14,7 @@ from enum import IntEnum
 
 from attrs import define, evolve, field, frozen
 
-from e2d.gob import FieldType, GobError, Limits, Structure, decode, encode
+from e2d.formats.gob import FieldType, GobError, Limits, Structure, decode, encode
 from e2d.gossip.codec.errors import PayloadError
 from e2d.model import NodeName, NodeStatus
 

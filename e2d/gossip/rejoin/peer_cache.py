@@ -32,8 +32,8 @@ from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from e2d import fields as check
-from e2d.fields import Fields, InvalidDocument, Mismatch
+from e2d.formats import fields as check
+from e2d.formats.fields import Fields, InvalidDocument, Mismatch
 from e2d.gossip.addresses import address_of, peer_address
 from e2d.model import Address, NodeName
 from e2d.support.files import (

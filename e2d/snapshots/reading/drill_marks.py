@@ -12,9 +12,9 @@ import json
 from contextlib import suppress
 from datetime import datetime
 
-from e2d import fields as check
 from e2d.archive.manifest import MAX_MANIFEST_BYTES
 from e2d.archive.names import ClusterFolder
+from e2d.formats import fields as check
 from e2d.interfaces import ISnapshotStore, ObjectMissing
 from e2d.snapshots.stores.objects import read_document
 

@@ -30,6 +30,7 @@ from e2d.config.sections.certificates import (
     OTHER_CA_KEY,
     USED_NEXT_PREFIX,
 )
+from e2d.formats.text_files import MAX_SECRET_BYTES, SecretLine, bytes_of, text_of
 from e2d.interfaces import StoreError
 from e2d.pki.derived_keys import (
     CAKeyError,
@@ -37,7 +38,6 @@ from e2d.pki.derived_keys import (
     derive_key,
     derive_original_key,
 )
-from e2d.text_files import MAX_SECRET_BYTES, SecretLine, bytes_of, text_of
 
 _CACHED_FILES = 16
 """

@@ -15,9 +15,9 @@ from contextlib import suppress
 
 from attrs import frozen
 
-from e2d import fields as check
 from e2d.archive.manifest import MAX_MANIFEST_BYTES
 from e2d.archive.names import LEFT_MARK
+from e2d.formats import fields as check
 
 # The mark is not signed, and its URL is shown in advice. So it must not look like code.
 _URL = r"[a-z0-9+.-]{1,32}://[\w%+,./:=@~\[\]-]{1,2048}"

@@ -29,7 +29,6 @@ from attrs import asdict, define, evolve, field, fields_dict
 from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
-from e2d import fields as check
 from e2d.advice.masking import without_query
 from e2d.advice.problem import Problem
 from e2d.archive.errors import ArchiveError
@@ -43,6 +42,7 @@ from e2d.config.sections.snapshot import (
     ServerEncryption,
     store_id,
 )
+from e2d.formats import fields as check
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.model.codes import Code
 from e2d.snapshots.reading.backup_store import BackupStore

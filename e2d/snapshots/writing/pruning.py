@@ -18,7 +18,6 @@ from contextlib import suppress
 
 from attrs import define, evolve, field
 
-from e2d import fields as check
 from e2d.advice import Advice, Command
 from e2d.advice.problem import Problem
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
@@ -30,6 +29,7 @@ from e2d.archive.retention import (
     abandoned_uploads,
     expired_snapshots,
 )
+from e2d.formats import fields as check
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
 from e2d.snapshots.reading.backup_store import BackupStore
 from e2d.snapshots.reading.drill_marks import read_marks

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import tests.properties  # noqa: F401 - sets up Hypothesis
 from e2d.e2db.original.format import OriginalTable
-from e2d.gob import FieldType, Structure, encode
+from e2d.formats.gob import FieldType, Structure, encode
 from tests.e2db.original_fixture import FIELD_SECRET, TABLE_SECRETS, original_keys
 from tests.options import examples
 

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.gob import FieldType, Structure, encode
+from e2d.formats.gob import FieldType, Structure, encode
 from e2d.gossip.codec.errors import PayloadError
 from e2d.gossip.original.messages import (
     OriginalMember,

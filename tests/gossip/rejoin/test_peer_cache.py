@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.fields import InvalidDocument
+from e2d.formats.fields import InvalidDocument
 from e2d.gossip.rejoin.peer_cache import PeerCache
 from e2d.model import Address, NodeName
 

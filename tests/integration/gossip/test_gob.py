@@ -16,7 +16,7 @@ from itertools import product
 from pathlib import Path
 from random import Random
 
-from e2d.gob import FieldType, GobError, Structure, decode, encode
+from e2d.formats.gob import FieldType, GobError, Structure, decode, encode
 from e2d.gossip.original.messages import (
     GOB_LIMITS,
     OriginalMember,

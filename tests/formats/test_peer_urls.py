@@ -1,11 +1,11 @@
-"""Tests of `e2d.peer_urls`, and of the values that use it."""
+"""Tests of `e2d.formats.peer_urls`, and of the values that use it."""
 
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.formats.peer_urls import usual_spelling
 from e2d.model import EtcdMember, Voter
-from e2d.peer_urls import usual_spelling
 
 USUAL, SECOND = "http://db1:2380", "http://db1:02380"
 

@@ -1,9 +1,9 @@
-"""Tests of `e2d.fields`."""
+"""Tests of `e2d.formats.fields`."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d import fields as check
-from e2d.fields import Fields, InvalidDocument
+from e2d.formats import fields as check
+from e2d.formats.fields import Fields, InvalidDocument
 
 
 class FieldsTests(SynchronousTestCase):

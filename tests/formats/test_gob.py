@@ -1,4 +1,4 @@
-"""Tests of `e2d.gob`. Integration tests compare it with Go itself."""
+"""Tests of `e2d.formats.gob`. Integration tests compare it with Go itself."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 import tests.properties  # noqa: F401 - sets up Hypothesis
-from e2d.gob import FieldType, GobError, Structure, decode, encode
+from e2d.formats.gob import FieldType, GobError, Structure, decode, encode
 from e2d.gossip.original.messages import GOB_LIMITS
 from tests.gossip.samples import seen
 from tests.options import examples, slow
