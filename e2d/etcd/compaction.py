@@ -29,8 +29,8 @@ from e2d.etcd.recent_writes import first_revision
 from e2d.etcd.recount import recount
 from e2d.interfaces import EtcdRefused, IEtcdClient, ILoop
 from e2d.model import Revision
-from e2d.operations.compacting import compact_up_to
 from e2d.rpc.errors import is_compacted
+from e2d.support.operations.compacting import compact_up_to
 
 IDLE_SECONDS = 1.0
 """

@@ -86,7 +86,7 @@ from e2d.model import (
     NodeID,
     format_id,
 )
-from e2d.operations.first_write import lineage_puts
+from e2d.support.operations.first_write import lineage_puts
 
 
 class StepRefused(Exception):

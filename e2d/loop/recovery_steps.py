@@ -55,9 +55,9 @@ from e2d.model import (
     RestoreProposal,
     RestoreRequest,
 )
-from e2d.operations.first_write import mark_restored
-from e2d.operations.keeping import begin_kept_generation
 from e2d.support.jobs import JobRunner
+from e2d.support.operations.first_write import mark_restored
+from e2d.support.operations.keeping import begin_kept_generation
 from e2d.support.services import for_each
 
 

@@ -21,8 +21,8 @@ from e2d.cluster.etcd_keys import LINEAGE, encode_lineage, read_keys
 from e2d.config.configuration import Configuration
 from e2d.model import ClusterID
 from e2d.model.etcd import DataEnd
-from e2d.operations.keeping import begin_kept_generation
 from e2d.snapshots.reading.encryption_keys import SnapshotKeys
+from e2d.support.operations.keeping import begin_kept_generation
 from simulation.backups.etcd import LifeClient
 from simulation.backups.product import (
     SHORT_RETENTION,

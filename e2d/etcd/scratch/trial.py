@@ -12,8 +12,8 @@ from e2d.cluster.etcd_keys import MAX_GENERATION, MAX_SIZE
 from e2d.cluster.quota import why_too_large
 from e2d.interfaces import EtcdDenied, EtcdRefused, IEtcdClient, JobFailed
 from e2d.model import ClusterID, RestoreProposal, Revision, SnapshotSource
-from e2d.operations.compacting import compact_up_to
-from e2d.operations.first_write import mark_restored
+from e2d.support.operations.compacting import compact_up_to
+from e2d.support.operations.first_write import mark_restored
 
 _LARGEST_PROPOSAL = RestoreProposal(
     proposal_id="0" * 32,

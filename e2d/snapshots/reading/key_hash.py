@@ -19,8 +19,8 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import KeyHash, Manifest
 from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient
 from e2d.model import Revision
-from e2d.operations.compacting import compact_up_to
 from e2d.rpc.errors import is_compacted
+from e2d.support.operations.compacting import compact_up_to
 
 
 async def hash_keys(client: IEtcdClient, revision: Revision) -> KeyHash | None:

@@ -59,7 +59,6 @@ from e2d.model import (
     format_id,
 )
 from e2d.model.etcd import parse_line
-from e2d.operations.compacting import shrink
 from e2d.snapshots.restoring import patroni
 from e2d.snapshots.restoring.key_editor import KeyEditor
 from e2d.snapshots.restoring.leases import prolong_leases, put_leases, renew_leases
@@ -67,6 +66,7 @@ from e2d.snapshots.restoring.scanning import Findings, Scanner, check_beside
 from e2d.snapshots.restoring.sessions import Edits, end_sessions
 from e2d.support.files import RunInPool, create_private_file, database_in, remove_file
 from e2d.support.machine.clock import wall_clock
+from e2d.support.operations.compacting import shrink
 
 _COMPACTION_QUOTA_FRACTION = 0.7
 """

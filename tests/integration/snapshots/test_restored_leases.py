@@ -3,8 +3,8 @@
 import shutil
 
 from e2d.model import GIVEN_FILE, SnapshotSource
-from e2d.operations.compacting import shrink
 from e2d.snapshots.restoring import steps
+from e2d.support.operations.compacting import shrink
 from tests.harness.etcd.lines import on_each_line
 from tests.harness.etcd.scratch import ScratchTestCase
 from tests.options import long

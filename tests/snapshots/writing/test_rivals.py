@@ -13,7 +13,7 @@ from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_p
 from e2d.archive.refusals import NotRestorable
 from e2d.cluster.etcd_keys import encode_rivals, read_rivals
 from e2d.model.etcd import DataEnd
-from e2d.operations.keeping import begin_kept_generation
+from e2d.support.operations.keeping import begin_kept_generation
 from tests.snapshots.writing.changes.cases import AWAY, PointCase
 from tests.snapshots.writing.changes.logged import result
 
