@@ -42,7 +42,7 @@ from e2d.config.original_flags import OriginalFlags
 from e2d.config.sections.gossip import parse_ring_keys
 from e2d.config.sections.snapshot import other_scheme
 from e2d.formats.text_files import text_of
-from e2d.host import host_facts, this_host
+from e2d.host.facts import host_facts, this_host
 from e2d.model.codes import Code, is_acknowledged
 
 if TYPE_CHECKING:

@@ -39,7 +39,8 @@ from e2d.config.loading import Loaded
 from e2d.config.own_address import ON_LOOPBACK
 from e2d.discovery.host import is_unavailable
 from e2d.etcd.data.address import recorded_address
-from e2d.host import choose_address, host_with, remember_address, this_host
+from e2d.host.address import choose_address, remember_address
+from e2d.host.facts import host_with, this_host
 from e2d.interfaces import (
     ClusterChangeRefused,
     Command,

@@ -29,7 +29,7 @@ from e2d.config.host_addresses import MissingAddress
 from e2d.config.loading import STANDARD_INPUT, Loaded
 from e2d.config.original_flags import NO_FLAGS
 from e2d.config.problems import ConfigurationError
-from e2d.host import host_with
+from e2d.host.facts import host_with
 from e2d.interfaces import (
     DataDirectoryError,
     IDaemonReactor,

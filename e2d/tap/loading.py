@@ -10,7 +10,7 @@ from e2d.config.building import HostFacts
 from e2d.config.loading import STANDARD_INPUT, Loaded, read_configuration
 from e2d.config.original_flags import OriginalFlags
 from e2d.config.problems import ConfigurationError
-from e2d.host import this_host
+from e2d.host.facts import this_host
 
 EXIT_FAILED = 1
 EXIT_CONFIGURATION = 2

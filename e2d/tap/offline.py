@@ -24,7 +24,8 @@ from e2d.cluster.trust.plaintext import belongs_on_loopback
 from e2d.config.host_addresses import MissingAddress
 from e2d.config.loading import Loaded
 from e2d.config.own_address import ON_LOOPBACK
-from e2d.host import host_with, remember_address
+from e2d.host.address import remember_address
+from e2d.host.facts import host_with
 from e2d.interfaces import ClusterChangeRefused, IDaemonReactor
 from e2d.loop.membership_changes import StepRefused
 from e2d.loop.recovery_orders import RecoveryOrders

@@ -25,7 +25,7 @@ from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded
 from e2d.config.problems import ConfigurationError, Problem
 from e2d.config.writing import changed_keys, declared_key
 from e2d.etcd.client.access import password_file_warnings
-from e2d.host import host_with, this_host
+from e2d.host.facts import host_with, this_host
 from e2d.interfaces import (
     ConfigurationRefused,
 )

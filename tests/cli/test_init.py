@@ -17,7 +17,7 @@ from e2d.cli.init.command import init
 from e2d.cli.init.service_needs import service_needs
 from e2d.config import load
 from e2d.discovery import host
-from e2d.host import host_facts
+from e2d.host.facts import host_facts
 from e2d.interfaces import StoreError
 from e2d.pki.certificates import certificates_in
 from e2d.snapshots import plugins

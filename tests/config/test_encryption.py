@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config import load, show
 from e2d.config.writing import changed_keys, shared_settings
-from e2d.host import host_facts
+from e2d.host.facts import host_facts
 from e2d.support.exposure import exposure_warnings
 from e2d.tap.configuration import policy_of
 from tests.config.loading import beta, loaded, warned

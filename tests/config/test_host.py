@@ -11,7 +11,7 @@ from e2d.config.host_addresses import ChosenAddress, InterfaceAddress, MemberAdd
 from e2d.config.own_address import AddressSettings
 from e2d.discovery import host
 from e2d.etcd.data.address import recorded_address
-from e2d.host import choose_address, remember_address
+from e2d.host.address import choose_address, remember_address
 
 FIRST, SECOND = ip_address("10.0.1.1"), ip_address("10.0.2.1")
 PEERS = ("10.0.2.2", "peer.example")

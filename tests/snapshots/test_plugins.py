@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import directlyProvides
 
 from e2d.config import ConfigurationError, load
-from e2d.host import host_facts
+from e2d.host.facts import host_facts
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.opening import make_store
 from e2d.snapshots.plugins import has_plugin, open_plugin

@@ -27,7 +27,7 @@ from e2d.config.problems import quoted
 from e2d.config.sections.certificates import ClientAuth
 from e2d.config.sections.discovery import NEEDED_BY_TYPE
 from e2d.config.writing import as_yaml
-from e2d.host import host_facts
+from e2d.host.facts import host_facts
 from e2d.model import Address
 from e2d.pki.issuing import alt_name
 

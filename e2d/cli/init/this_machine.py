@@ -14,7 +14,8 @@ from e2d.config.host_addresses import IP, AddressDecision, ChosenAddress, Missin
 from e2d.config.own_address import AddressSettings
 from e2d.config.portable import SERVICE_DIRECTORY
 from e2d.discovery import host
-from e2d.host import choose_address, host_facts
+from e2d.host.address import choose_address
+from e2d.host.facts import host_facts
 
 _LOOKUP_SECONDS = 2.0
 _LOOPBACK = "127.0.0.1"
