@@ -99,7 +99,7 @@ class Contents:
     :param ends: the last revision before any damage, for each object of the change log.
     :param terms: the term of each such object's last segment; None if it is unreadable.
     :param unreadable: the folders whose heartbeat was found to be unreadable: see Note
-        [Unreadable generations] in `e2d.archive.histories`.
+        [Unreadable generations] in `e2d.archive.cluster_choice`.
     """
 
     catalogue: Catalogue

@@ -1,7 +1,7 @@
 """
 Finds the states of one cluster that its backups can restore.
 
-`e2d.archive.histories` chooses among several clusters.
+`e2d.archive.cluster_choice` chooses among several clusters.
 
 Note [Times are bounds]
 -----------------------

@@ -9,9 +9,9 @@ from math import inf
 from attrs import evolve, frozen
 
 from e2d.archive.change_log import chain_from, replaceable
+from e2d.archive.cluster_choice import Histories
 from e2d.archive.contents import Contents, LogPart
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.histories import Histories
 from e2d.archive.history import COMPARED_SNAPSHOTS, History, Point
 from e2d.archive.manifest import Manifest
 from e2d.archive.names import ClusterFolder, SnapshotName

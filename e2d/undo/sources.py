@@ -14,8 +14,8 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from e2d.archive.bbolt.reader import BboltError, open_database
+from e2d.archive.cluster_choice import Histories
 from e2d.archive.errors import ArchiveError
-from e2d.archive.histories import Histories
 from e2d.archive.names import ClusterFolder
 from e2d.archive.rows import Selection, changes_in, compacted_revision
 from e2d.cluster.etcd_keys import LINEAGE, read_keys

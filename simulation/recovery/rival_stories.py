@@ -1,7 +1,7 @@
 """
 Staging restores from production's store while production is off, and both go on.
 
-See Note [Successors and forks] in `e2d.archive.histories`.
+See Note [Successors and forks] in `e2d.archive.cluster_choice`.
 """
 
 from __future__ import annotations

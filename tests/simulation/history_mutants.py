@@ -11,7 +11,7 @@ from tests.simulation.changed import Edit, load_changed, modules_in
 
 __all__ = ["MUTANTS", "NO_NEXT_BASE", "HistoryMutant"]
 
-_HISTORY, _HISTORIES = "archive.history", "archive.histories"
+_HISTORY, _HISTORIES = "archive.history", "archive.cluster_choice"
 _RETENTION = "archive.retention"
 _RECORDING, _UPKEEP = (
     "snapshots.writing.changes.recording",

@@ -33,7 +33,7 @@ _WITHDRAWING = "cluster.recovery.withdrawing"
 _OBSERVE = "loop.observe"
 _STEPS = "loop.recovery_steps"
 _FIRST_WRITE = "support.operations.first_write"
-_HISTORIES = "archive.histories"
+_HISTORIES = "archive.cluster_choice"
 _CHECK = "snapshots.reading.polling"
 _CLAIMS = "snapshots.writing.claiming"
 _HEARTBEATS = "snapshots.writing.heartbeats"
@@ -57,7 +57,7 @@ _COPIED = (
     "archive.change_log",
     "archive.contents",
     "archive.history",
-    "archive.histories",
+    "archive.cluster_choice",
     "archive.remains",
     "archive.retention",
     "snapshots.reading.backup_store",

@@ -1,4 +1,4 @@
-"""See Note [Unreadable generations] in `e2d.archive.histories`."""
+"""See Note [Unreadable generations] in `e2d.archive.cluster_choice`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.options import slow, thorough
 from tests.simulation.history_mutants import HistoryMutant
 from tests.simulation.trying import failures, some_seeds
 
-HISTORIES, CONTENTS = "archive.histories", "snapshots.reading.contents"
+HISTORIES, CONTENTS = "archive.cluster_choice", "snapshots.reading.contents"
 
 EDITS = {
     "wrong state": [

@@ -7,7 +7,7 @@ from tests.options import long
 from tests.simulation.history_mutants import HistoryMutant
 from tests.simulation.trying import failures, some_seeds
 
-HISTORY, HISTORIES = "archive.history", "archive.histories"
+HISTORY, HISTORIES = "archive.history", "archive.cluster_choice"
 REMAINS, SURVEY = "archive.remains", "snapshots.reading.before_start"
 
 EDITS = {

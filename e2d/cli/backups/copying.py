@@ -11,8 +11,8 @@ from attrs import evolve
 from e2d.advice import Advice, Command
 from e2d.advice.masking import masked_query
 from e2d.advice.problem import Problem
+from e2d.archive.cluster_choice import Histories
 from e2d.archive.errors import ArchiveError
-from e2d.archive.histories import Histories
 from e2d.cli.backups import access
 from e2d.cli.backups.options import local_time, store_as_of_option
 from e2d.cli.backups.output import progress_bar

@@ -9,7 +9,7 @@ import click
 from attrs import evolve
 
 from e2d.archive.catalogue import Catalogue
-from e2d.archive.histories import Histories
+from e2d.archive.cluster_choice import Histories
 from e2d.cli.backups.access import (
     with_store,
 )

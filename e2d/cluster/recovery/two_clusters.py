@@ -8,7 +8,7 @@ voters were proved to be down (see Note [Whose word stops a member] in
 `e2d.cluster.recovery.old_members`). The two rings may never meet. Then the store is all
 that tells either side of the other: the older one sees a later generation, and the
 newer one sees a heartbeat that goes on. A clone has the same cluster ID, and another
-generation: see `e2d.archive.histories`.
+generation: see `e2d.archive.cluster_choice`.
 
 Whoever can write to the store can make that up. So both sides only say it and stop
 pruning. They go on serving, replacing members and taking snapshots, until an operator

@@ -21,9 +21,9 @@ from attrs import evolve, field, frozen
 
 from e2d.archive.catalogue import Catalogue, catalogue_of
 from e2d.archive.change_log import LogObject
+from e2d.archive.cluster_choice import MAX_WATCHED, Histories
 from e2d.archive.contents import Contents, LogPart, Table
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.histories import MAX_WATCHED, Histories
 from e2d.archive.history import History
 from e2d.archive.manifest import ClusterHeartbeat, heartbeat_path
 from e2d.archive.names import (
@@ -375,7 +375,7 @@ async def _log_part(
 def _require_heartbeats(
     folders: Iterable[ClusterFolder], heartbeats: Heartbeats, newest: SnapshotSource
 ) -> None:
-    """Refuse half a copy. See Note [Part of a store] in `e2d.archive.histories`."""
+    """Refuse half a copy. See Note [Part of a store] in `e2d.archive.cluster_choice`."""
     for folder in folders:
         if heartbeats[folder] is None:
             raise Incomplete(

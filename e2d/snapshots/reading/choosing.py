@@ -12,10 +12,10 @@ from attrs import evolve, field, frozen
 from e2d.advice import Advice, Command, filled
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogObject
+from e2d.archive.cluster_choice import Histories
 from e2d.archive.contents import Contents
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, KeyMissing, bad_snapshot
-from e2d.archive.histories import Histories
 from e2d.archive.history import Point
 from e2d.archive.manifest import Manifest, check_signature
 from e2d.archive.names import (

@@ -24,8 +24,8 @@ from twisted.internet.interfaces import IReactorTime
 from e2d.advice import Advice, Command
 from e2d.advice.failure import Cause
 from e2d.advice.problem import Problem
+from e2d.archive.cluster_choice import MAX_WATCHED
 from e2d.archive.errors import ArchiveError
-from e2d.archive.histories import MAX_WATCHED
 from e2d.archive.history import History
 from e2d.archive.names import SNAPSHOT_SUFFIX, ClusterFolder, SnapshotName
 from e2d.interfaces import ISnapshotStore, StoreError

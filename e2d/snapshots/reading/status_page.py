@@ -14,8 +14,8 @@ from twisted.python.failure import Failure
 
 from e2d.advice import Advice, Command
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
+from e2d.archive.cluster_choice import Histories
 from e2d.archive.errors import ArchiveError
-from e2d.archive.histories import Histories
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.peers import own_lineage
 from e2d.interfaces import ILoop, ISnapshotStore, StoreError

@@ -1,7 +1,7 @@
 """
 Keeps a cluster from adding to backups whose history of writes differs from its own.
 
-See Note [Successors and forks] in `e2d.archive.histories`. A cluster that was restored
+See Note [Successors and forks] in `e2d.archive.cluster_choice`. A cluster that was restored
 by hand, rolled back or cloned would use the same folder of the snapshot store as the
 cluster that it came from. So a node compares the backups with its etcd before its first
 write to a folder, and again before each heartbeat (but see `_IDLE_HEARTBEATS`). If they
@@ -30,9 +30,15 @@ from twisted.logger import Logger, LogLevel
 from e2d.advice import Command
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogName
+from e2d.archive.cluster_choice import (
+    MAX_WATCHED,
+    NOTED_AT,
+    RIVAL,
+    Histories,
+    LiveState,
+)
 from e2d.archive.contents import Table
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.histories import MAX_WATCHED, NOTED_AT, RIVAL, Histories, LiveState
 from e2d.archive.history import History
 from e2d.archive.manifest import (
     ClusterHeartbeat,

@@ -21,7 +21,7 @@ async def begin_kept_generation(
     Let a cluster's backups continue as a generation without rivals.
 
     Its first heartbeat and snapshot then show the choice in the store: see Note
-    [Successors and forks] in `e2d.archive.histories`.
+    [Successors and forks] in `e2d.archive.cluster_choice`.
 
     :param keys: e2d's keys in etcd, as the operator's command saw them.
     :return: False if the cluster has changed its generation since.

@@ -8,7 +8,7 @@ from attrs import evolve
 
 from twisted.internet.defer import succeed
 
-from e2d.archive.histories import RIVAL
+from e2d.archive.cluster_choice import RIVAL
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.refusals import NotRestorable
 from e2d.cluster.etcd_keys import encode_rivals, read_rivals

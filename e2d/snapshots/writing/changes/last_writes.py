@@ -37,7 +37,7 @@ from twisted.logger import Logger
 
 from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.change_log import LogName, chain_from
-from e2d.archive.histories import Histories
+from e2d.archive.cluster_choice import Histories
 from e2d.archive.manifest import Manifest
 from e2d.archive.names import ClusterFolder
 from e2d.archive.rows import key_in

@@ -7,8 +7,8 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
+from e2d.archive.cluster_choice import Histories
 from e2d.archive.errors import KeyMissing
-from e2d.archive.histories import Histories
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import Passphrase

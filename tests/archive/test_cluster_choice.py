@@ -1,4 +1,4 @@
-"""Tests of `e2d.archive.histories`: which cluster is meant."""
+"""Tests of `e2d.archive.cluster_choice`: which cluster is meant."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.change_log import LogName
+from e2d.archive.cluster_choice import Histories
 from e2d.archive.errors import ArchiveError
-from e2d.archive.histories import Histories
 from e2d.archive.manifest import heartbeat_path
 from e2d.archive.names import SnapshotName
 from e2d.interfaces import ObjectUnreadable
