@@ -9,15 +9,15 @@ the keys themselves are in `sections` and `configuration`.
 from e2d.config.building import HostFacts
 from e2d.config.configuration import Configuration
 from e2d.config.loading import Loaded, default, load, read_configuration
-from e2d.config.problems import ConfigurationError, Problem
+from e2d.config.problems import ConfigProblem, ConfigurationError
 from e2d.config.writing import show
 
 __all__ = [
+    "ConfigProblem",
     "Configuration",
     "ConfigurationError",
     "HostFacts",
     "Loaded",
-    "Problem",
     "default",
     "load",
     "read_configuration",

@@ -36,7 +36,7 @@ from e2d.config.keys import ALPHA, keys_of, sections_of
 from e2d.config.network import Listen
 from e2d.config.own_address import NO_ADDRESS, ON_LOOPBACK, AddressSettings
 from e2d.config.own_name import expand_name, peer_named
-from e2d.config.problems import Findings, quoted, suggestion_for
+from e2d.config.problems import ProblemLog, quoted, suggestion_for
 from e2d.config.sections.certificates import Certificates, issued_directory
 from e2d.config.sections.discovery import DISCOVERY_TYPES, Discovery
 from e2d.config.sections.etcd import ROOT, EtcdAuth, EtcdOptions, Metrics
@@ -84,7 +84,7 @@ class HostFacts:
     is_public_key: Callable[[str], bool] = lambda _path: False
 
 
-def build(settings: Settings, host: HostFacts, findings: Findings) -> Configuration:
+def build(settings: Settings, host: HostFacts, findings: ProblemLog) -> Configuration:
     """
     Build a `Configuration` from a file's settings and this host's addresses. The result
     is valid only if no error was reported.
@@ -121,7 +121,7 @@ def build(settings: Settings, host: HostFacts, findings: Findings) -> Configurat
 
 
 def _listed_name(
-    settings: Settings, host: HostFacts, address: AddressDecision, findings: Findings
+    settings: Settings, host: HostFacts, address: AddressDecision, findings: ProblemLog
 ) -> str | None:
     place = settings.place("advertise")
     peers = address_settings(settings).peers
@@ -145,7 +145,7 @@ def _listed_name(
 
 
 def _written_name(
-    settings: Settings, host: HostFacts, findings: Findings
+    settings: Settings, host: HostFacts, findings: ProblemLog
 ) -> str | None:
     template = settings.get("advertise")
     if not isinstance(template, str):
@@ -243,7 +243,7 @@ def _gossips(settings: Settings, provider: object) -> bool:
 class _Builder:
     settings: Settings
     host: HostFacts
-    findings: Findings
+    findings: ProblemLog
     address: AddressDecision
     own_name: str | None
 

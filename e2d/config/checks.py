@@ -17,7 +17,7 @@ from e2d.config.endpoints import (
 )
 from e2d.config.host_addresses import MissingAddress
 from e2d.config.keys import ALPHA
-from e2d.config.problems import Findings, quoted
+from e2d.config.problems import ProblemLog, quoted
 from e2d.config.sections.discovery import NEEDED_BY_TYPE
 from e2d.config.sections.etcd import ROOT
 from e2d.config.sections.gossip import (
@@ -44,7 +44,7 @@ class _Report:
     """Reports the problems of a configuration at the positions of their keys."""
 
     settings: Settings
-    findings: Findings
+    findings: ProblemLog
 
     def error(self, key: str, message: str, suggestion: str = "") -> None:
         """Report a configuration error at the position of a key's value in the file."""
@@ -68,7 +68,9 @@ class _Report:
             )
 
 
-def check(settings: Settings, configuration: Configuration, findings: Findings) -> None:
+def check(
+    settings: Settings, configuration: Configuration, findings: ProblemLog
+) -> None:
     """
     Report values that contradict each other, or have no effect.
 

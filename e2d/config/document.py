@@ -25,7 +25,7 @@ from yaml.reader import Reader, ReaderError
 from yaml.resolver import BaseResolver
 from yaml.scanner import Scanner
 
-from e2d.config.problems import Findings, Place, quoted
+from e2d.config.problems import Place, ProblemLog, quoted
 
 MAXIMUM_BYTES = 1 << 20
 """The size limit of a configuration file: 1 MiB."""
@@ -170,7 +170,7 @@ PlainScalars.add_implicit_resolver(_TAG + "null", re.compile("^$"), [""])
 _resolve("merge", r"<<", "<")
 
 
-def parse(text: str, findings: Findings) -> MapNode | None:
+def parse(text: str, findings: ProblemLog) -> MapNode | None:
     """
     Parse the first non-empty YAML document of a file into a tree. Any other documents
     must be valid YAML too.
@@ -223,7 +223,7 @@ def _empty(node: yaml.Node) -> bool:
     return isinstance(node, yaml.ScalarNode) and node.tag == _TAG + "null"
 
 
-def _root(node: yaml.Node, findings: Findings) -> MapNode | None:
+def _root(node: yaml.Node, findings: ProblemLog) -> MapNode | None:
     try:
         tree = _Tree(findings).convert(node)
     except _LimitExceeded as error:
@@ -245,7 +245,7 @@ def _place(node: yaml.Node) -> Place:
     return Place(node.start_mark.line + 1, node.start_mark.column + 1)
 
 
-def _report_syntax(error: yaml.MarkedYAMLError, findings: Findings) -> None:
+def _report_syntax(error: yaml.MarkedYAMLError, findings: ProblemLog) -> None:
     mark = error.problem_mark or error.context_mark
     place = Place(mark.line + 1, mark.column + 1) if mark is not None else None
     problem = quoted(error.problem or error.context or "nothing is").strip("`")
@@ -271,7 +271,7 @@ def _no_break_space(mark: yaml.Mark) -> bool:
     return any("\N{NO-BREAK SPACE}" in line for line in lines)
 
 
-def _report_character(text: str, error: ReaderError, findings: Findings) -> None:
+def _report_character(text: str, error: ReaderError, findings: ProblemLog) -> None:
     position = error.position + (1 if text.startswith("\ufeff") else 0)
     before = text[:position]
     place = Place(before.count("\n") + 1, position - (before.rfind("\n") + 1) + 1)
@@ -285,7 +285,7 @@ class _Tree:
     Builds the tree of a YAML document, expanding aliases and merge keys within limits.
     """
 
-    _findings: Findings
+    _findings: ProblemLog
     _nodes: int = field(default=0, init=False)
     _depth: int = field(default=0, init=False)
 

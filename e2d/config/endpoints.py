@@ -18,7 +18,7 @@ from attrs import frozen
 
 from e2d.config.document import Entry, MapNode, Node, Scalar
 from e2d.config.kinds import Kind, Written, shown
-from e2d.config.problems import Findings, Place, Refusal, quoted, suggestion_for
+from e2d.config.problems import InvalidValue, Place, ProblemLog, quoted, suggestion_for
 from e2d.model import Address
 
 CLIENT_PORT = 2379
@@ -213,7 +213,7 @@ def _decimal(host: str) -> str:
 
 
 def _port_of(
-    text: str, default: int, node: Scalar, key: str, findings: Findings
+    text: str, default: int, node: Scalar, key: str, findings: ProblemLog
 ) -> int:
     """
     Parse a port number in the configuration. Return 0, which stands for the default
@@ -282,7 +282,9 @@ class EndpointKind(Kind[WrittenEndpoint]):
     advertises: bool = True
     names: bool = True
 
-    def parse(self, node: Node, key: str, findings: Findings) -> WrittenEndpoint | None:
+    def parse(
+        self, node: Node, key: str, findings: ProblemLog
+    ) -> WrittenEndpoint | None:
         """Parse an endpoint that is written as ``host:port`` or as a mapping."""
         if isinstance(node, MapNode):
             return self._from_mapping(node, key, findings)
@@ -290,11 +292,13 @@ class EndpointKind(Kind[WrittenEndpoint]):
             return self._from_text(node, key, findings)
         raise self.refusal(node, key)
 
-    def _from_text(self, node: Scalar, key: str, findings: Findings) -> WrittenEndpoint:
+    def _from_text(
+        self, node: Scalar, key: str, findings: ProblemLog
+    ) -> WrittenEndpoint:
         try:
             host, port_text = split_host_port(node.text)
         except ValueError as error:
-            raise Refusal(
+            raise InvalidValue(
                 f"`{key}`: {quoted(node.text)} {error}",
                 f"write it as {self._example(node.text)}",
             ) from None
@@ -308,7 +312,7 @@ class EndpointKind(Kind[WrittenEndpoint]):
         return f"`10.0.0.1:{self.port}` or `[2001:db8::1]:{self.port}`"
 
     def _from_mapping(
-        self, node: MapNode, key: str, findings: Findings
+        self, node: MapNode, key: str, findings: ProblemLog
     ) -> WrittenEndpoint | None:
         host = ""
         port = 0
@@ -346,7 +350,7 @@ class EndpointKind(Kind[WrittenEndpoint]):
                 return None
         return self._checked(node, key, host, port, advertise)
 
-    def _refuse_entry(self, entry: Entry, path: str, findings: Findings) -> None:
+    def _refuse_entry(self, entry: Entry, path: str, findings: ProblemLog) -> None:
         known = ["host", "port"]
         if self.advertises:
             known.append("advertise")
@@ -365,7 +369,7 @@ class EndpointKind(Kind[WrittenEndpoint]):
         )
 
     def _advertised(
-        self, node: Node, path: str, text: str, findings: Findings
+        self, node: Node, path: str, text: str, findings: ProblemLog
     ) -> Address | None:
         host = text
         port = 0
@@ -402,13 +406,13 @@ class EndpointKind(Kind[WrittenEndpoint]):
         host = _decimal(host)
         if host not in {"", "localhost"} and not is_ip(host):
             hint = "give the name as `advertise`" if self.advertises else ""
-            raise Refusal(
+            raise InvalidValue(
                 f"`{key}` must listen on an IP address or `localhost`, "
                 f"not {quoted(host)}",
                 _zone_hint(host) or hint,
             )
         if not 0 <= port <= _MAXIMUM_PORT:
-            raise Refusal(f"`{key}`: the port {port} is not between 1 and 65535")
+            raise InvalidValue(f"`{key}`: the port {port} is not between 1 and 65535")
         return WrittenEndpoint(
             host=host or self.host,
             port=port or self.port,
@@ -478,7 +482,7 @@ class PeerAddress(Kind[Address]):
 
     port: int
 
-    def parse(self, node: Node, key: str, findings: Findings) -> Address | None:
+    def parse(self, node: Node, key: str, findings: ProblemLog) -> Address | None:
         """
         Parse a peer's address. An IPv6 address that seems to end with a port needs
         brackets.
@@ -498,7 +502,7 @@ class PeerAddress(Kind[Address]):
             if _with_port(bare) is None:
                 return _peer(meant.host, meant.port, self.port)
             message = f"`{key}`: {quoted(text)} {error}"
-            raise Refusal(message, f"write it as `{meant}`") from None
+            raise InvalidValue(message, f"write it as `{meant}`") from None
         port = _port_of(port_text, self.port, node, key, findings)
         address = _peer(host, port, self.port)
         if address is None:

@@ -17,7 +17,7 @@ from attrs import frozen
 from e2d.advice.masking import MASK, masked_values
 from e2d.config.document import ListNode, MapNode, Node, Scalar
 from e2d.config.kinds import Kind, Written, placeholder_refusal
-from e2d.config.problems import Findings, Place, quoted
+from e2d.config.problems import Place, ProblemLog, quoted
 from e2d.config.secret import Secret
 
 _DECIDES = "e2d sets it when it creates or joins a cluster"
@@ -193,7 +193,7 @@ class FlagArguments(Kind[tuple[tuple[str, str | None], ...]]):
     is_secret = True
 
     def parse(
-        self, node: Node, key: str, findings: Findings
+        self, node: Node, key: str, findings: ProblemLog
     ) -> tuple[tuple[str, str | None], ...] | None:
         """
         Parse extra etcd flags into names and values, in the written order. A repeated
@@ -220,7 +220,7 @@ class FlagArguments(Kind[tuple[tuple[str, str | None], ...]]):
         return tuple(pair for pair in valid if _is_given(*pair))
 
     def _from_item(
-        self, item: Node, key: str, findings: Findings
+        self, item: Node, key: str, findings: ProblemLog
     ) -> tuple[str, str | None] | None:
         if not isinstance(item, Scalar) or not item.text.startswith("-"):
             findings.error(
@@ -243,7 +243,7 @@ class FlagArguments(Kind[tuple[tuple[str, str | None], ...]]):
         return pair
 
     def _pair(
-        self, place: Place, written: str, node: Node, key: str, findings: Findings
+        self, place: Place, written: str, node: Node, key: str, findings: ProblemLog
     ) -> tuple[str, str | None] | None:
         name = re.sub("^--?", "", written)
         its_value = f"`{key}`: the value of `--{name}`"
@@ -265,7 +265,7 @@ class FlagArguments(Kind[tuple[tuple[str, str | None], ...]]):
         return None
 
     def _refuse_repeated(
-        self, place: Place, key: str, names: list[str], findings: Findings
+        self, place: Place, key: str, names: list[str], findings: ProblemLog
     ) -> None:
         for name in sorted({name for name in names if names.count(name) > 1}):
             findings.error(place, key, f"`{key}` gives `--{name}` more than once")

@@ -15,7 +15,13 @@ from attrs import frozen
 
 from e2d.advice.masking import MASK
 from e2d.config.document import ListNode, MapNode, Node, Scalar
-from e2d.config.problems import Findings, Refusal, nearest, quoted, suggestion_for
+from e2d.config.problems import (
+    InvalidValue,
+    ProblemLog,
+    nearest,
+    quoted,
+    suggestion_for,
+)
 from e2d.config.secret import Secret
 
 Written = str | int | bool | Secret | list["Written"] | dict[str, "Written"]
@@ -25,7 +31,7 @@ Written = str | int | bool | Secret | list["Written"] | dict[str, "Written"]
 class Kind[T](ABC):
     """A type of configuration value, which parses, writes and describes its values."""
 
-    def read(self, node: Node, key: str, findings: Findings) -> T | None:
+    def read(self, node: Node, key: str, findings: ProblemLog) -> T | None:
         """
         Convert a YAML node to a configuration value of this type, or report why the
         node is invalid.
@@ -35,17 +41,17 @@ class Kind[T](ABC):
         """
         try:
             return self.parse(node, key, findings)
-        except Refusal as refusal:
+        except InvalidValue as refusal:
             findings.error(node.place, key, *refusal.args)
             return None
 
     @abstractmethod
-    def parse(self, node: Node, key: str, findings: Findings, /) -> T | None:
+    def parse(self, node: Node, key: str, findings: ProblemLog, /) -> T | None:
         """
         Convert a YAML node to a configuration value; None after an error was added to
         ``findings``.
 
-        Unlike `read`, this may also report an invalid node by raising `Refusal`.
+        Unlike `read`, this may also report an invalid node by raising `InvalidValue`.
         """
 
     def closest(self, node: Node) -> T | None:  # noqa: ARG002 - for subclasses
@@ -85,12 +91,12 @@ class Kind[T](ABC):
         """
         return ""
 
-    def refusal(self, node: Node, key: str, hint: str = "") -> Refusal:
+    def refusal(self, node: Node, key: str, hint: str = "") -> InvalidValue:
         """
         The error for a YAML node that is not a valid configuration value of this type.
         """
         found = shape_of(node) if self.is_secret else shown(node)
-        return Refusal(f"`{key}` must be {self.words}, not {found}", hint)
+        return InvalidValue(f"`{key}` must be {self.words}, not {found}", hint)
 
     @property
     def is_secret(self) -> bool:
@@ -114,9 +120,9 @@ def shape_of(node: Node) -> str:
             return "a single value"
 
 
-def placeholder_refusal(key: str) -> Refusal:
+def placeholder_refusal(key: str) -> InvalidValue:
     """The error for a masked secret that was copied from ``e2d config show``."""
-    return Refusal(
+    return InvalidValue(
         f"`{key}` has `{MASK}`, the placeholder that `e2d config show` prints for a"
         " secret",
         "write the secret itself",
@@ -139,7 +145,7 @@ class Text(Kind[str]):
     words: str = "text"
     pattern: str | None = None
 
-    def parse(self, node: Node, key: str, _findings: Findings) -> str:
+    def parse(self, node: Node, key: str, _findings: ProblemLog) -> str:
         """Parse text. Numbers and booleans are refused: YAML reads ``010`` as 8."""
         if isinstance(node, MapNode) and self.pattern and len(node.entries) == 1:
             name, rest = node.entries[0].key, node.entries[0].node
@@ -184,17 +190,17 @@ class SecretText(Kind[Secret]):
     check: Callable[[str], str] = lambda _text: ""
     is_secret = True
 
-    def parse(self, node: Node, key: str, _findings: Findings) -> Secret:
+    def parse(self, node: Node, key: str, _findings: ProblemLog) -> Secret:
         """
         Parse a secret. ``***`` is refused: ``e2d config show`` prints it in place of a
         secret.
         """
         if not isinstance(node, Scalar) or not isinstance(node.value, str):
-            raise Refusal(f"`{key}` must be {self.words}, written in quotes")
+            raise InvalidValue(f"`{key}` must be {self.words}, written in quotes")
         if node.value == MASK:
             raise placeholder_refusal(key)
         if reason := self.check(node.value):
-            raise Refusal(f"`{key}` {reason}")
+            raise InvalidValue(f"`{key}` {reason}")
         return Secret(node.value)
 
     def schema(self) -> dict[str, object]:
@@ -211,7 +217,7 @@ class Boolean(Kind[bool]):
     _LETTERS = ("y", "Y", "n", "N")
     words = "`true` or `false`"
 
-    def parse(self, node: Node, key: str, _findings: Findings) -> bool:
+    def parse(self, node: Node, key: str, _findings: ProblemLog) -> bool:
         """
         Parse a boolean: one of YAML's words, or ``y`` or ``n``, which some readers of
         YAML accept.
@@ -246,7 +252,7 @@ class Integer(Kind[int]):
     counted: str
     odd: bool = False
 
-    def parse(self, node: Node, key: str, _findings: Findings) -> int:
+    def parse(self, node: Node, key: str, _findings: ProblemLog) -> int:
         """
         Parse an integer setting, and check its range. A number in quotes is accepted
         too.
@@ -297,7 +303,7 @@ class Choice[E: Enum](Kind[E]):
     booleans: Mapping[bool, E] = {}
     others: E | None = None
 
-    def parse(self, node: Node, key: str, _findings: Findings) -> E:
+    def parse(self, node: Node, key: str, _findings: ProblemLog) -> E:
         """Parse a word as a member of the enum. Case matters."""
         if not isinstance(node, Scalar):
             raise self.refusal(node, key)
@@ -345,7 +351,7 @@ class Level(Kind[str]):
 
     _LEVELS = ("debug", "info", "warn", "error", "dpanic", "panic", "fatal")
 
-    def parse(self, node: Node, key: str, _findings: Findings) -> str:
+    def parse(self, node: Node, key: str, _findings: ProblemLog) -> str:
         """Parse a log level in any case, and return it in lower case."""
         text = node.text if isinstance(node, Scalar) else ""
         if text.lower() in self._LEVELS:
@@ -385,14 +391,14 @@ class ListOf[T](Kind[tuple[T, ...]]):
     single: bool = False
     maximum: int = _MAXIMUM_ITEMS
 
-    def parse(self, node: Node, key: str, findings: Findings) -> tuple[T, ...] | None:
+    def parse(self, node: Node, key: str, findings: ProblemLog) -> tuple[T, ...] | None:
         """Parse a list, and report each invalid item."""
         if self.single and isinstance(node, Scalar):
             node = ListNode(place=node.place, items=(node,))
         if not isinstance(node, ListNode):
             raise self.refusal(node, key, "write `- ` before each")
         if len(node.items) > self.maximum:
-            raise Refusal(f"`{key}` has more than {self.maximum} items")
+            raise InvalidValue(f"`{key}` has more than {self.maximum} items")
         parsed = [self.item.read(item, key, findings) for item in node.items]
         valid = tuple(item for item in parsed if item is not None)
         return valid if len(valid) == len(parsed) else None
@@ -428,10 +434,12 @@ class _Word(Text):
 
     is_secret = True
 
-    def parse(self, node: Node, key: str, _findings: Findings) -> str:
+    def parse(self, node: Node, key: str, _findings: ProblemLog) -> str:
         text = node.value if isinstance(node, Scalar) else None
         if not isinstance(text, str) or not self._fits(text):
-            raise Refusal(f"each word of `{key}` must be a line of text", "quote it")
+            raise InvalidValue(
+                f"each word of `{key}` must be a line of text", "quote it"
+            )
         if text == MASK:
             raise placeholder_refusal(key)
         return text
@@ -467,7 +475,7 @@ class StringMap(Kind[tuple[tuple[str, str], ...]]):
     check: Callable[[str], str] = lambda _name: ""
 
     def parse(
-        self, node: Node, key: str, findings: Findings
+        self, node: Node, key: str, findings: ProblemLog
     ) -> tuple[tuple[str, str], ...] | None:
         """Parse a mapping into pairs, sorted by key. Numeric values must be quoted."""
         if not isinstance(node, MapNode):
@@ -497,7 +505,7 @@ class StringMap(Kind[tuple[tuple[str, str], ...]]):
         return f"a mapping of {self.what}"
 
 
-def _text_of(node: Node, path: str, findings: Findings) -> str | None:
+def _text_of(node: Node, path: str, findings: ProblemLog) -> str | None:
     if isinstance(node, Scalar) and node.value == MASK:
         findings.error(node.place, path, *placeholder_refusal(path).args)
         return None

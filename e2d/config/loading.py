@@ -23,7 +23,7 @@ from e2d.config.network import Listen
 from e2d.config.original_flags import NO_FLAGS, OriginalFlags, given_settings
 from e2d.config.own_address import AddressSettings
 from e2d.config.portable import resolve_paths
-from e2d.config.problems import ConfigurationError, Findings, Place, Problem
+from e2d.config.problems import ConfigProblem, ConfigurationError, Place, ProblemLog
 from e2d.config.settings import Given, Settings, is_for_agent, read_settings
 from e2d.config.writing import in_one_line
 from e2d.formats.text_files import text_of
@@ -50,10 +50,10 @@ class Loaded:
     """
 
     configuration: Configuration
-    warnings: tuple[Problem, ...]
+    warnings: tuple[ConfigProblem, ...]
     source: str
     notice: str = ""
-    ignored: tuple[Problem, ...] = ()
+    ignored: tuple[ConfigProblem, ...] = ()
     address_settings: AddressSettings = field(eq=False)
     on_host: Callable[[HostFacts], Loaded] = field(eq=False)
 
@@ -79,7 +79,7 @@ def load(
     :param directory: the file's directory, if the text is from a file.
     :raises ConfigurationError: with every error that concerns the keys in ``needs``.
     """
-    findings = Findings(source)
+    findings = ProblemLog(source)
     root = parse(text, findings)
     if root is None:
         raise ConfigurationError(findings.errors())
@@ -124,7 +124,7 @@ def _apply_listen_flag(settings: Settings, flag: str | None) -> None:
         settings.values.setdefault("listen", Listen(flag))
 
 
-def _warn_of_unused(given: Given, settings: Settings, findings: Findings) -> None:
+def _warn_of_unused(given: Given, settings: Settings, findings: ProblemLog) -> None:
     unused = []
     for key, node in given.items():
         place = settings.place(key)
@@ -238,7 +238,7 @@ def _read(stream: BinaryIO, source: str) -> str:
 def _unusable(
     source: str, message: str, suggestion: str = "", place: Place | None = None
 ) -> ConfigurationError:
-    problem = Problem(
+    problem = ConfigProblem(
         source=source, place=place, key="", message=message, suggestion=suggestion
     )
     return ConfigurationError([problem])

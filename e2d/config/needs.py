@@ -13,7 +13,7 @@ import re
 from attrs import frozen
 
 from e2d.config.configuration import KEYS, SECTIONS
-from e2d.config.problems import Problem
+from e2d.config.problems import ConfigProblem
 from e2d.config.settings import ALIASES
 
 _ALWAYS = ("apiVersion", "kind", "portable")
@@ -38,7 +38,7 @@ class Needs:
         """Whether the command depends on this host's address."""
         return any(map(self._uses, _ADDRESSES))
 
-    def stopped_by(self, error: Problem) -> bool:
+    def stopped_by(self, error: ConfigProblem) -> bool:
         """Whether a configuration error may affect a key that the command uses."""
         if not error.key or any(map(self._uses, error.about or (error.key,))):
             return True

@@ -12,7 +12,7 @@ from e2d.config.document import Node
 from e2d.config.endpoints import is_ip
 from e2d.config.host_addresses import Subnet
 from e2d.config.kinds import Kind, Text
-from e2d.config.problems import Findings
+from e2d.config.problems import ProblemLog
 
 _INTERFACE = re.compile(r"(?![0-9.]+$)[^\s/,]{1,15}")
 """Linux allows 15 bytes: ``IFNAMSIZ`` in netdevice(7). Digits alone are a typo."""
@@ -31,7 +31,7 @@ class NetworkKind(Kind[Subnet | str]):
 
     words: str = "a subnet such as `10.9.0.0/24`, or the name of an interface"
 
-    def parse(self, node: Node, key: str, findings: Findings) -> Subnet | str:
+    def parse(self, node: Node, key: str, findings: ProblemLog) -> Subnet | str:
         """Parse the value. A subnet may have host bits, as ``ip address`` shows it."""
         text = Text(words=self.words).parse(node, key, findings)
         if is_ip(text):

@@ -29,7 +29,7 @@ from e2d.config.endpoints import (
     read_peer,
 )
 from e2d.config.etcd_flags import instead_of_variable
-from e2d.config.problems import Findings, Place, nearest, quoted, suggestion_for
+from e2d.config.problems import Place, ProblemLog, nearest, quoted, suggestion_for
 from e2d.config.settings import Given
 
 _Value = str | list[str] | dict[str, str]
@@ -230,7 +230,7 @@ def _kubernetes_prefixes(environment: Mapping[str, str]) -> tuple[str, ...]:
     )
 
 
-def _warn_of_others(environment: Mapping[str, str], findings: Findings) -> None:
+def _warn_of_others(environment: Mapping[str, str], findings: ProblemLog) -> None:
     """Warn of unknown environment variables that begin with ``E2D_``."""
     known = [_variable_of(flag).removeprefix(_PREFIX) for flag in FLAGS]
     services = _kubernetes_prefixes(environment)
@@ -251,7 +251,7 @@ def _warn_of_others(environment: Mapping[str, str], findings: Findings) -> None:
         )
 
 
-def _warn_of_etcds(environment: Mapping[str, str], findings: Findings) -> None:
+def _warn_of_etcds(environment: Mapping[str, str], findings: ProblemLog) -> None:
     """Warn of ``ETCD_`` variables, which neither e2d nor its etcd reads."""
     services = _kubernetes_prefixes(environment)
     # etcd inherits the first. The others name a release in scripts that install it.
@@ -263,7 +263,7 @@ def _warn_of_etcds(environment: Mapping[str, str], findings: Findings) -> None:
             findings.warn(place, "", "is ignored", instead_of_variable(name))
 
 
-def given_settings(original: OriginalFlags, findings: Findings) -> Given:
+def given_settings(original: OriginalFlags, findings: ProblemLog) -> Given:
     """
     Translate Go e2d's flags and environment variables to configuration keys.
 
@@ -295,7 +295,7 @@ def given_settings(original: OriginalFlags, findings: Findings) -> Given:
     return found
 
 
-def _on_host(texts: Mapping[str, Scalar], findings: Findings) -> dict[str, Scalar]:
+def _on_host(texts: Mapping[str, Scalar], findings: ProblemLog) -> dict[str, Scalar]:
     """Replace unspecified addresses by ``--host``, if it is given."""
     resolved = dict(texts)
     host = texts.get("host")
@@ -320,7 +320,7 @@ def _on_host(texts: Mapping[str, Scalar], findings: Findings) -> dict[str, Scala
     return resolved
 
 
-def _discovery(written: Scalar, findings: Findings) -> Iterator[tuple[str, Node]]:
+def _discovery(written: Scalar, findings: ProblemLog) -> Iterator[tuple[str, Node]]:
     """
     Translate ``--peer-discovery`` to configuration keys.
 

@@ -10,7 +10,7 @@ from attrs import frozen
 from e2d.config.document import MapNode, Node
 from e2d.config.endpoints import HOST, is_ip
 from e2d.config.kinds import Kind, Text
-from e2d.config.problems import Findings
+from e2d.config.problems import ProblemLog
 
 _LABEL = r"[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?"
 _NAME = re.compile(rf"(?=.{{1,253}}$)(?![0-9.]+$){_LABEL}(\.{_LABEL})*")
@@ -23,7 +23,7 @@ class AdvertiseKind(Kind[str]):
 
     words: str = '`listed`, or a DNS name such as `"{host}.etcd.shop.svc"`'
 
-    def parse(self, node: Node, key: str, findings: Findings) -> str:
+    def parse(self, node: Node, key: str, findings: ProblemLog) -> str:
         """Parse the value. YAML reads an unquoted ``{host}`` as a mapping."""
         if isinstance(node, MapNode):
             raise self.refusal(node, key, "put the name in quotes")

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from e2d.config.configuration import KEYS
 from e2d.config.kinds import PATH
-from e2d.config.problems import Findings
+from e2d.config.problems import ProblemLog
 from e2d.config.sections.hooks import Hook
 from e2d.config.settings import Settings
 
@@ -25,7 +25,7 @@ _WITH_PATHS = {
 
 
 def resolve_paths(
-    settings: Settings, directory: str | None, findings: Findings
+    settings: Settings, directory: str | None, findings: ProblemLog
 ) -> None:
     """
     Make the paths of the settings absolute, and choose the data directory.

@@ -44,7 +44,7 @@ class Place:
 
 
 @frozen(kw_only=True)
-class Problem:
+class ConfigProblem:
     """
     An error or a warning about a configuration.
 
@@ -89,7 +89,7 @@ class ConfigurationError(Exception):
     :param problems: all of them, in the order of the text.
     """
 
-    def __init__(self, problems: Iterable[Problem]) -> None:
+    def __init__(self, problems: Iterable[ConfigProblem]) -> None:
         self.problems = tuple(problems)
         assert self.problems
         shown = [str(problem) for problem in self.problems[:_SHOWN_PROBLEMS]]
@@ -98,7 +98,7 @@ class ConfigurationError(Exception):
         super().__init__("\n".join(shown))
 
 
-class Refusal(Exception):
+class InvalidValue(Exception):
     """
     A configuration value is invalid. The arguments are the message and, optionally, a
     suggestion.
@@ -106,7 +106,7 @@ class Refusal(Exception):
 
 
 @define(eq=False)
-class Findings:
+class ProblemLog:
     """
     Collects a configuration's errors and warnings, so that all are reported at once.
 
@@ -114,8 +114,8 @@ class Findings:
     """
 
     _source: str
-    _problems: list[Problem] = field(factory=list, init=False)
-    _warnings: list[Problem] = field(factory=list, init=False)
+    _problems: list[ConfigProblem] = field(factory=list, init=False)
+    _warnings: list[ConfigProblem] = field(factory=list, init=False)
 
     def error(
         self,
@@ -159,18 +159,18 @@ class Findings:
             for problem in there
         ]
 
-    def errors(self) -> tuple[Problem, ...]:
+    def errors(self) -> tuple[ConfigProblem, ...]:
         """The configuration's errors, in the order of their positions in the file."""
         return tuple(sorted(self._problems, key=_order))
 
-    def warnings(self) -> tuple[Problem, ...]:
+    def warnings(self) -> tuple[ConfigProblem, ...]:
         """The configuration's warnings, in the order of their positions in the file."""
         return tuple(sorted(self._warnings, key=_order))
 
     def _found(
         self, place: Place | None, key: str, message: str, suggestion: str
-    ) -> Problem:
-        return Problem(
+    ) -> ConfigProblem:
+        return ConfigProblem(
             source=place.origin if place and place.origin else self._source,
             place=place,
             key=key,
@@ -179,7 +179,7 @@ class Findings:
         )
 
 
-def _order(problem: Problem) -> Place:
+def _order(problem: ConfigProblem) -> Place:
     return problem.place or Place(0, 0)
 
 

@@ -9,7 +9,7 @@ from attrs import frozen
 
 from e2d.config.document import Node, Scalar
 from e2d.config.kinds import Kind, Written, shown
-from e2d.config.problems import Findings, Refusal
+from e2d.config.problems import InvalidValue, ProblemLog
 
 DAY = 86400.0
 """The seconds in a day."""
@@ -148,7 +148,7 @@ class Duration(Kind[float]):
     words = "a duration such as `1h30m` or `10s`"
     unit = "duration: ns, us, ms, s, m, h, d"
 
-    def parse(self, node: Node, key: str, _findings: Findings) -> float:
+    def parse(self, node: Node, key: str, _findings: ProblemLog) -> float:
         """Parse a duration into seconds. A number without a unit is refused."""
         text = node.text if isinstance(node, Scalar) else ""
         try:
@@ -159,7 +159,7 @@ class Duration(Kind[float]):
         if self.minimum <= seconds <= self.maximum or (self.zero and seconds == 0):
             return seconds
         bounds = f"{format_duration(self.minimum)} to {format_duration(self.maximum)}"
-        raise Refusal(f"`{key}` must be from {bounds}, not {shown(node)}")
+        raise InvalidValue(f"`{key}` must be from {bounds}, not {shown(node)}")
 
     def closest(self, node: Node) -> float | None:
         """
@@ -201,7 +201,7 @@ class Size(Kind[int]):
     per: str = ""
     words = "a size such as `512MiB` or a number of bytes"
 
-    def parse(self, node: Node, key: str, _findings: Findings) -> int:
+    def parse(self, node: Node, key: str, _findings: ProblemLog) -> int:
         """Parse a size: a number of bytes, or a number with a unit."""
         text = node.text if isinstance(node, Scalar) else ""
         try:
@@ -210,7 +210,7 @@ class Size(Kind[int]):
             raise self.refusal(node, key) from None
         if self.minimum <= size <= self.maximum:
             return size
-        raise Refusal(
+        raise InvalidValue(
             f"`{key}` must be at least {format_size(self.minimum)}, not {shown(node)}"
         )
 

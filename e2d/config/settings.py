@@ -14,7 +14,7 @@ from e2d.config.document import Entry, MapNode, Node, Scalar, is_null
 from e2d.config.endpoints import CLIENT_PORT, WrittenEndpoint, is_unspecified, read_peer
 from e2d.config.keys import AGENT_KIND, ALPHA, API_GROUP, BETA, KIND, Key, agent_takes
 from e2d.config.kinds import Integer, shape_of, shown
-from e2d.config.problems import Findings, Place, nearest, quoted
+from e2d.config.problems import Place, ProblemLog, nearest, quoted
 
 ALIASES = {
     f"{key.parent}.{key.alias}".lstrip("."): key for key in KEYS.values() if key.alias
@@ -78,7 +78,7 @@ class Settings:
         return not self.with_errors.isdisjoint(paths)
 
 
-def read_settings(root: MapNode, findings: Findings, given: Given) -> Settings:
+def read_settings(root: MapNode, findings: ProblemLog, given: Given) -> Settings:
     """
     Read the value of every key in a document, and report invalid and unknown keys.
 
@@ -100,7 +100,7 @@ def is_for_agent(root: MapNode) -> bool:
     return any(isinstance(kind, Scalar) and kind.text == AGENT_KIND for kind in kinds)
 
 
-def _version(root: MapNode, findings: Findings) -> str:
+def _version(root: MapNode, findings: ProblemLog) -> str:
     """
     Check a document's ``apiVersion`` and ``kind``, and return the version.
 
@@ -131,7 +131,7 @@ def _version(root: MapNode, findings: Findings) -> str:
 
 @define(eq=False)
 class _Reader:
-    _findings: Findings
+    _findings: ProblemLog
     _settings: Settings
     _names: dict[str, str] = field(factory=dict, init=False)
 

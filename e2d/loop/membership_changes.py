@@ -53,7 +53,7 @@ from e2d.cluster.etcd_keys import (
     removal_request_key,
 )
 from e2d.cluster.membership.changes import LEASE_SECONDS
-from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.membership.requests import RequestRefusal
 from e2d.cluster.steps import (
     AddMember,
     ForgetMembers,
@@ -93,13 +93,13 @@ class StepRefused(Exception):
     """A planned step was not carried out, because its preconditions no longer hold."""
 
 
-def accepted[T](answer: T | Refusal) -> T:
+def accepted[T](answer: T | RequestRefusal) -> T:
     """
     Return the answer to an operator's request, unless it is a refusal.
 
     :raises ClusterChangeRefused: the answer is a refusal.
     """
-    if isinstance(answer, Refusal):
+    if isinstance(answer, RequestRefusal):
         raise ClusterChangeRefused(answer.reason)
     return answer
 

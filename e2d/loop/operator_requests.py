@@ -25,7 +25,7 @@ from e2d.cluster.membership.joining import how_to_grow
 from e2d.cluster.membership.members import title
 from e2d.cluster.membership.removal import node_of
 from e2d.cluster.membership.requests import (
-    Refusal,
+    RequestRefusal,
     find_member,
     members_to_remove,
     named_member,
@@ -99,7 +99,7 @@ class OperatorRequests:
                 " meanwhile, so repeat this command as soon as quorum is back"
             )
         target = named_member(member, cluster.members, cluster.member_reports)
-        if isinstance(target, Refusal):
+        if isinstance(target, RequestRefusal):
             raise ClusterChangeRefused(
                 f"{target.reason}; if it has been removed already, it is too late"
             )

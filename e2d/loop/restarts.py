@@ -22,7 +22,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from e2d.advice import Advice
-from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.membership.requests import RequestRefusal
 from e2d.cluster.restarts.orders import (
     DefragPreview,
     preview_defrag,
@@ -323,7 +323,9 @@ class RestartOrders:
         return accepted(preview_defrag(await self._situation()))
 
     async def _update(
-        self, decide: Callable[[Situation, str], RestartRecord | Refusal], by: str
+        self,
+        decide: Callable[[Situation, str], RestartRecord | RequestRefusal],
+        by: str,
     ) -> tuple[int, bool]:
         for _ in range(ORDER_ATTEMPTS):
             situation = await self._situation()

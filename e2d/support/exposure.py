@@ -14,17 +14,17 @@ from functools import partial
 from e2d.config.configuration import Configuration
 from e2d.config.keys import BETA
 from e2d.config.loading import Loaded
-from e2d.config.problems import Problem
+from e2d.config.problems import ConfigProblem
 from e2d.config.sections.recovery import RecoveryMode
 from e2d.config.sections.snapshot import Retention
 from e2d.model.codes import Code
 from e2d.support.secret_files import misread_file_warnings, secret_file_warnings
 
 
-def exposure_warnings(loaded: Loaded) -> Iterator[Problem]:
+def exposure_warnings(loaded: Loaded) -> Iterator[ConfigProblem]:
     """Find open ports, weak backups, risky restores, and unsafe secrets. Blocks."""
     node = loaded.configuration
-    problem = partial(Problem, source=loaded.source, place=None, key="")
+    problem = partial(ConfigProblem, source=loaded.source, place=None, key="")
     exposed = [str(address) for address in node.open_addresses]
     if exposed and not node.tls:  # a switch to TLS has its own warning
         yield problem(

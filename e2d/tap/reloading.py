@@ -22,7 +22,7 @@ from e2d.config.host_addresses import (
 )
 from e2d.config.keys import Applies
 from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded
-from e2d.config.problems import ConfigurationError, Problem
+from e2d.config.problems import ConfigProblem, ConfigurationError
 from e2d.config.writing import changed_keys, declared_key
 from e2d.etcd.client.access import password_file_warnings
 from e2d.host.facts import host_with, this_host
@@ -231,7 +231,7 @@ class Reloader:
         is_new = wanted.etcd.auth != self._loaded.configuration.etcd.auth
         if is_new and (texts := password_file_warnings(wanted)):
             raise ConfigurationError(
-                Problem(source=fresh.source, place=None, key="", message=text)
+                ConfigProblem(source=fresh.source, place=None, key="", message=text)
                 for text in texts
             )
 

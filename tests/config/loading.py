@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from e2d.config import Configuration, ConfigurationError, HostFacts, load
 from e2d.config.document import MapNode, parse
-from e2d.config.problems import Findings
+from e2d.config.problems import ProblemLog
 
 HOST = HostFacts(host_ip="10.0.0.5")
 HOSTLESS = HostFacts(host_ip=None)
@@ -34,9 +34,9 @@ def beta(text: str) -> str:
     return "apiVersion: e2d.crit.sh/v1beta1\n" + text
 
 
-def parsed(text: str) -> tuple[MapNode, Findings]:
+def parsed(text: str) -> tuple[MapNode, ProblemLog]:
     """The tree of a text, and what collects the findings about it."""
-    findings = Findings("test.yaml")
+    findings = ProblemLog("test.yaml")
     root = parse(text, findings)
     assert root is not None
     return root, findings

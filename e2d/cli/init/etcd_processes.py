@@ -22,7 +22,7 @@ from itertools import pairwise
 from attrs import evolve, field, frozen
 
 from e2d.config.document import MapNode, Scalar, parse
-from e2d.config.problems import Findings
+from e2d.config.problems import ProblemLog
 from e2d.etcd.certs.pem_files import read_pem
 from e2d.etcd.process.command_line import LAUNCH_VARIABLE
 from e2d.etcd.process.procfs import Processes, stat_in_root
@@ -183,7 +183,7 @@ class EtcdProcesses(Processes):
             raise OSError(f"its file {path} {file.problem}")
         if not os.path.samestat(os.stat(inside), stat_in_root(root, directory, path)):
             raise OSError(f"its file {path} is a link in a container")
-        if (document := parse(text_of(file.content), Findings(path))) is None:
+        if (document := parse(text_of(file.content), ProblemLog(path))) is None:
             raise OSError(f"its file {path} is not valid YAML")
         return _flags_in_file(document), os.stat(inside).st_mtime
 

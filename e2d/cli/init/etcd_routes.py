@@ -34,7 +34,7 @@ SET_ADDRESS = "set ETCDCTL_ENDPOINTS to the URL of one member"
 SET_FILES = "for TLS, set ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY"
 
 
-class Refusal(Failed):
+class InitRefused(Failed):
     """A failure of ``e2d init`` with a line for each problem below its message."""
 
     def __init__(self, message: str, *findings: object) -> None:
@@ -123,7 +123,7 @@ def _only_member(members: list[LocalEtcd]) -> LocalEtcd:
             f" Run this as root beside etcd, or {SET_ADDRESS}; {SET_FILES}"
         )
     if len(members) > 1:
-        raise Refusal(f"found {len(members)} etcds; {SET_ADDRESS}", *members)
+        raise InitRefused(f"found {len(members)} etcds; {SET_ADDRESS}", *members)
     return members[0]
 
 
@@ -136,7 +136,7 @@ def _named_member(members: list[LocalEtcd], urls: list[_URL]) -> tuple[LocalEtcd
         urls = [url for url in urls if _local_ips(url.address.host)]
     if len(urls) != 1:
         problem = "ETCDCTL_ENDPOINTS does not name exactly one TCP address here"
-        raise Refusal(f"{problem}; {SET_ADDRESS}", *members)
+        raise InitRefused(f"{problem}; {SET_ADDRESS}", *members)
     scheme = urls[0].scheme
     address = urls[0].address
     for member in members:

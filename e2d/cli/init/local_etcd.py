@@ -12,7 +12,13 @@ from e2d.agent.client import AgentClient
 from e2d.agent.coverage import v2_problem, version_problem
 from e2d.cli.backups.access import store_threads
 from e2d.cli.init.etcd_processes import LocalEtcd, number_in
-from e2d.cli.init.etcd_routes import SET_ADDRESS, SET_FILES, Refusal, Route, find_routes
+from e2d.cli.init.etcd_routes import (
+    SET_ADDRESS,
+    SET_FILES,
+    InitRefused,
+    Route,
+    find_routes,
+)
 from e2d.cli.init.service_needs import HIDDEN_FROM_SERVICE
 from e2d.cli.terminal import Failed
 from e2d.config.building import HostFacts
@@ -111,7 +117,7 @@ async def _first_working(
             return _keys_of(route) | etcd, list(map(printable, lines)), bool(roots)
         finally:
             await client.close()
-    raise Refusal(f"cannot use {member.title}; {remedy}", *failures)
+    raise InitRefused(f"cannot use {member.title}; {remedy}", *failures)
 
 
 async def _check(reactor: IDaemonReactor, client: AgentClient, notes: list[str]) -> str:

@@ -39,7 +39,7 @@ MAX_LISTED_KEYS = 5
 
 
 @frozen
-class Findings:
+class KeyUsage:
     """
     The current keys, the recent writes, and the member's status with its file's size.
 
@@ -80,13 +80,13 @@ def top(prefix: str, depth: int | None, path: str | None, *, as_json: bool) -> N
     configuration = load_or_refuse(file_or_packaged(path), needs.OWN_ETCD).configuration
     bar = partial(progress_bar, "reading")
 
-    async def count(clock: IDaemonReactor, client: EtcdClient) -> Findings:
+    async def count(clock: IDaemonReactor, client: EtcdClient) -> KeyUsage:
         status, recent = await _read_history(clock, client, below)
         data_dir = None if configuration.is_agent else configuration.data_dir
         limit = PageLimit(clock, client, data_dir, print_note)
         scan = KeyScan(clock, client, below, limit=limit)
         counter = PrefixCounter(below, depth, recent or NO_WRITES)
-        return Findings(await count_keys(scan, counter, bar), recent, status)
+        return KeyUsage(await count_keys(scan, counter, bar), recent, status)
 
     found = with_etcd(configuration, lambda pool, client: count(pool.reactor, client))
     if as_json:
@@ -115,7 +115,7 @@ async def _read_history(
         return status, None
 
 
-def top_document(prefix: bytes, found: Findings) -> dict[str, Any]:
+def top_document(prefix: bytes, found: KeyUsage) -> dict[str, Any]:
     """The result of ``e2d keys top`` as JSON."""
     counted = found.counted
     recent = found.recent
@@ -157,7 +157,7 @@ def _ranking_document(ranking: Top, recent: RecentWrites | None) -> dict[str, An
     }
 
 
-def top_lines(prefix: bytes, found: Findings) -> Iterator[str]:
+def top_lines(prefix: bytes, found: KeyUsage) -> Iterator[str]:
     """The result of ``e2d keys top`` as tables."""
     counted = found.counted
     recent = found.recent
@@ -207,7 +207,7 @@ def _most_written(prefix: bytes, recent: RecentWrites) -> list[tuple[bytes, Writ
     ]
 
 
-def _file_parts(prefix: bytes, found: Findings) -> dict[str, int] | None:
+def _file_parts(prefix: bytes, found: KeyUsage) -> dict[str, int] | None:
     """Divide the database file; None unless all keys were counted."""
     status = found.status
     if prefix or status is None or status.db_size_in_use_bytes is None:

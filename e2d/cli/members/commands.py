@@ -206,13 +206,13 @@ def _require_member(status: Status, name: str) -> None:
     snapshot in vain.
     """
     from e2d.cli.endpoints import members_of
-    from e2d.cluster.membership.requests import Refusal, find_member
+    from e2d.cluster.membership.requests import RequestRefusal, find_member
 
     for listed in status.cluster.members or ():
         if listed.node == name and listed.name != name:
             return  # the name of a node whose member has another, or none yet
     found = find_member(name, members_of(status) or None)
-    if isinstance(found, Refusal):
+    if isinstance(found, RequestRefusal):
         raise Failed(printable(found.reason))
 
 

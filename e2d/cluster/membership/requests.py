@@ -28,7 +28,7 @@ _MAX_NAMED = 9
 
 
 @frozen
-class Refusal:
+class RequestRefusal:
     """
     The reason why an operator's request is refused.
 
@@ -42,7 +42,7 @@ def find_member(
     word: str,
     members: Sequence[EtcdMember] | None,
     reports: Iterable[MemberReport] = (),
-) -> EtcdMember | Refusal:
+) -> EtcdMember | RequestRefusal:
     """
     Find the member that an operator wants to remove, by name or id. See Note [Which
     member a word means].
@@ -54,15 +54,15 @@ def find_member(
         one member matches, or if no voter would remain.
     """
     if members is None:
-        return Refusal(
+        return RequestRefusal(
             "cannot remove a member without quorum: bring enough members back first"
         )
     member = named_member(word, members, reports)
-    if isinstance(member, Refusal) or any(
+    if isinstance(member, RequestRefusal) or any(
         _votes(other) for other in members if other is not member
     ):
         return member
-    return Refusal(
+    return RequestRefusal(
         f"{_name(member)} is the only voter and cannot be removed: the cluster would"
         " cease to exist"
     )
@@ -70,7 +70,7 @@ def find_member(
 
 def named_member(
     word: str, members: Sequence[EtcdMember], reports: Iterable[MemberReport]
-) -> EtcdMember | Refusal:
+) -> EtcdMember | RequestRefusal:
     """The one member that a name or id means; see Note [Which member a word means]."""
     holders = {report.member_id: report.node for report in reports}
     matches = [
@@ -80,12 +80,12 @@ def named_member(
         or _is_id(word, member)
     ]
     if not matches:
-        return Refusal(
+        return RequestRefusal(
             f"no member is called {word[:64]!a}: the members are"
             f" {_list_members(members)}"
         )
     if len(matches) > 1:
-        return Refusal(
+        return RequestRefusal(
             f"{word[:64]!a} matches several members, {_list_members(matches)}: give the"
             " id of the one that you mean"
         )
@@ -112,7 +112,7 @@ def size_refusal(
     in_force: int | None,
     *,
     unclear: bool = False,
-) -> Refusal | None:
+) -> RequestRefusal | None:
     """
     The reason why the cluster's target size may not be changed now, or None.
 
@@ -124,14 +124,14 @@ def size_refusal(
     """
     problem = size_problem(size)
     if problem is not None:
-        return Refusal(problem)
+        return RequestRefusal(problem)
     if members is None:
-        return Refusal(
+        return RequestRefusal(
             "cannot change the target size without quorum: bring enough members back"
             " first"
         )
     if in_force is None and not unclear:
-        return Refusal(
+        return RequestRefusal(
             Advice(
                 "e2d has not read the target size from etcd yet: check ",
                 Command("e2d status"),
@@ -147,7 +147,7 @@ def members_to_remove(
     members: Sequence[EtcdMember],
     first_to_go: Sequence[MemberID],
     reports: Iterable[MemberReport] = (),
-) -> Sequence[EtcdMember] | Refusal:
+) -> Sequence[EtcdMember] | RequestRefusal:
     """
     The voters to remove when the cluster shrinks to ``size``, the operator's choices
     first.
@@ -157,7 +157,9 @@ def members_to_remove(
     """
     reports = tuple(reports)
     named = [find_member(word, members, reports) for word in chosen]
-    refusal = next((result for result in named if isinstance(result, Refusal)), None)
+    refusal = next(
+        (result for result in named if isinstance(result, RequestRefusal)), None
+    )
     if refusal is not None:
         return refusal
     voters = {
@@ -172,7 +174,7 @@ def members_to_remove(
         listed = _list_members(
             [member for member in members if member.member_id in first]
         )
-        return Refusal(
+        return RequestRefusal(
             Advice(
                 f"a size of {size} removes {surplus} of the {len(voters)} voters, so"
                 " --remove cannot name"

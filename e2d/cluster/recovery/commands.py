@@ -14,7 +14,7 @@ from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
 from e2d.cluster.diagnosis.twins import has_twin, twin_halt
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.leases import LONGEST_WAIT, MARGIN_SECONDS, SHORT_SECONDS
-from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.membership.requests import RequestRefusal
 from e2d.cluster.recovery.cautious import serves_at_once
 from e2d.cluster.recovery.choosing import describe_source, store_advice
 from e2d.cluster.recovery.documents import MAX_ITEMS
@@ -154,7 +154,7 @@ class RecoveryPreview:
 
 def preview(
     situation: Situation, command: RecoveryCommand
-) -> RecoveryPreview | Refusal:
+) -> RecoveryPreview | RequestRefusal:
     """Work out what a recovery command would do now, or why it is refused."""
     refusal = _unusable_disk(situation)
     if refusal is not None:
@@ -170,7 +170,7 @@ def preview(
 
 def _preview_choice(
     situation: Situation, command: RecoveryCommand
-) -> RecoveryPreview | Refusal | None:
+) -> RecoveryPreview | RequestRefusal | None:
     """Preview ``--keep`` for a serving cluster with a rival; None in any other case."""
     view = situation.recovery
     generation = kept_generation(situation)
@@ -196,9 +196,9 @@ def _preview_choice(
 
 def _preview_restore(
     situation: Situation, command: RecoveryCommand
-) -> RecoveryPreview | Refusal:
+) -> RecoveryPreview | RequestRefusal:
     order = _order(situation, command)
-    restores = isinstance(order, Refusal) or order.kind is not OrderKind.KEEP
+    restores = isinstance(order, RequestRefusal) or order.kind is not OrderKind.KEEP
     refusal = None
     if restores:
         refusal = (
@@ -213,38 +213,40 @@ def _preview_restore(
         return refusal
     return (
         order
-        if isinstance(order, Refusal)
+        if isinstance(order, RequestRefusal)
         else _preview_order(situation, command, order)
     )
 
 
-def _serves_elsewhere(situation: Situation) -> Refusal | None:
+def _serves_elsewhere(situation: Situation) -> RequestRefusal | None:
     halt = twin_halt(situation) if has_twin(situation) else halt_as_copy(situation)
     if halt is not None:
-        return Refusal(Advice(f"{halt.reason}. What to do: ", halt.remedy))
+        return RequestRefusal(Advice(f"{halt.reason}. What to do: ", halt.remedy))
     serves = serves_elsewhere(situation)
     if serves is None:
         return None
-    return Refusal(
+    return RequestRefusal(
         f"{serves}. What to do: {RECONNECT}. To replace that cluster anyway, run the"
         " command on one of those members, or stop them first"
     )
 
 
-def _would_open(situation: Situation, command: RecoveryCommand) -> Refusal | None:
+def _would_open(
+    situation: Situation, command: RecoveryCommand
+) -> RequestRefusal | None:
     newest = situation.recovery.store.newest
     source = command.snapshot or (newest.source if newest else None)
     forbidden = plaintext_restore(situation, source)
     if forbidden is None:
         return None
     remedy = forbidden.remedy or "run the command again in a few seconds"
-    return Refusal(Advice(f"{forbidden.reason}. What to do: ", remedy))
+    return RequestRefusal(Advice(f"{forbidden.reason}. What to do: ", remedy))
 
 
-def _cannot_set_aside(situation: Situation) -> Refusal | None:
+def _cannot_set_aside(situation: Situation) -> RequestRefusal | None:
     """Refuse a restore to which a node could not agree."""
     if situation.observation.aside_problem is not None:
-        return Refusal(situation.observation.aside_problem)
+        return RequestRefusal(situation.observation.aside_problem)
     names = [
         peer.name
         for peer in situation.peers
@@ -253,7 +255,7 @@ def _cannot_set_aside(situation: Situation) -> Refusal | None:
     ]
     if not names:
         return None
-    return Refusal(
+    return RequestRefusal(
         Advice(
             f"etcd's data cannot be set aside on {list_names(names)}: run ",
             Command("e2d status", where=on_nodes(names)),
@@ -262,10 +264,10 @@ def _cannot_set_aside(situation: Situation) -> Refusal | None:
     )
 
 
-def _temporary_refusal(situation: Situation) -> Refusal | None:
+def _temporary_refusal(situation: Situation) -> RequestRefusal | None:
     forbidden = recovery_forbidden(situation)
     if forbidden is not None:
-        return Refusal(
+        return RequestRefusal(
             Advice(f"{forbidden.reason}; ", forbidden.remedy or "try again after that")
         )
     suspects = [
@@ -274,24 +276,24 @@ def _temporary_refusal(situation: Situation) -> Refusal | None:
         if peer.gossip_state is GossipState.SUSPECT
     ]
     if suspects:
-        return Refusal(
+        return RequestRefusal(
             "the gossip ring is still checking whether these nodes are dead:"
             f" {list_names(suspects)}; run the command again in a few seconds"
         )
     return None
 
 
-def _unusable_disk(situation: Situation) -> Refusal | None:
+def _unusable_disk(situation: Situation) -> RequestRefusal | None:
     observation = situation.observation
     data = situation.observation.data
     if isinstance(data, Missing):
-        return Refusal(
+        return RequestRefusal(
             "the data directory is empty, but this host had a member's data before:"
             " mount its disk or, if the data is gone for good, remove"
             f" {data.breadcrumb}"
         )
     if not observation.data_in_place:
-        return Refusal(
+        return RequestRefusal(
             Advice(
                 "etcd is running, but its data directory is gone: first run ",
                 Command("e2d etcdctl snapshot save FILE"),
@@ -305,7 +307,7 @@ def _unusable_disk(situation: Situation) -> Refusal | None:
         problem = data.reason
     if problem is None and usable:
         return None
-    return Refusal(
+    return RequestRefusal(
         problem
         or Advice("the data directory is not ready: see ", Command("e2d status"))
     )
@@ -313,12 +315,12 @@ def _unusable_disk(situation: Situation) -> Refusal | None:
 
 def _preview_stop(
     situation: Situation, command: RecoveryCommand
-) -> RecoveryPreview | Refusal:
+) -> RecoveryPreview | RequestRefusal:
     view = situation.recovery
     if not view.has_work and any(
         node.has_quorum or node.state.record.phase for node in view.nodes
     ):
-        return Refusal(
+        return RequestRefusal(
             Advice(
                 "there is no recovery to stop: the cluster is running; see ",
                 Command("e2d status"),
@@ -340,19 +342,19 @@ def _preview_stop(
 
 def _preview_serve(
     situation: Situation, command: RecoveryCommand
-) -> RecoveryPreview | Refusal:
+) -> RecoveryPreview | RequestRefusal:
     record = situation.recovery.record
     keys = situation.observation.keys
     cleared = keys and record.committed and keys.restored == record.committed.cluster_id
     if not cleared:
-        return Refusal(
+        return RequestRefusal(
             Advice(
                 "the restored cluster is still starting on this node: see ",
                 Command("e2d status"),
             )
         )
     if not command.now:
-        return Refusal(
+        return RequestRefusal(
             Advice(
                 "the cluster is restored and waits for a second voter before it accepts"
                 " clients: start e2d on a node with an empty data directory, or run ",
@@ -373,7 +375,9 @@ def _preview_serve(
 # -- which order ------------------------------------------------------------------
 
 
-def _order(situation: Situation, command: RecoveryCommand) -> RecoveryOrder | Refusal:
+def _order(
+    situation: Situation, command: RecoveryCommand
+) -> RecoveryOrder | RequestRefusal:
     view = situation.recovery
     order = evolve(
         new_order(situation, OrderKind.SNAPSHOT, command.by),
@@ -395,7 +399,7 @@ def _order(situation: Situation, command: RecoveryCommand) -> RecoveryOrder | Re
 
 def _amend(
     situation: Situation, order: RecoveryOrder, command: RecoveryCommand
-) -> RecoveryOrder | Refusal:
+) -> RecoveryOrder | RequestRefusal:
     """
     Apply the options of a new command to an order that is under way.
 
@@ -407,7 +411,7 @@ def _amend(
         ordering_node = next(
             node for node in view.nodes if node.state.record.order == order
         )
-        return Refusal(
+        return RequestRefusal(
             f"{ordering_node.name} is already restoring a snapshot: run the command"
             " there"
         )
@@ -417,7 +421,7 @@ def _amend(
 
 def _order_to_keep(
     situation: Situation, name_or_id: str, order: RecoveryOrder
-) -> RecoveryOrder | Refusal:
+) -> RecoveryOrder | RequestRefusal:
     view = situation.recovery
     named = [
         node
@@ -426,7 +430,7 @@ def _order_to_keep(
     ]
     kept = named[0].holds if named else None
     if kept is None:
-        return keep_unreachable(situation, name_or_id, order) or Refusal(
+        return keep_unreachable(situation, name_or_id, order) or RequestRefusal(
             f"--keep: {name_or_id!a} is not a reachable node with data, or the cluster"
             f" ID of one; {_describe_held(situation)}"
         )
@@ -441,7 +445,7 @@ def _order_to_keep(
     if view.successor(kept) or not serves:
         return survivors
     if not others:
-        return Refusal(
+        return RequestRefusal(
             "--keep has nothing to choose between: no reachable node has another"
             " generation of this cluster; for data of an unrelated cluster, see `e2d"
             " explain E2D-H14`"
@@ -451,10 +455,10 @@ def _order_to_keep(
 
 def _order_from_survivors(
     situation: Situation, order: RecoveryOrder
-) -> RecoveryOrder | Refusal:
+) -> RecoveryOrder | RequestRefusal:
     view = situation.recovery
     if len(view.held) > 1 or view.successor(view.held[0]):
-        return Refusal(
+        return RequestRefusal(
             Advice(
                 "the cluster has more than one generation;"
                 f" {_describe_held(situation)}: choose one with ",
@@ -465,7 +469,7 @@ def _order_from_survivors(
         )
     serving = list_names(node.name for node in view.nodes if node.has_quorum)
     if serving:
-        return Refusal(
+        return RequestRefusal(
             Advice(
                 f"there is nothing to recover: the cluster has quorum on {serving}, or"
                 " had it seconds ago; to roll it back to a backup, run ",
@@ -477,14 +481,16 @@ def _order_from_survivors(
 
 def _order_from_newest_backup(
     situation: Situation, order: RecoveryOrder
-) -> RecoveryOrder | Refusal:
+) -> RecoveryOrder | RequestRefusal:
     view = situation.recovery
     policy = situation.policy
     newest = view.store.newest
     own = "" if newest is None else newest.source.name
     for node in view.others:
         if (node.state.newest_backup or "") > own:
-            return Refusal(f"{node.name} has a newer snapshot: run the command there")
+            return RequestRefusal(
+                f"{node.name} has a newer snapshot: run the command there"
+            )
     problem = view.store.name_problem(policy.cluster_name)
     if newest is not None and problem is None:
         return evolve(order, snapshot=newest.source, lineage=newest.lineage)
@@ -502,7 +508,7 @@ def _order_from_newest_backup(
     if view.store.left_for:
         ways = (view.store.left_remedy,)
     advice = joined("; or ", (*ways, advice))
-    return Refusal(
+    return RequestRefusal(
         Advice(
             "no reachable node has data, and e2d cannot choose a snapshot: ",
             reason,
@@ -537,7 +543,7 @@ def _with_order(situation: Situation, order: RecoveryOrder) -> Situation:
 
 def _preview_order(
     situation: Situation, command: RecoveryCommand, order: RecoveryOrder
-) -> RecoveryPreview | Refusal:
+) -> RecoveryPreview | RequestRefusal:
     ordered = _with_order(situation, order)
     if order.kind is OrderKind.KEEP:
         lines = tuple(_describe_losses(ordered, order))
@@ -554,7 +560,7 @@ def _preview_order(
     # Before the order, the status may have named voters that only a snapshot lists.
     wrong = sorted(set(command.gone) - unreachable - {*unproved(fences(situation))})
     if wrong and all_fences:
-        return Refusal(
+        return RequestRefusal(
             f"--gone: {wrong[0]!a} is not one of the missing voters"
             f" ({describe_fences(all_fences)})"
         )
@@ -563,7 +569,7 @@ def _preview_order(
     ordered = _with_order(situation, order)
     unnamed = unaccounted(fences(ordered))
     if not unnamed and (reason := other_history(ordered)):
-        return Refusal(reason)
+        return RequestRefusal(reason)
     return RecoveryPreview(
         record=ordered.recovery.record,
         action=order.kind.value,

@@ -15,7 +15,7 @@ from attrs import evolve
 
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.conditions import NoQuorum
-from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.membership.requests import RequestRefusal
 from e2d.cluster.recovery.fencing import fence_by_data
 from e2d.cluster.recovery.generations import generation_of, stored_generation
 from e2d.cluster.recovery.watching import HEARTBEAT_SECONDS, WATCHED_INTERVALS
@@ -29,7 +29,7 @@ _ELECTION_SECONDS = 30.0
 
 def keep_unreachable(
     situation: Situation, name_or_id: str, order: RecoveryOrder
-) -> RecoveryOrder | Refusal | None:
+) -> RecoveryOrder | RequestRefusal | None:
     """
     Return an order to give up this node's cluster in favour of an unreachable one.
     Refuse unless the snapshot store shows that the other cluster replaces this one.
@@ -65,7 +65,7 @@ def keep_unreachable(
         here = " and ".join(
             generation_of(situation, cluster_id).title for cluster_id in view.held
         )
-        return Refusal(
+        return RequestRefusal(
             Advice(
                 f"{kept} is not in this gossip ring, and the snapshot store does not"
                 f" show that it replaces {here}. To keep cluster"
@@ -81,13 +81,13 @@ def keep_unreachable(
 
 def keep_beside(
     situation: Situation, order: RecoveryOrder, rival: ClusterID
-) -> RecoveryOrder | Refusal:
+) -> RecoveryOrder | RequestRefusal:
     """
     Extend an order to keep this node's cluster, which has no quorum, so that it
     gives up ``rival``. That one is known only from the snapshot store.
     """
     if any(node.has_quorum for node in situation.recovery.nodes):
-        return Refusal(
+        return RequestRefusal(
             "the cluster has quorum, or had it seconds ago, but e2d on this node cannot"
             " read its keys: run the command on a node whose etcd serves"
         )
@@ -95,7 +95,7 @@ def keep_beside(
     if waited is not None and waited < _ELECTION_SECONDS:
         fence = order.cluster_id and fence_by_data(situation, order.cluster_id)
         if fence and fence.is_current:
-            return Refusal(
+            return RequestRefusal(
                 "most voters are reachable, and may be about to elect a leader: run"
                 " the command again when etcd serves, or in"
                 f" {duration_text(ceil(_ELECTION_SECONDS - waited))}"
@@ -105,13 +105,13 @@ def keep_beside(
     )
 
 
-def why_not_kept(situation: Situation, rival: ClusterID) -> Refusal | None:
+def why_not_kept(situation: Situation, rival: ClusterID) -> RequestRefusal | None:
     """The reason why this node's serving cluster cannot be kept now, if any."""
     view = situation.recovery
     keys = situation.observation.keys
     assert keys is not None
     if view.store.state is not StoreState.HOLDS:
-        return Refusal(
+        return RequestRefusal(
             f"the choice cannot be recorded in the snapshot store: {view.store.words}"
         )
     for other in view.stored:
@@ -119,7 +119,7 @@ def why_not_kept(situation: Situation, rival: ClusterID) -> Refusal | None:
         wanted = WATCHED_INTERVALS * (other.interval or HEARTBEAT_SECONDS)
         seconds = wanted - other.still_for - other.age_when_seen
         if seconds > 0 and not is_own:
-            return Refusal(
+            return RequestRefusal(
                 f"{stored_generation(situation, other)} may still be running. Stop e2d"
                 " on all nodes of that cluster, and run this command again once they"
                 " have written nothing to the store for another"
@@ -136,11 +136,11 @@ def kept_generation(situation: Situation) -> int | None:
     return max(situation.recovery.next_generation, keys.generation + 1)
 
 
-def _unrelated(situation: Situation, rival: ClusterID) -> Refusal | None:
+def _unrelated(situation: Situation, rival: ClusterID) -> RequestRefusal | None:
     if rival in situation.recovery.to_replace:
         return None
     other = generation_of(situation, rival)
-    return Refusal(
+    return RequestRefusal(
         f"{other} is not a generation of this cluster, so there is no choice to record:"
         " stop e2d permanently on all of its nodes"
     )

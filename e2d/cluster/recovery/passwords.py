@@ -8,7 +8,7 @@ lost, and locks the other nodes out if those still log in.
 from __future__ import annotations
 
 from e2d.advice import Advice, Command, on_nodes
-from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.membership.requests import RequestRefusal
 from e2d.cluster.situation import Situation
 
 
@@ -29,13 +29,13 @@ def node_that_logs_in(situation: Situation) -> str | None:
     return min(names, default=None)
 
 
-def unchecked_passwords(situation: Situation) -> Refusal | None:
+def unchecked_passwords(situation: Situation) -> RequestRefusal | None:
     """Refuse a restore here if only another node can check its passwords."""
     if situation.observation.auth is None or situation.observation.quorum:
         return None
     if (other := node_that_logs_in(situation)) is None:
         return None
-    return Refusal(
+    return RequestRefusal(
         "a restore sets the passwords of this node's files, which cannot be checked"
         f" while etcd does not serve here; run the command on {other}"
     )

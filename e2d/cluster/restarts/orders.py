@@ -17,13 +17,13 @@ from e2d.cluster.maintenance.defrag import (
     report_of,
 )
 from e2d.cluster.membership.members import MemberView, title
-from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.membership.requests import RequestRefusal
 from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.cluster.restarts.rules import UNDECODABLE, restart_record
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import list_names, mebibytes
 
-_NOT_KNOWN = Refusal(
+_NOT_KNOWN = RequestRefusal(
     Advice(
         "this node cannot read the member list from etcd at the moment: see ",
         Command("e2d status"),
@@ -33,7 +33,7 @@ _NOT_KNOWN = Refusal(
 
 def with_order(
     situation: Situation, by: str, task: Task = Task.RESTART
-) -> RestartRecord | Refusal:
+) -> RestartRecord | RequestRefusal:
     """
     Add an order to restart or defragment all members to the restart record. Nothing is
     written to etcd.
@@ -52,7 +52,7 @@ def with_order(
     if task is Task.DEFRAG:
         refusal = refusal or _cannot_defragment(membership)
     if refusal is not None:
-        return Refusal(refusal)
+        return RequestRefusal(refusal)
     # A learner cannot read the order: etcd answers no linearizable read there.
     able = frozenset(view.member_id for view in membership.voters)
     return evolve(
@@ -69,7 +69,7 @@ def with_order(
 
 def without_order(
     situation: Situation, by: str, order: int | None = None, task: Task = Task.RESTART
-) -> RestartRecord | Refusal:
+) -> RestartRecord | RequestRefusal:
     """
     Return the restart record with its order cancelled; a refusal if it is not known.
 
@@ -169,11 +169,11 @@ class DefragPreview:
     no_space: bool
 
 
-def preview_defrag(situation: Situation) -> DefragPreview | Refusal:
+def preview_defrag(situation: Situation) -> DefragPreview | RequestRefusal:
     """Preview the defragmentation of all members, or say why it would be refused."""
     record = with_order(situation, "", Task.DEFRAG)
     membership = situation.membership
-    if isinstance(record, Refusal):
+    if isinstance(record, RequestRefusal):
         return record
     assert membership is not None
     views = sorted(

@@ -24,7 +24,7 @@ from e2d.advice import Advice, Command
 from e2d.cluster.conditions import NoQuorum
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.members import title
-from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.membership.requests import RequestRefusal
 from e2d.cluster.observation import Observation
 from e2d.cluster.restarts.rules import restart_under_way
 from e2d.cluster.situation import Situation
@@ -143,7 +143,7 @@ class Rotation:
 
     def command(
         self, goal: Stage, new: str | None, serial: int
-    ) -> RotationOrder | Refusal:
+    ) -> RotationOrder | RequestRefusal:
         """
         Turn an operator's command into an order, or refuse it. A repeated command
         returns the order that is already in force.
@@ -155,7 +155,7 @@ class Rotation:
         """
         order = self.own.order
         if order != self.newest_order():
-            return Refusal("another rotation command was just run: try again")
+            return RequestRefusal("another rotation command was just run: try again")
         serial = max(serial, order.serial + 1 if order else 1)
         if order is not None and order.goal is goal:
             return order
@@ -169,7 +169,7 @@ class Rotation:
         calls_off = goal is Stage.DROP and all(self._undoing(order))
         if calls_off or (goal is following and not waits):
             return evolve(order, serial=serial, goal=goal)
-        return Refusal(
+        return RequestRefusal(
             Advice(f"the rotation step {order.goal.word} is not finished: ", waits[0])
             if waits
             else Advice(
@@ -210,10 +210,10 @@ class Rotation:
 
     def _begin(
         self, goal: Stage, new: str | None, serial: int
-    ) -> RotationOrder | Refusal:
+    ) -> RotationOrder | RequestRefusal:
         old = self.own.issuer
         if goal is not Stage.TRUST or new is None:
-            return Refusal(
+            return RequestRefusal(
                 Advice(
                     "no rotation of the CA is under way, or its last step has already"
                     " been requested; to begin one, run ",
@@ -221,20 +221,20 @@ class Rotation:
                 )
             )
         if not self.quorum or old is None:
-            return Refusal(
+            return RequestRefusal(
                 Advice(
                     "this node is not serving with quorum: see ", Command("e2d status")
                 )
             )
         if new == old:
-            return Refusal(
+            return RequestRefusal(
                 f"the CA {new} in next/ is already the current CA: put a new CA there"
             )
         for name, report in self.nodes.items():
             if report and (
                 not report.loaded or (report.stage and report.stage.trusts_both)
             ):
-                return Refusal(
+                return RequestRefusal(
                     Advice(
                         f"{name} has not finished the last change of the CA: see ",
                         Command("e2d status", where=name),

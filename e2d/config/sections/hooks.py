@@ -17,7 +17,7 @@ from e2d.config.kinds import (
     SecretText,
     Written,
 )
-from e2d.config.problems import Findings, Refusal, suggestion_for
+from e2d.config.problems import InvalidValue, ProblemLog, suggestion_for
 from e2d.config.secret import Secret
 from e2d.model.events import EventKind
 
@@ -107,9 +107,9 @@ def _mistake(name: str, node: Node) -> str:
 class _HookKind(Kind[Hook]):
     words = "a mapping with `command`, `url` or `urlFile`"
 
-    def parse(self, node: Node, key: str, findings: Findings) -> Hook | None:
+    def parse(self, node: Node, key: str, findings: ProblemLog) -> Hook | None:
         if not isinstance(node, MapNode):
-            raise Refusal(f"each item of `{key}` must be {self.words}", _EXAMPLE)
+            raise InvalidValue(f"each item of `{key}` must be {self.words}", _EXAMPLE)
         values: dict[str, object] = {}
         given = [
             entry
@@ -131,7 +131,9 @@ class _HookKind(Kind[Hook]):
         if len(values) < len(given) or None in values.values():
             return None
         if sum(entry.key in _TARGETS for entry in given) != 1:
-            raise Refusal("a hook needs exactly one of `command`, `url` and `urlFile`")
+            raise InvalidValue(
+                "a hook needs exactly one of `command`, `url` and `urlFile`"
+            )
         return Hook(**values)  # type: ignore[arg-type] # each was read by its kind
 
     def write(self, value: object) -> Written:
@@ -159,10 +161,10 @@ class _HookKind(Kind[Hook]):
 
 class _HooksKind(ListOf[Hook]):
     def parse(
-        self, node: Node, key: str, findings: Findings
+        self, node: Node, key: str, findings: ProblemLog
     ) -> tuple[Hook, ...] | None:
         if not isinstance(node, ListNode):  # it may be a URL, which no message shows
-            raise Refusal(f"`{key}` must be {self.words}", _EXAMPLE)
+            raise InvalidValue(f"`{key}` must be {self.words}", _EXAMPLE)
         return super().parse(node, key, findings)
 
 

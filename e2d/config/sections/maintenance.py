@@ -11,7 +11,7 @@ from attrs import frozen
 from e2d.config.document import Node, Scalar
 from e2d.config.keys import Shared, key
 from e2d.config.kinds import Choice, Kind
-from e2d.config.problems import Findings, Refusal
+from e2d.config.problems import InvalidValue, ProblemLog
 from e2d.model.maintenance import DefragMode, Window
 
 
@@ -32,7 +32,7 @@ def _time_of_day(text: str) -> time:
 
 
 class _DefragKind(Choice[DefragMode]):
-    def refusal(self, node: Node, key: str, hint: str = "") -> Refusal:
+    def refusal(self, node: Node, key: str, hint: str = "") -> InvalidValue:
         # By its spelling alone, the suggestion would be its opposite, `online`.
         if isinstance(node, Scalar) and node.text == "offline":
             hint = "did you mean `auto`?"
@@ -42,7 +42,7 @@ class _DefragKind(Choice[DefragMode]):
 class _WindowKind(Kind[Window]):
     words = "two different times of day, such as `02:00-05:00`"
 
-    def parse(self, node: Node, key: str, _findings: Findings) -> Window:
+    def parse(self, node: Node, key: str, _findings: ProblemLog) -> Window:
         if isinstance(node, Scalar) and re.fullmatch(_WINDOW, node.text):
             start, end = map(_time_of_day, node.text.split("-"))
             if start != end:

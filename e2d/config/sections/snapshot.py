@@ -25,7 +25,7 @@ from e2d.config.kinds import (
     Written,
     placeholder_refusal,
 )
-from e2d.config.problems import Findings, Place, quoted
+from e2d.config.problems import Place, ProblemLog, quoted
 from e2d.config.quantities import Duration, Size
 from e2d.config.secret import Secret
 from e2d.model.summary import Cautious
@@ -100,7 +100,7 @@ def other_scheme(url: str) -> str | None:
     return found[1]
 
 
-def refuse_url(url: str, place: Place | None, key: str, findings: Findings) -> None:
+def refuse_url(url: str, place: Place | None, key: str, findings: ProblemLog) -> None:
     """Report why a snapshot store's URL is invalid, without showing its credentials."""
     problem, hint = url_problem(url)
     shown = quoted(re.sub("//[^/]*@", "//***@", re.sub(r"(?s)\?.+", "?***", url)))
@@ -113,7 +113,7 @@ class StoreUrl(Kind[str]):
 
     words = "a URL that starts with `file://`, `s3://`, `az://` or `https://`"
 
-    def parse(self, node: Node, key: str, findings: Findings) -> str | None:
+    def parse(self, node: Node, key: str, findings: ProblemLog) -> str | None:
         """
         Parse the URL of a snapshot store. Credentials in it are refused, and the
         message does not repeat them.

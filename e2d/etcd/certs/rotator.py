@@ -13,7 +13,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from e2d.advice import Advice, Command, joined
-from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.membership.requests import RequestRefusal
 from e2d.cluster.trust.peer_names import refused_nodes
 from e2d.cluster.trust.reloading import reload_warnings
 from e2d.cluster.trust.rotation import Rotation, rotation_of
@@ -184,7 +184,7 @@ class CARotator(PeriodicService):
         if goal is Stage.TRUST and not (standing and standing.goal.trusts_both):
             new = await self._or_refuse(partial(self._files.next_ca, now))
         order = rotation.command(goal, new, int(now.timestamp() * 1000))
-        if isinstance(order, Refusal):
+        if isinstance(order, RequestRefusal):
             raise ClusterChangeRefused(order.reason)
         if goal is Stage.OLD:
             await self._or_refuse(partial(self._files.check_way_back, order, now))

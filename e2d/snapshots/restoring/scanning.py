@@ -51,7 +51,7 @@ _STEP_BYTES = 4096
 
 
 @frozen
-class Findings:
+class ScanResult:
     """
     What a walk has found in a database.
 
@@ -81,7 +81,9 @@ class Scanner:
     _pauses: bool
     _measures: bool
 
-    async def check_pages(self, path: str, progress: Callable[[int], None]) -> Findings:
+    async def check_pages(
+        self, path: str, progress: Callable[[int], None]
+    ) -> ScanResult:
         """
         Check each bbolt page, and search the keys meanwhile.
 
@@ -97,19 +99,19 @@ class Scanner:
             while await self._advance(work):
                 progress(check.checked_bytes)
         live = check.checked_bytes * await self._run_in_pool(size.fraction)
-        return Findings(search, index.estimate(check.keys), round(live))
+        return ScanResult(search, index.estimate(check.keys), round(live))
 
-    async def find_sessions(self, path: str) -> Findings:
+    async def find_sessions(self, path: str) -> ScanResult:
         """Only search the keys, and only if the database has a lease."""
         async with self._opened(path) as read:
             database = await self._run_in_pool(lambda: open_database(read, whole=True))
             if await self._run_in_pool(lambda: database.last_key(b"lease")) is None:
-                return Findings(None)
+                return ScanResult(None)
             search = KeySearch(_ENDINGS)
             work = _feed(zip(database.pairs(b"key")), search)
             while await self._advance(work):
                 pass
-        return Findings(search)
+        return ScanResult(search)
 
     @asynccontextmanager
     async def _opened(self, path: str) -> AsyncIterator[Read]:

@@ -62,7 +62,7 @@ from e2d.model.etcd import parse_line
 from e2d.snapshots.restoring import patroni
 from e2d.snapshots.restoring.key_editor import KeyEditor
 from e2d.snapshots.restoring.leases import prolong_leases, put_leases, renew_leases
-from e2d.snapshots.restoring.scanning import Findings, Scanner, check_beside
+from e2d.snapshots.restoring.scanning import Scanner, ScanResult, check_beside
 from e2d.snapshots.restoring.sessions import Edits, end_sessions
 from e2d.support.files import RunInPool, create_private_file, database_in, remove_file
 from e2d.support.machine.clock import wall_clock
@@ -126,7 +126,7 @@ class RestoreSteps:
         request: RestoreRequest,
         path: str,
         written_by: str,
-        known: Findings | None = None,
+        known: ScanResult | None = None,
     ) -> RestoredData:
         """
         Build the data from a snapshot file, and test it.
@@ -139,7 +139,7 @@ class RestoreSteps:
         size = await self.run_in_pool(partial(os.path.getsize, path))
         is_own = self._is_own(path)
 
-        async def walk() -> Findings:
+        async def walk() -> ScanResult:
             if known is not None:
                 return known
             if request.old_serves or self._member is not None:
@@ -168,7 +168,7 @@ class RestoreSteps:
             data = evolve(new, old_members=data.old_members)
         return await self._finish(request, data, found)
 
-    async def _check_pages(self, path: str, size: int) -> Findings:
+    async def _check_pages(self, path: str, size: int) -> ScanResult:
         def checked(done: int) -> None:
             self._progress(JobProgress("checking the pages", done, size))
 
@@ -281,7 +281,7 @@ class RestoreSteps:
         )
 
     async def _finish(
-        self, request: RestoreRequest, data: RestoredData, found: Findings
+        self, request: RestoreRequest, data: RestoredData, found: ScanResult
     ) -> RestoredData:
         await self.run_in_pool(partial(remove_file, self.snapshot))
         database = database_in(self.restored)
@@ -305,7 +305,7 @@ class RestoreSteps:
         return evolve(data, database_bytes=size, too_large=too_large)
 
     async def _end_sessions(
-        self, data: RestoredData, found: Findings
+        self, data: RestoredData, found: ScanResult
     ) -> tuple[Edits, bool]:
         """
         Revoke the leases of sessions; in a cluster of e2d's, also help Patroni.

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.keys.commands import keys
-from e2d.cli.keys.top import Findings, top_document, top_lines
+from e2d.cli.keys.top import KeyUsage, top_document, top_lines
 from e2d.cluster.maintenance.prefixes import (
     NO_WRITES,
     PrefixCounter,
@@ -24,7 +24,7 @@ from tests.cluster.builders import cluster
 
 def counted(
     names: Iterable[bytes], recent: RecentWrites | None = None, depth=1
-) -> Findings:
+) -> KeyUsage:
     """The result for new keys of 1 kB each."""
     counter = PrefixCounter(b"", depth, recent or NO_WRITES)
     for key in sorted(names):
@@ -35,10 +35,10 @@ def counted(
         revision=Revision(50),
         new_after=Revision(45),
     )
-    return Findings(found, recent)
+    return KeyUsage(found, recent)
 
 
-def rewritten(revisions: int = 40) -> Findings:
+def rewritten(revisions: int = 40) -> KeyUsage:
     """One of three keys was written 40 times, in a history of so many revisions."""
     written = {b"/b/1": Writes(40, 40_000)}
     recent = RecentWrites(by_key=written, revisions=40, kept_revisions=revisions)

@@ -11,7 +11,7 @@ from e2d.cluster.maintenance.defrag import (
     next_rest,
     why_not_now,
 )
-from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.membership.requests import RequestRefusal
 from e2d.cluster.restarts.orders import preview_defrag, with_order
 from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.cluster.restarts.rules import restart_reasons, rolling_restart
@@ -298,7 +298,7 @@ class OrderTests(SynchronousTestCase):
     def refusal(self, seen, task=Task.DEFRAG) -> str:
         """Why the order is refused."""
         found = with_order(Situation(seen, THREE), "uid 0", task)
-        self.assertIsInstance(found, Refusal)
+        self.assertIsInstance(found, RequestRefusal)
         return found.reason
 
     def test_preview(self) -> None:

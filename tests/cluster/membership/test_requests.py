@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.membership.members import MemberReport
 from e2d.cluster.membership.requests import (
-    Refusal,
+    RequestRefusal,
     find_member,
     members_to_remove,
     size_problem,
@@ -40,7 +40,7 @@ class MembersToRemoveTests(SynchronousTestCase):
     def going(self, size: int, *chosen: str) -> str:
         """Who goes, or why not."""
         found = members_to_remove(size, chosen, [*self.voters, NEW], self.order)
-        if isinstance(found, Refusal):
+        if isinstance(found, RequestRefusal):
             return found.reason
         return " ".join(each.name for each in found)
 
@@ -69,7 +69,7 @@ class FindMemberTests(SynchronousTestCase):
     def refused(self, word: str, *members: EtcdMember) -> str:
         """Why a word means nobody."""
         found = find_member(word, members)
-        assert isinstance(found, Refusal)
+        assert isinstance(found, RequestRefusal)
         return found.reason
 
     def test_by_name(self) -> None:
@@ -118,7 +118,7 @@ class FindMemberTests(SynchronousTestCase):
     def test_no_quorum(self) -> None:
         """A list that nobody proved names nobody."""
         found = find_member("n1", None)
-        assert isinstance(found, Refusal)
+        assert isinstance(found, RequestRefusal)
         self.assertIn("quorum", found.reason)
 
     def test_a_name_that_moves_the_cursor(self) -> None:
@@ -131,7 +131,7 @@ class FindMemberTests(SynchronousTestCase):
     def test_any_word(self, word: str) -> None:
         """Whatever is typed means one of the members, or is refused in one line."""
         found = find_member(word, THREE)
-        if isinstance(found, Refusal):
+        if isinstance(found, RequestRefusal):
             self.assertTrue(found.reason.isprintable())
             self.assertLess(len(found.reason), 2000)
         else:

@@ -58,7 +58,7 @@ from e2d.snapshots.restoring.drill.room import (
 )
 from e2d.snapshots.restoring.drill.workspace import Workspace
 from e2d.snapshots.restoring.fetching import SnapshotFetcher
-from e2d.snapshots.restoring.scanning import Findings, Scanner, check_beside
+from e2d.snapshots.restoring.scanning import Scanner, ScanResult, check_beside
 from e2d.snapshots.restoring.steps import RestoreSteps
 from e2d.support.deadlines import calling_later
 from e2d.support.files import RunInPool, database_in, explain_error
@@ -423,10 +423,10 @@ class Drill:
         outcome: Outcome,
         version: str,
         progress: Callable[[int], None],
-    ) -> Findings:
+    ) -> ScanResult:
         """Restore the snapshot for a scratch etcd, and examine it meanwhile."""
 
-        async def check() -> Findings:
+        async def check() -> ScanResult:
             found = await steps.scanner.check_pages(steps.snapshot, progress)
             await self._require(room_to_boot(found.index_bytes))
             if (await self._run_in_pool(self._free_room)).memory_bytes is None:
@@ -444,7 +444,7 @@ class Drill:
             )
         return found
 
-    def _with_memory(self, steps: RestoreSteps, found: Findings) -> RestoreSteps:
+    def _with_memory(self, steps: RestoreSteps, found: ScanResult) -> RestoreSteps:
         tools = self._tools.with_memory(etcd_bytes(found.index_bytes))
         return evolve(steps, tools=tools)
 
