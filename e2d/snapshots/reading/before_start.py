@@ -375,7 +375,9 @@ async def _log_part(
 def _require_heartbeats(
     folders: Iterable[ClusterFolder], heartbeats: Heartbeats, newest: SnapshotSource
 ) -> None:
-    """Refuse half a copy. See Note [Part of a store] in `e2d.archive.cluster_choice`."""
+    """
+    Refuse half a copy. See Note [Part of a store] in `e2d.archive.cluster_choice`.
+    """
     for folder in folders:
         if heartbeats[folder] is None:
             raise Incomplete(

@@ -1,11 +1,12 @@
 """
 Keeps a cluster from adding to backups whose history of writes differs from its own.
 
-See Note [Successors and forks] in `e2d.archive.cluster_choice`. A cluster that was restored
-by hand, rolled back or cloned would use the same folder of the snapshot store as the
-cluster that it came from. So a node compares the backups with its etcd before its first
-write to a folder, and again before each heartbeat (but see `_IDLE_HEARTBEATS`). If they
-differ, it raises the cluster's generation, which gives the cluster a new folder.
+See Note [Successors and forks] in `e2d.archive.cluster_choice`. A cluster that was
+restored by hand, rolled back or cloned would use the same folder of the snapshot store
+as the cluster that it came from. So a node compares the backups with its etcd before
+its first write to a folder, and again before each heartbeat (but see
+`_IDLE_HEARTBEATS`). If they differ, it raises the cluster's generation, which gives the
+cluster a new folder.
 
 A single voter at another address does so too, since it may be a clone. If nothing else
 differs, it notes that in etcd, so that no node reports a restore.
