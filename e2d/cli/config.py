@@ -29,9 +29,9 @@ from e2d.cli.terminal import (
     warn_of_ignored,
 )
 from e2d.config import (
+    ConfigProblem,
     ConfigurationError,
     Loaded,
-    Problem,
     read_configuration,
     show,
 )
@@ -83,8 +83,8 @@ def check(path: str | None, *, as_json: bool) -> None:
     """
     from e2d.support.exposure import exposure_warnings
 
-    errors: tuple[Problem, ...]
-    warnings: tuple[Problem, ...] = ()
+    errors: tuple[ConfigProblem, ...]
+    warnings: tuple[ConfigProblem, ...] = ()
     notice = ""
     path = _announced(service_file(_packaged_file())) if path is None else path
     try:
@@ -242,7 +242,9 @@ def load_or_refuse(path: str | None, needs: Needs) -> Loaded:
         raise WrongUsage(str(error)) from None
 
 
-def _unacknowledged(loaded: Loaded, *warnings: Problem) -> tuple[Problem, ...]:
+def _unacknowledged(
+    loaded: Loaded, *warnings: ConfigProblem
+) -> tuple[ConfigProblem, ...]:
     acknowledged = loaded.configuration.acknowledged
     return tuple(
         warning
@@ -252,7 +254,7 @@ def _unacknowledged(loaded: Loaded, *warnings: Problem) -> tuple[Problem, ...]:
     )
 
 
-def _print_warnings(notice: str, warnings: tuple[Problem, ...]) -> None:
+def _print_warnings(notice: str, warnings: tuple[ConfigProblem, ...]) -> None:
     """Print warnings to standard error."""
     if notice:
         click.echo(notice, err=True)
@@ -261,7 +263,9 @@ def _print_warnings(notice: str, warnings: tuple[Problem, ...]) -> None:
         echo(Advice("warning: ", warning, code), err=True)
 
 
-def _json_report(errors: tuple[Problem, ...], warnings: tuple[Problem, ...]) -> str:
+def _json_report(
+    errors: tuple[ConfigProblem, ...], warnings: tuple[ConfigProblem, ...]
+) -> str:
     report = {
         "ok": not errors,
         "errors": [_problem_document(problem) for problem in errors],
@@ -270,7 +274,7 @@ def _json_report(errors: tuple[Problem, ...], warnings: tuple[Problem, ...]) -> 
     return json.dumps(report, indent=2)
 
 
-def _problem_document(problem: Problem) -> dict[str, object]:
+def _problem_document(problem: ConfigProblem) -> dict[str, object]:
     place = problem.place
     return {
         "file": problem.source,
@@ -283,7 +287,7 @@ def _problem_document(problem: Problem) -> dict[str, object]:
     }
 
 
-def snapshot_warnings(loaded: Loaded) -> tuple[Problem, ...]:
+def snapshot_warnings(loaded: Loaded) -> tuple[ConfigProblem, ...]:
     """
     Find problems with the key files of snapshots.
 
@@ -302,7 +306,7 @@ def snapshot_warnings(loaded: Loaded) -> tuple[Problem, ...]:
     return tuple(_problem(loaded, "snapshot", str(e), file=e.path) for e in errors)
 
 
-def _slash_warnings(loaded: Loaded) -> Iterator[Problem]:
+def _slash_warnings(loaded: Loaded) -> Iterator[ConfigProblem]:
     """Say where the backups go if a store's URL may also name Go e2d's snapshot."""
     snapshot = loaded.configuration.snapshot
     urls = {"snapshot.file": snapshot.file, "snapshot.copy.file": snapshot.copy.file}
@@ -325,7 +329,7 @@ def _slash_warnings(loaded: Loaded) -> Iterator[Problem]:
         yield evolve(problem, code=Code.CONFIGURATION)
 
 
-def _password_warnings(loaded: Loaded) -> Iterator[Problem]:
+def _password_warnings(loaded: Loaded) -> Iterator[ConfigProblem]:
     """Find a password for etcd that is unusable here. Another machine may have it."""
     if (auth := loaded.configuration.etcd.auth) is None:
         return
@@ -342,7 +346,7 @@ def _password_warnings(loaded: Loaded) -> Iterator[Problem]:
         yield _problem(loaded, "etcd.auth", f"etcd.auth: {error}")
 
 
-def _hook_warnings(loaded: Loaded) -> Iterator[Problem]:
+def _hook_warnings(loaded: Loaded) -> Iterator[ConfigProblem]:
     """
     Yield a warning for each event hook whose program or URL file is unusable on this
     machine. These are not errors, since the configuration may be meant for another
@@ -362,7 +366,7 @@ def _hook_warnings(loaded: Loaded) -> Iterator[Problem]:
             yield _problem(loaded, "hooks", f"{hook.label(number)}: {error}")
 
 
-def _etcd_version_warnings(loaded: Loaded) -> Iterator[Problem]:
+def _etcd_version_warnings(loaded: Loaded) -> Iterator[ConfigProblem]:
     """Find an ``etcd.version`` that is not installed. Another machine may have it."""
     options = loaded.configuration.etcd
     if options.line is None:
@@ -385,7 +389,7 @@ def _etcd_version_warnings(loaded: Loaded) -> Iterator[Problem]:
         )
 
 
-def _client_auth_warnings(loaded: Loaded) -> Iterator[Problem]:
+def _client_auth_warnings(loaded: Loaded) -> Iterator[ConfigProblem]:
     """Find an etcd that needs certificates. Another machine may have a newer one."""
     from e2d.cli.version import installed_password_refusal
 
@@ -393,7 +397,7 @@ def _client_auth_warnings(loaded: Loaded) -> Iterator[Problem]:
         yield _problem(loaded, "certs.clientAuth", refusal)
 
 
-def _key_errors(loaded: Loaded) -> Iterator[Problem]:
+def _key_errors(loaded: Loaded) -> Iterator[ConfigProblem]:
     """
     Yield an error for a ``caKey`` or ``gossip.keysFile`` that is readable here but
     holds no valid key, since it would fail on any machine.
@@ -419,7 +423,7 @@ def _key_errors(loaded: Loaded) -> Iterator[Problem]:
             yield _problem(loaded, key, f"{key} {path}: {error}", remedy, path)
 
 
-def _certificate_problems(loaded: Loaded, *, errors: bool) -> Iterator[Problem]:
+def _certificate_problems(loaded: Loaded, *, errors: bool) -> Iterator[ConfigProblem]:
     """
     Find problems with the certificates: with ``errors`` those that would keep etcd here
     from serving, and otherwise the warnings.
@@ -483,7 +487,9 @@ def _to_be_issued(
             yield leaf, renewal, leaf.contents(authority, now)
 
 
-def _mixed_tls_problems(loaded: Loaded) -> tuple[list[Problem], list[Problem]]:
+def _mixed_tls_problems(
+    loaded: Loaded,
+) -> tuple[list[ConfigProblem], list[ConfigProblem]]:
     """The errors and the warnings about the stage of the switch to TLS."""
     from e2d.etcd.data.membership import MAXIMUM_LOG_BYTES
     from e2d.etcd.data.stage_check import skipped_stage
@@ -500,8 +506,8 @@ def _mixed_tls_problems(loaded: Loaded) -> tuple[list[Problem], list[Problem]]:
 
 def _problem(
     loaded: Loaded, key: str, message: str, remedy: str = "", file: str | None = None
-) -> Problem:
-    return Problem(
+) -> ConfigProblem:
+    return ConfigProblem(
         source=loaded.source,
         place=None,
         key=key,
