@@ -225,7 +225,7 @@ class DiscoveryService(InterruptibleService):
         answered = self._answered
         return DiscoveryReport(
             source=self._label,
-            problem=None if self._failure is None else self._failure.reason,
+            problem=None if self._failure is None else self._failure.problem,
             refused=isinstance(self._failure, DiscoveryRefused),
             age_seconds=None if answered is None else self._clock.seconds() - answered,
             instances={state.value: states.count(state) for state in InstanceState},

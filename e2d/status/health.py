@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from e2d.advice.problem import printed
 from e2d.model.codes import Code
 from e2d.model.summary import ENDPOINT_UNCHECKED, STORE_MAY_BE_MOVING
 from e2d.status.document import Cluster, Member, Status
@@ -89,4 +90,4 @@ def backup_risk(backups: SnapshotReport) -> str | None:
     # If the time of a restore is known, the settings merely leave it to an operator.
     doubt = backups.no_promise if backups.restore_seconds is None else None
     doubt = None if doubt in {STORE_MAY_BE_MOVING, ENDPOINT_UNCHECKED} else doubt
-    return backups.failure or backups.problem or doubt or backups.late
+    return backups.failure or printed(backups.problem) or doubt or backups.late

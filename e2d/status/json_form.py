@@ -10,6 +10,8 @@ from typing import Any, cast, get_args, get_origin, get_type_hints
 
 from attrs import fields, has
 
+from e2d.advice.problem import Problem
+
 Document = dict[str, Any]
 """A JSON object."""
 
@@ -18,12 +20,15 @@ def to_json(value: object) -> Any:  # noqa: ANN401 - any value of JSON
     """
     Convert an attrs instance to JSON values, omitting fields marked ``json: False``.
 
-    Times become RFC 3339 in UTC, in whole seconds: ``2026-01-02T03:04:05Z``.
+    Times become RFC 3339 in UTC, in whole seconds: ``2026-01-02T03:04:05Z``. A
+    `Problem` becomes its line, which `from_json` reads back as a text without a remedy.
     """
     match value:
         case datetime():
             whole = value.astimezone(UTC).replace(microsecond=0, tzinfo=None)
             return f"{whole.isoformat()}Z"
+        case Problem():
+            return str(value)
         case tuple() | list():
             return [to_json(item) for item in value]
         case Mapping():
@@ -58,7 +63,7 @@ def _read(kind: Any, value: object) -> object:  # noqa: ANN401 - any annotation
     if origin is Mapping:
         items = _of_type(dict, value).items()
         return {_read(parts[0], key): _read(parts[1], item) for key, item in items}
-    if has(kind):
+    if has(kind) and kind is not Problem:
         given = _of_type(dict, value)
         hints = _hints(kind)
         known = given.keys() & _names(kind)
@@ -72,6 +77,8 @@ def _read_single(kind: type, value: object) -> object:
         if moment.tzinfo is None:
             raise ValueError("a time without a zone")
         return moment
+    if kind is Problem:
+        return Problem(_of_type(str, value))
     if kind is float and type(value) is int:
         return value
     return _of_type(kind, value)

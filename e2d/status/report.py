@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from attrs import field, frozen
 
+from e2d.advice.problem import Problem
 from e2d.advice.target import Target
 from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID
 from e2d.model.etcd import LongLock
@@ -238,8 +239,8 @@ class ChangeLogReport:
 
     revision: int | None = None
     lag_seconds: float | None = None
-    problem: str | None = None
-    merge_problem: str | None = None
+    problem: Problem | None = None
+    merge_problem: Problem | None = None
     gaps: int | None = None
     writer: str | None = None
 
@@ -257,7 +258,7 @@ class CopyReport:
 
     store: str
     lag_seconds: float | None = None
-    problem: str | None = None
+    problem: Problem | None = None
     notes: tuple[str, ...] = ()
 
 
@@ -291,9 +292,9 @@ class SnapshotReport(LossCost):
     taking: bool = False
     taken: int = 0
     failures: int = 0
-    problem: str | None = None
+    problem: Problem | None = None
     last_seconds: float | None = None
-    prune_problem: str | None = None
+    prune_problem: Problem | None = None
     blind: bool = False
     changes: ChangeLogReport | None = None
     stored_age_seconds: float | None = None
@@ -315,7 +316,7 @@ class DiscoveryReport:
     """
 
     source: str
-    problem: str | None
+    problem: Problem | None
     refused: bool
     age_seconds: float | None
     instances: Mapping[str, int]

@@ -109,7 +109,7 @@ class Days:
             report.changes.merge_problem,
             *self._copy_problems,
         )
-        yield from filter(None, problems)
+        yield from map(str, filter(None, problems))
 
     def losses(self) -> Iterator[str]:
         """Restore the first and the last write that must be kept; yield failures."""

@@ -4,14 +4,9 @@ from types import SimpleNamespace
 
 from attrs import evolve
 
-from e2d.advice.problem import Problem
 from e2d.model import ChangeLogState
 from e2d.snapshots.feature import Backups
 from e2d.status.report import SnapshotReport
-
-
-def _problem(given):
-    return Problem(given) if isinstance(given, str) else given
 
 
 def parts(log=None, situation=None, copy=None, **own):
@@ -22,8 +17,8 @@ def parts(log=None, situation=None, copy=None, **own):
         state=lambda: ChangeLogState(2),
         is_writing=False,
         gaps=log and (log.gaps or 0),
-        problem=log and _problem(log.problem),
-        merge_problem=log and _problem(log.merge_problem),
+        problem=log and log.problem,
+        merge_problem=log and log.merge_problem,
     )
     return Backups(
         last_writes=None,
@@ -40,14 +35,13 @@ def parts(log=None, situation=None, copy=None, **own):
         loop=SimpleNamespace(last_situation=lambda: situation),
         snapshots=SimpleNamespace(
             report=lambda: report,
-            problem=_problem(report.problem),
-            prune_problem=_problem(report.prune_problem),
+            problem=report.problem,
+            prune_problem=report.prune_problem,
         ),
         log_wait=None,
         checks=None,
         heartbeats=SimpleNamespace(problem=None),
         drills=None,
         changes=log and changes,
-        copy=copy
-        and SimpleNamespace(report=lambda: copy, problem=_problem(copy.problem)),
+        copy=copy and SimpleNamespace(report=lambda: copy, problem=copy.problem),
     )

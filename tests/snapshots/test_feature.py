@@ -56,7 +56,9 @@ class BackupsTests(SynchronousTestCase):
 
     def test_copy(self) -> None:
         """The warning says what an unreadable copy means for a restore."""
-        (warning,) = parts(copy=CopyReport(store="", problem="denied")).warnings()
+        (warning,) = parts(
+            copy=CopyReport(store="", problem=Problem("denied"))
+        ).warnings()
         self.assertRegex(str(warning), "W62: .*denied; .*total loss needs an operator")
 
     def test_unrestorable(self) -> None:
@@ -180,8 +182,8 @@ class TakeoverTests(SynchronousTestCase):
 
     def failing(self, third):
         """The parts of node 1, whose writes fail too."""
-        log = ChangeLogReport(problem="refused")
-        node = parts(log, self.situation(third=third), problem="refused")
+        log = ChangeLogReport(problem=Problem("refused"))
+        node = parts(log, self.situation(third=third), problem=Problem("refused"))
         return evolve(node, heartbeats=SimpleNamespace(problem=Problem("refused")))
 
     def test_writer(self) -> None:

@@ -7,8 +7,10 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice.problem import Problem
 from e2d.status.document import Status, status_of
 from e2d.status.json_form import from_json, to_json
+from e2d.status.report import CopyReport
 from simulation.fake_daemon import failed_report
 from tests.status.samples import full_report, sent
 
@@ -23,6 +25,13 @@ class StatusTests(SynchronousTestCase):
         full, failed = full_report(), failed_report()
         self.assertEqual(from_json(Status, sent(full)), status_of(full))
         self.assertEqual(from_json(Status, sent(failed)), status_of(failed))
+
+    def test_problem(self) -> None:
+        """A problem is one line in the JSON, with its remedy."""
+        copy = CopyReport(store="s3://b", problem=Problem("403", "grant it"))
+        document = to_json(copy)
+        self.assertEqual(document["problem"], "403; grant it")
+        self.assertEqual(to_json(from_json(CopyReport, document)), document)
 
     def test_only_for_the_log(self) -> None:
         """Fields that are marked so stay out of the JSON."""

@@ -11,6 +11,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice import Advice, Command
+from e2d.advice.problem import Problem
 from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
 from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.cluster.situation import Situation
@@ -538,7 +539,8 @@ class BackupTests(EventCase):
         others = other_nodes(situation.peers, seen.gossip)
         report = evolve(serving_report(), at=seen.now_at, other_nodes=others)
         if self.policy.store:
-            report = parts(situation=situation, problem=problem).report(report)
+            failed = problem and Problem(problem)
+            report = parts(situation=situation, problem=failed).report(report)
         return verdict_of(status_of(report)).backups
 
     def lasts(self, problem=None, *, taken_at=NOON, changes=0, store=policy.store):

@@ -23,7 +23,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from e2d.advice.problem import Problem, printed
+from e2d.advice.problem import Problem
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.backups.scheduling import (
     RETRY_SECONDS,
@@ -187,9 +187,9 @@ class SnapshotService(Service):
             taking=self._taking,
             taken=self._taken,
             failures=self._failures,
-            problem=printed(self.problem),
+            problem=self.problem,
             last_seconds=self._last_seconds,
-            prune_problem=printed(self.prune_problem),
+            prune_problem=self.prune_problem,
             blind=self._taker.only_seals,
             users_unsaved_seconds=self._taker.unlogged.users_unsaved_seconds,
             unrestorable=self._taker.unlogged.unrestorable,

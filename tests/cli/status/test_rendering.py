@@ -9,6 +9,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice.problem import Problem
 from e2d.cli.status.rendering import status_lines
 from e2d.cli.text import Tone
 from e2d.cluster.situation import Situation
@@ -144,7 +145,7 @@ class StatusTests(SynchronousTestCase):
     def test_backups_fail(self) -> None:
         """The row says so before the age of the last one that worked."""
         report = full_report()
-        failing = evolve(report.snapshots, problem="the disk is full")
+        failing = evolve(report.snapshots, problem=Problem("the disk is full"))
         self.assertRegex(
             shown(evolve(report, snapshots=failing)),
             "snapshots backups are FAILING.*\n +newest 4 m old",

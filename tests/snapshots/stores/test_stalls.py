@@ -47,7 +47,7 @@ class StallTests(SavingCase):
     def assert_let_go(self) -> None:
         """No stream is open, and the status says why there is no snapshot."""
         self.assertEqual(self.etcd.open_streams, 0)
-        self.assertRegex(self.service.report().problem or "", HANGS)
+        self.assertRegex(str(self.service.report().problem), HANGS)
 
     def test_at_the_start(self) -> None:
         """No stream is opened before the store has answered."""
@@ -154,7 +154,7 @@ class StallTests(SavingCase):
         self.service._pace, held = Pace(DAY / 2), Deferred[None]()
         self.store.delays["remove"] = lambda: held
         self.saving.pass_seconds(DAY / 2 + 400)
-        self.assertIn("300 s", self.service.report().problem or "")
+        self.assertIn("300 s", str(self.service.report().problem))
         self.store.delays.clear()
         held.callback(None)
         self.saving.pass_seconds(INTERVAL)
@@ -164,7 +164,7 @@ class StallTests(SavingCase):
         """The attempts end, and the failure says why."""
         self.slow_down(400)
         self.saving.pass_seconds(INTERVAL + 4 * 400)
-        self.assertIn("is too slow", self.service.report().problem or "")
+        self.assertIn("is too slow", str(self.service.report().problem))
         self.assertEqual(self.etcd.open_streams, 0)
 
     def test_heartbeat(self) -> None:

@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import LogLevel
 from zope.interface.verify import verifyObject
 
+from e2d.advice.problem import Problem
 from e2d.cluster.backups.scheduling import Pace, Reason
 from e2d.cluster.etcd_keys import PREFIX, RANGE_END, LastSnapshot, read_keys
 from e2d.interfaces import ISnapshotControl, ObjectPage, SnapshotFailed, StoreError
@@ -183,7 +184,9 @@ class FailureTests(SavingCase):
         line = "No snapshot was taken: the disk is full"
         self.assertEqual(self.said(LogLevel.error), [line])
         report = self.service.report()
-        self.assertEqual((report.failures, report.problem), (2, "the disk is full"))
+        self.assertEqual(
+            (report.failures, report.problem), (2, Problem("the disk is full"))
+        )
         self.store.refusal = None
         self.saving.pass_seconds(INTERVAL)
         report = self.service.report()
@@ -198,7 +201,7 @@ class FailureTests(SavingCase):
         self.assertEqual(len(self.flushLoggedErrors(KeyError)), 1)
         report = self.service.report()
         self.assertEqual(report.failures, 1)
-        self.assertIn("bug", report.problem or "")
+        self.assertIn("bug", str(report.problem))
         self.store.refused = {}
         self.saving.pass_seconds(INTERVAL)
         self.assertEqual(self.service.report().problem, None)
@@ -225,7 +228,7 @@ class FailureTests(SavingCase):
         self.saving.pass_seconds(3600)
         (line,) = self.said(LogLevel.error)
         self.assertRegex(line, "memory:// .*has not answered for 300 s")
-        self.assertIn("has not answered", self.service.report().problem or "")
+        self.assertIn("has not answered", str(self.service.report().problem))
         self.store.held = None
         held.callback(None)
         self.saving.pass_seconds(0)
@@ -323,7 +326,7 @@ class ListingTests(SavingCase):
         self.saving.pass_seconds(2 * INTERVAL)
         report = self.service.report()
         self.assertEqual((report.taken, report.failures), (0, 3))
-        self.assertIn("a restore would not find it", report.problem or "")
+        self.assertIn("a restore would not find it", str(report.problem))
         self.hiding.restore()
         self.saving.pass_seconds(INTERVAL)
         self.assertIsNone(self.service.report().problem)

@@ -34,7 +34,7 @@ class LookTests(PruningCase):
         self.start()
         self.saving.pass_seconds(2 * RETRY_SECONDS)
         self.assertEqual(self.service.report().failures, 3)
-        self.assertIn("a bug", self.service.report().problem)
+        self.assertIn("a bug", str(self.service.report().problem))
         self.flushLoggedErrors(ZeroDivisionError)
         said = sorted(each.split(" failed")[0] for each in self.said(LogLevel.critical))
         self.assertEqual(said, ["A periodic task", "A snapshot"])  # watcher and look

@@ -6,6 +6,7 @@ from attrs import evolve
 
 from twisted.logger import LogLevel
 
+from e2d.advice.problem import Problem
 from e2d.interfaces import ObjectMissing, RemovalDenied, StoreError
 from e2d.model.codes import Code
 from tests.loop.one_node import OneNode
@@ -46,7 +47,7 @@ class PruningTests(PruningCase):
         self.store.refused = {"remove": StoreError("500")}
         self.start()
         self.take(3)
-        self.assertEqual(self.service.report().prune_problem, "500")
+        self.assertEqual(self.service.report().prune_problem, Problem("500"))
         self.store.refused = {}
         self.saving.pass_seconds(INTERVAL)
         self.assertIsNone(self.service.report().prune_problem)
@@ -116,7 +117,7 @@ class FailingTests(PruningCase):
     def test_paused(self) -> None:
         """A full store does not overrule a pause."""
         self.assertEqual(len(self.names), 5)
-        self.assertEqual(self.service.report().problem, str(FULL))
+        self.assertEqual(self.service.report().problem, Problem.of(FULL))
 
     def test_makes_room(self) -> None:
         """Old snapshots are removed all the same, so that new ones fit."""
@@ -185,7 +186,7 @@ class SteadyWarningTests(PruningCase):
             if writes:
                 self.saving.put()
             self.saving.pass_seconds(INTERVAL)
-            seen.add(self.service.report().prune_problem)
+            seen.add(str(self.service.report().prune_problem))
         self.assertEqual(seen, {problem})
         self.assertEqual(self.logged_problems(), [problem])
         self.store.locked = self.store.unreadable = frozenset()

@@ -481,7 +481,7 @@ class RemovalTests(Case):
         """A removal that succeeds and leaves the object is a failure."""
         self.patch(type(self.store), "remove", lambda *_: succeed(None))
         self.take(3, apart=1)
-        self.assertIn("still has", self.logging.nodes[0].report().merge_problem)
+        self.assertIn("still has", str(self.logging.nodes[0].report().merge_problem))
 
 
 class FormatTests(Case):

@@ -41,7 +41,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from e2d.advice.problem import Problem, printed
+from e2d.advice.problem import Problem
 from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import Mark, Position
 from e2d.cluster.backups.scheduling import Reason
@@ -239,8 +239,8 @@ class ChangeLogService(Service):
         return ChangeLogReport(
             revision=None if stored is None else stored.revision,
             lag_seconds=None if stored is None else self._lag(stored),
-            problem=printed(self.problem),
-            merge_problem=printed(self.merge_problem),
+            problem=self.problem,
+            merge_problem=self.merge_problem,
             gaps=self.gaps,
         )
 
@@ -632,9 +632,9 @@ class ChangeLogService(Service):
         return Problem.of(error)
 
     def _log_lag_change(self) -> None:
-        problem = self.report().problem
+        problem = self.problem
         if problem is not None and not self._reported:
-            self._log.warn("The change log is falling behind: {why}", why=problem)
+            self._log.warn("The change log is falling behind: {why}", why=str(problem))
         elif problem is None and self._reported and self._writing is not None:
             self._log.info("The change log has caught up")
         self._reported = problem is not None

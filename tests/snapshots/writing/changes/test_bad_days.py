@@ -69,7 +69,7 @@ class BadDayTests(LogCase):
         (spool / f"{1:06d}-{1:020d}").mkdir()
         self.log.start(0)
         self.log.write(35)
-        self.assertIn(str(spool), self.log.nodes[0].report().problem)
+        self.assertIn(str(spool), str(self.log.nodes[0].report().problem))
 
     def test_disk_full(self) -> None:
         """It leaves no part of a segment."""

@@ -170,7 +170,7 @@ class NoRoomTests(LargeCase):
             (list(self.spool.iterdir()), self.log.history.watches), ([], 1)
         )
         self.assertIn(
-            f"{self.spool} is nearly full", self.log.nodes[0].report().problem
+            f"{self.spool} is nearly full", str(self.log.nodes[0].report().problem)
         )
         self.store.refusal = None
         self.log.write(8)

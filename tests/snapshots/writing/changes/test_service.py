@@ -90,7 +90,7 @@ class RecordingTests(LogCase):
         self.store.refusal, first = AWAY, self.revision
         self.log.write(40)
         self.assertGreaterEqual(self.lag(), 40)
-        self.assertIn("away", self.log.nodes[0].report().problem)
+        self.assertIn("away", str(self.log.nodes[0].report().problem))
         self.log.kill(0)
         self.saving.forget_history()
         self.log.start(0)

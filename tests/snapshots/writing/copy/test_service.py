@@ -5,6 +5,7 @@ from twisted.internet.task import Clock
 from twisted.logger import Logger, LogLevel, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice.problem import Problem
 from e2d.interfaces import StoreError
 from e2d.snapshots.writing.copy.service import CopyService
 from tests.snapshots.writing.copy.copied import Copied
@@ -63,7 +64,7 @@ class ServiceTests(SynchronousTestCase):
         """The other node warns later, and a reload retries at once."""
         self.world.target.refused["create"] = StoreError("denied")
         self.pass_minutes(6)
-        self.assertEqual(self.copier.report().problem, "denied")
+        self.assertEqual(self.copier.report().problem, Problem("denied"))
         self.assertIsNone(self.other.report().problem)
         self.pass_minutes(15)
         self.assertIsNotNone(self.other.report().problem)
@@ -92,7 +93,7 @@ class ServiceTests(SynchronousTestCase):
         self.pass_minutes(11)
         self.assertTrue(self.world.copied_revision())
         for service in (self.copier, self.other):
-            self.assertIn("lost", service.report().problem or "")
+            self.assertIn("lost", str(service.report().problem))
             service.reload()
             self.clock.advance(1)
             self.assertIsNone(service.report().problem)
@@ -103,7 +104,7 @@ class ServiceTests(SynchronousTestCase):
         self.world.target.refused["create"] = StoreError("503")
         copier = self.start(lambda: True, 21600.0)
         self.pass_minutes(1)
-        self.assertEqual(copier.report().problem, "503")
+        self.assertEqual(copier.report().problem, Problem("503"))
         self.world.target.refused.clear()
         self.pass_minutes(6)
         self.assertIsNone(copier.report().problem)
