@@ -31,13 +31,14 @@ _SYNCS = "etcd_disk_wal_fsync_duration_seconds"
 _COMMITS = "etcd_disk_backend_commit_duration_seconds"
 _ROUND_TRIPS = "etcd_network_peer_round_trip_time_seconds"
 _LEADERS = "etcd_server_leader_changes_seen_total"
-_REVISION = "etcd_debugging_mvcc_current_revision"
+_WRITES = ("etcd_mvcc_put_total", "etcd_mvcc_delete_total")
 _SIZE = "etcd_mvcc_db_total_size_in_bytes"
 _STARTED = "process_start_time_seconds"
 _DESCRIPTORS = ("process_open_fds", "process_max_fds")
 _QUOTA = ("etcd_mvcc_db_total_size_in_use_in_bytes", "etcd_server_quota_backend_bytes")
 METRICS = (
-    *(_SYNCS, _COMMITS, _ROUND_TRIPS, _LEADERS, _REVISION, _SIZE, _STARTED),
+    *(_SYNCS, _COMMITS, _ROUND_TRIPS, _LEADERS, _SIZE, _STARTED),
+    *_WRITES,
     *_DESCRIPTORS,
     *_QUOTA,
 )
@@ -94,6 +95,8 @@ class Sample:
     """
     etcd's performance between two scrapes. A figure that was not measured is None.
 
+    :param writes_per_second: puts and deletes, also those within transactions. The
+        deletion of a range counts once.
     :param sync_seconds: an upper bound of the 99th percentile of WAL syncs.
     :param round_trip_seconds: the round trip time to the slowest peer.
     :param leader_changes: the number of leader changes in the last ten minutes.
@@ -252,7 +255,7 @@ class Performance:
         """
         old = self._scrapes[-2]
         new = self._scrapes[-1]
-        writes = max(0, new.get(_REVISION, 0) - old.get(_REVISION, 0))
+        writes = sum(max(0, new.get(name, 0) - old.get(name, 0)) for name in _WRITES)
         round_trips = [
             period.mean for peer in self._peers for period in self._round_trips(peer, 1)
         ]

@@ -228,7 +228,8 @@ class SampleTests(PerformanceCase):
 
     def test_figures(self):
         """They cover the time since the scrape before."""
-        self.metrics["etcd_debugging_mvcc_current_revision"] += 150
+        self.metrics["etcd_mvcc_put_total"] += 120
+        self.metrics["etcd_mvcc_delete_total"] += 30
         self.metrics["etcd_mvcc_db_total_size_in_bytes"] = 4096
         self.scrape()
         last = self.performance.samples[-1]
