@@ -228,8 +228,9 @@ def _name_missing_voters(situation: Situation) -> Wait:
         or Advice(
             "start the other members. If they are gone for good, ",
             Command("e2d recover"),
-            " creates a new cluster from the remaining data, but can lose writes: read"
-            " `e2d explain E2D-W05` first",
+            " first shows what is missing, and which names to give to --gone. With"
+            " those, it creates a new cluster from the remaining data, but can lose"
+            " writes: read `e2d explain E2D-W05` first",
         ),
     )
 
