@@ -25,7 +25,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.stopping import safe_to_stop
 from e2d.interfaces import IDaemonView, IEtcdServer, IGossipRing
 from e2d.loop.act import StepRunner
-from e2d.model import GossipState, RingView, Serving
+from e2d.model import RingView, Serving, format_id
 from e2d.model.codes import Code
 from e2d.model.etcd import line_text
 from e2d.model.summary import NodeSummary
@@ -37,7 +37,7 @@ from e2d.status.node_status import (
 from e2d.status.order_status import recovery_report, recovery_warnings, restart_report
 from e2d.status.report import ChildReport, Report, SettingsReport
 from e2d.status.ring_report import RingReport
-from e2d.status.ring_status import ring_report, ring_warnings
+from e2d.status.ring_status import Absences, ring_report, ring_warnings
 from e2d.status.settings_status import difference_warning, dropped_store_warning
 from e2d.status.summary import SteadySummary, other_nodes
 from e2d.status.warnings import StatusWarning, choices, coded
@@ -81,6 +81,7 @@ class Reporter(BaseReporter):
     _ring: IGossipRing | None = None
     _summary: SteadySummary = field(factory=SteadySummary, init=False)
     _clocks: PeerClocks = field(factory=PeerClocks, init=False)
+    _absences: Absences = field(factory=Absences, init=False)
     _turn_report: _TurnReport = field(factory=_TurnReport, init=False)
 
     def report(self) -> Report:
@@ -178,17 +179,22 @@ class Reporter(BaseReporter):
     def _ring_report(
         self, view: RingView, now: float, observation: Observation | None
     ) -> RingReport:
-        local = None if observation is None else observation.local_name
-        if view.members is not None and observation is not None:
-            names = {member.name for member in view.members}
-            departed = [
-                member
-                for member in observation.gossip or ()
-                if member.gossip_state is GossipState.FORGOTTEN
-                and member.name not in names
-            ]
-            view = evolve(view, members=(*view.members, *departed))
-        return ring_report(view, now, local)
+        if view.members is None or observation is None:
+            return ring_report(view, now, observation and observation.local_name)
+        names = {member.name for member in view.members}
+        departed = [
+            member
+            for member in observation.gossip or ()
+            if not member.gossip_state.live and member.name not in names
+        ]
+        view = evolve(view, members=(*view.members, *departed))
+        answering = {
+            format_id(member_id)
+            for member_id, answer in observation.answers.items()
+            if answer
+        }
+        ring = ring_report(view, now, observation.local_name)
+        return self._absences.timed(ring, answering, now)
 
     def _child_report(self, now: float, observation: Observation | None) -> ChildReport:
         child = self._server.state()

@@ -49,6 +49,7 @@ from e2d.status.warnings import display_order
 
 if TYPE_CHECKING:
     from e2d.cluster.etcd_keys import LastSnapshot
+    from e2d.cluster.membership.members import MemberReport
     from e2d.model import Pause
 
 
@@ -411,7 +412,7 @@ def _members(report: Report) -> Iterator[Member]:
             peer_urls=member.peer_urls,
             client_urls=member.client_urls,
             standing=None if judged is None else judged.health,
-            since_seconds=None if judged is None else judged.since_seconds,
+            since_seconds=None if judged is None else _since(judged, report.ring),
             node=None if judged is None else judged.node,
             problem=None if judged is None else judged.problem,
             problem_seconds=None if judged is None else judged.problem_seconds,
@@ -421,6 +422,18 @@ def _members(report: Report) -> Iterator[Member]:
             leaving=member.member_id in cluster.leaving,
             outlook=None if answer else outlooks.get(format_id(member.member_id)),
         )
+
+
+def _since(member: MemberReport, ring: RingReport | None) -> float | None:
+    """For how long a member has failed, including any time without a quorum."""
+    times = [member.since_seconds]
+    if member.health in ("unheard", "silent"):
+        times += [
+            node.unreachable_seconds
+            for node in (ring and ring.members) or ()
+            if node.member_id == format_id(member.member_id)
+        ]
+    return max((seconds for seconds in times if seconds is not None), default=None)
 
 
 def _lag(answer: EtcdStatus, leader: EtcdStatus | None) -> int | None:

@@ -17,6 +17,8 @@ class RingMemberReport:
     :param address: where it gossips.
     :param rank: its state in the ring, as the value of a `e2d.model.GossipState`.
     :param for_seconds: how long this e2d has seen it in that state.
+    :param unreachable_seconds: for how long neither it nor its etcd has answered, in
+        whichever states; None if one of them does.
     :param kind: ``e2d``; ``original``; ``unreadable`` if this version can't decode its
         metadata; ``silent`` if it has none.
     :param unreadable: why its metadata can't be decoded; None if it can.
@@ -34,6 +36,7 @@ class RingMemberReport:
     for_seconds: float
     incarnation: int
     kind: str
+    unreachable_seconds: float | None = None
     unreadable: str | None = None
     own_cluster: bool | None = None
     status: str | None = None

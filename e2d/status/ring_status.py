@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
-from attrs import evolve
+from attrs import define, evolve, field
 
 from e2d.cluster.wording import list_names
 from e2d.model import (
@@ -71,6 +71,43 @@ def ring_report(view: RingView, now: float, local: NodeName | None) -> RingRepor
         traffic=view.traffic,
         tcp_only=tuple(map(str, view.tcp_only[:MEMBERS_REPORTED])),
     )
+
+
+@define(eq=False)
+class Absences:
+    """
+    Times for how long nodes have been unreachable.
+
+    Gossip begins to count again with each state of a lost node, and the wait for a
+    member's removal does so with each quorum.
+    """
+
+    _lost_at: dict[str, float] = field(factory=dict)
+
+    def timed(
+        self, ring: RingReport, answering: Collection[str], now: float
+    ) -> RingReport:
+        """
+        Add ``unreachable_seconds`` to the nodes of a report.
+
+        :param answering: the IDs of the members whose etcd answers.
+        """
+        if ring.members is None:
+            return ring
+        self._lost_at = {
+            node.name: now
+            if node.member_id in answering
+            else self._lost_at.get(node.name, now - node.for_seconds)
+            for node in ring.members
+            if node.rank != GossipState.ALIVE.value
+        }
+        members = (
+            evolve(node, unreachable_seconds=now - self._lost_at[node.name])
+            if node.name in self._lost_at and node.member_id not in answering
+            else node
+            for node in ring.members
+        )
+        return evolve(ring, members=tuple(members))
 
 
 def ring_warnings(report: RingReport | None) -> Iterator[StatusWarning]:

@@ -94,6 +94,7 @@ class RingReadsTests(SynchronousTestCase):
                         "for_seconds": 4.0,
                         "incarnation": 2,
                         "kind": "e2d",
+                        "unreachable_seconds": None,
                         "unreadable": None,
                         "own_cluster": True,
                         "status": "pending",

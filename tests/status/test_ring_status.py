@@ -27,6 +27,7 @@ from e2d.model import (
 from e2d.status.ring_report import RingClash, RingMemberReport
 from e2d.status.ring_status import (
     MEMBERS_REPORTED,
+    Absences,
     ring_report,
     ring_warnings,
     same_cluster,
@@ -306,3 +307,34 @@ class WarningsTests(SynchronousTestCase):
         clash = evolve(self.CLASH, ours=False)
         report = ring_report(clashing(clash), NOW, LOCAL)
         self.assertEqual(list(ring_warnings(report)), [])
+
+
+class AbsenceTests(SynchronousTestCase):
+    """For how long a node has been unreachable."""
+
+    def setUp(self) -> None:
+        """Given a node that has been suspected for ten seconds."""
+        self.absences = Absences()
+        self.assertEqual(self.after(0, GossipState.SUSPECT), 10)
+
+    def after(self, seconds: int, rank: GossipState, *answering: str) -> float | None:
+        """The figure at a later time, when it has had this rank for ten seconds."""
+        now = NOW + seconds
+        node = evolve(member("n2", rank, digest()), since=now - 10)
+        ring = ring_report(view(node), now, LOCAL)
+        return self.absences.timed(ring, answering, now).members[0].unreachable_seconds
+
+    def test_goes_on(self) -> None:
+        """The count does not begin again with a new state."""
+        self.assertEqual(self.after(20, GossipState.DEAD), 30)
+        self.assertEqual(self.after(60, GossipState.FORGOTTEN), 70)
+
+    def test_back(self) -> None:
+        """It begins again after the node has been alive."""
+        self.assertIsNone(self.after(20, GossipState.ALIVE))
+        self.assertEqual(self.after(60, GossipState.SUSPECT), 10)
+
+    def test_etcd_answers(self) -> None:
+        """The time in which only its e2d was missing does not count."""
+        self.assertIsNone(self.after(20, GossipState.DEAD, "a1"))
+        self.assertEqual(self.after(25, GossipState.DEAD), 5)

@@ -268,7 +268,8 @@ def _node_state(
     if node is None:
         return Tone.BAD, "unreachable"
     if node.rank != GossipState.ALIVE.value:
-        return Tone.BAD, f"unreachable for at least {duration_text(node.for_seconds)}"
+        seconds = node.unreachable_seconds or node.for_seconds
+        return Tone.BAD, f"unreachable for at least {duration_text(seconds)}"
     summary = status.summary_from(node.name)
     if summary is None:
         return Tone.UNKNOWN, "reachable"

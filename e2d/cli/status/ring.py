@@ -136,11 +136,16 @@ def _health_text(ring: RingReport) -> str:
     return f"this node or its network is slow: {late}"
 
 
+def _absence(member: RingMemberReport) -> str:
+    if member.unreachable_seconds is None:
+        return f"in this state for {duration_text(member.for_seconds)}"
+    return f"unreachable for {duration_text(member.unreachable_seconds)}"
+
+
 def _missing_nodes(ring: RingReport) -> Iterator[str]:
     for rank in NAMED_RANKS:
         texts = [
-            f"{node_name(member)} ({member.address}) in this state for"
-            f" {duration_text(member.for_seconds)}"
+            f"{node_name(member)} ({member.address}) {_absence(member)}"
             for member in ring.members or ()
             if member.rank == rank
         ]
