@@ -45,6 +45,8 @@ class StoreState(Enum):
 class NewestBackup:
     """
     The newest backup in the store. For a backup of Go e2d, only ``source`` is known.
+
+    :param stored_bytes: the size of its snapshot.
     """
 
     source: SnapshotSource
@@ -53,6 +55,7 @@ class NewestBackup:
     cluster_name: str | None = None
     revision: int | None = None
     taken_at: datetime | None = None
+    stored_bytes: int = 0
     is_shared: bool = False
     is_encrypted: bool = False
     warning: str | None = field(default=None, eq=False)

@@ -171,7 +171,11 @@ class BackupBuilder:
             key_settings=compared_keys.settings,
             claims=self._claims(),
             timeline=TimelineReader(
-                clock=clock, wall_clock=wall_clock, store=stores.searched, loop=loop
+                clock=clock,
+                wall_clock=wall_clock,
+                store=stores.searched,
+                loop=loop,
+                on_change=partial(check.current_answer, max_age=0.0),
             ),
             taker=taker,
             log_wait=log_wait,

@@ -12,6 +12,7 @@ from e2d import advice
 from e2d.advice import Advice
 from e2d.advice.masking import masked_query
 from e2d.advice.problem import Problem
+from e2d.archive.names import SnapshotName
 from e2d.cluster.backups.cautious import encryption_wait
 from e2d.cluster.backups.change_log import (
     backup_conditions,
@@ -27,6 +28,7 @@ from e2d.cluster.backups.inventory import Inventory
 from e2d.cluster.backups.read_back import lost_writes
 from e2d.cluster.backups.snapshots import own_snapshot, snapshots_are_late, unsaved_for
 from e2d.cluster.observation import Observation
+from e2d.cluster.peers import own_lineage
 from e2d.cluster.recovery.steps import Salvage, Salvaged
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
@@ -236,7 +238,8 @@ class Backups(Feature):
         if (situation := self._loop.last_situation()) is not None:
             own = self._with_cluster(own, situation, report.at)
             if (observation := situation.observation).keys and observation.status:
-                report = evolve(report, last_snapshot=own_snapshot(observation))
+                newest = own_snapshot(_with_newest_snapshot(observation))
+                report = evolve(report, last_snapshot=newest)
                 report = evolve(report, recorded_snapshot=observation.keys.snapshot)
             elif observation.denied is not None:  # others may have taken newer ones
                 report = evolve(report, recorded_snapshot=report.last_snapshot)
@@ -276,6 +279,7 @@ class Backups(Feature):
         return evolve(
             own,
             changes=changes,
+            encrypted=_is_encrypted(observation),
             interval=snapshot_interval(situation),
             stored_age_seconds=None
             if newest_at is None
@@ -358,11 +362,44 @@ class Backups(Feature):
         if unwritten:
             yield unwritten.after("no heartbeat was written to the snapshot store: ")
         elif situation and not waiting:  # a symptom, which either would explain
-            yield snapshots_are_late(
-                situation.observation, snapshot_interval(situation)
-            )
+            observation = _with_newest_snapshot(situation.observation)
+            yield snapshots_are_late(observation, snapshot_interval(situation))
         if situation and not (waiting or self.taker.only_seals):
             yield _doubt(situation)
+
+
+def _with_newest_snapshot(observation: Observation) -> Observation:
+    """
+    For the status, replace etcd's record of the last snapshot if the store has a later
+    one. A full database refuses that record, but the snapshot counts.
+    """
+    keys, last = observation.keys, own_snapshot(observation)
+    stored = observation.store.newest if observation.store else None
+    name = SnapshotName.parse(stored.source.snapshot) if stored else None
+    if keys is None or last is None or stored is None or name is None:
+        return observation
+    if name.taken_at <= last.taken_at or not last.name.startswith(f"{name.folder}/"):
+        return observation
+    newest = evolve(
+        last,
+        name=str(name),
+        revision=name.revision,
+        taken_at=name.taken_at,
+        stored_bytes=stored.stored_bytes,
+        is_encrypted=stored.is_encrypted,
+    )
+    return evolve(observation, keys=evolve(keys, snapshot=newest))
+
+
+def _is_encrypted(observation: Observation) -> bool | None:
+    """Whether the newest snapshot is encrypted. Without quorum, the store tells."""
+    last = own_snapshot(_with_newest_snapshot(observation))
+    if last and last.is_encrypted is not None:
+        return last.is_encrypted
+    stored = observation.store and observation.store.newest
+    if stored and stored.lineage and stored.lineage == own_lineage(observation):
+        return stored.is_encrypted
+    return None
 
 
 def _doubt(situation: Situation) -> Problem | None:

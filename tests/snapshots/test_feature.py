@@ -9,9 +9,16 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice.problem import Problem
 from e2d.api.metrics import _snapshots
+from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.cluster.backups.drills import DrillRecord
 from e2d.cluster.situation import Situation
-from e2d.model import ChangeLogState, StoreAnswer, StoreState
+from e2d.model import (
+    ChangeLogState,
+    NewestBackup,
+    SnapshotSource,
+    StoreAnswer,
+    StoreState,
+)
 from e2d.status.report import ChangeLogReport, CopyReport
 from tests.cluster.backups.builders import OLD, READY, WRITES, saved_before, seeing
 from tests.cluster.builders import lasting
@@ -117,6 +124,53 @@ class BackupsTests(SynchronousTestCase):
         situation = Situation(lost(evolve(answer, newest=None, doubt="two")), POLICY)
         said = parts(situation=situation).report(report)
         self.assertEqual(said.snapshots.stored_age_seconds, 90)
+
+    def unrecorded(self, **changes):
+        """An old record in etcd, and an encrypted snapshot of now in the store."""
+        seen = saved_before(HEALTHY, 100_000)
+        folder = ClusterFolder.parse(seen.keys.snapshot.name.rpartition("/")[0])
+        name = SnapshotName(
+            folder=evolve(folder, **changes),
+            revision=seen.status.revision,
+            taken_at=seen.now_at.replace(microsecond=0),
+            version="0badf00d",
+        )
+        newest = NewestBackup(
+            source=SnapshotSource(str(name)),
+            lineage=name.folder.lineage,
+            stored_bytes=99,
+            is_encrypted=True,
+        )
+        return evolve(seen, store=evolve(seen.store, newest=newest))
+
+    def test_unrecorded_snapshot(self) -> None:
+        """A snapshot that a full etcd could not record is the newest, and not late."""
+        node = parts(situation=Situation(self.unrecorded(), POLICY))
+        last = node.report(full_report()).last_snapshot
+        self.assertEqual((last.version, last.stored_bytes), ("0badf00d", 99))
+        self.assertEqual(list(node.warnings()), [])
+
+    def test_snapshot_of_another_cluster(self) -> None:
+        """It does not count as this cluster's, however new it is."""
+        seen = self.unrecorded(cluster_id=7)
+        said = parts(situation=Situation(seen, POLICY)).report(full_report())
+        self.assertEqual(said.last_snapshot, seen.keys.snapshot)
+
+    def test_encrypted(self) -> None:
+        """The newest snapshot decides. Without quorum the store tells, if anything."""
+
+        def encrypted(seen):
+            node = parts(situation=Situation(seen, POLICY))
+            return node.report(full_report()).snapshots.encrypted
+
+        seen = self.unrecorded()
+        record = evolve(seen.keys.snapshot, is_encrypted=False)
+        seen = evolve(seen, keys=evolve(seen.keys, snapshot=record))
+        cut_off = evolve(seen, keys=None, members=None, lineage=seen.keys.lineage)
+        self.assertIs(encrypted(seen), True)
+        self.assertIs(encrypted(evolve(seen, store=None)), False)
+        self.assertIs(encrypted(cut_off), True)
+        self.assertIsNone(encrypted(evolve(cut_off, store=None)))
 
     def test_restored(self) -> None:
         """The snapshot from before a restore stays in the metrics, for the alerts."""
@@ -229,7 +283,7 @@ class RemedyTests(SynchronousTestCase):
 
     def test_heartbeat(self) -> None:
         """Its error replaces the warning that snapshots are late."""
-        late = Situation(saved_before(HEALTHY, 100_000), POLICY)
+        late = Situation(saved_before(evolve(HEALTHY, store=None), 100_000), POLICY)
         heartbeats = SimpleNamespace(problem=self.ERROR)
         self.assertIn("old", parts(situation=late).problem())
         self.check(evolve(parts(situation=late), heartbeats=heartbeats))

@@ -73,11 +73,12 @@ def backups_section(status: Status, timeline: Timeline | None, *, warned: bool) 
             ("Can be restored", _restorable(timeline, spans, now)),
             ("Change log", None if is_cut_off else _change_log(status, snapshots)),
             ("Newest snapshot", _newest(status, timeline)),
+            ("Encrypted", _encrypted(snapshots)),
             ("Copy", copy_text(snapshots.copy) if snapshots.copy else "not configured"),
             ("Drill", _drill(drill, now) if can_tell or _has_run(drill) else None),
         ),
         element("ul", remarks, class_="rows note") if remarks else None,
-        aside=_total_loss(status, snapshots, warned=warned or bool(timeline.problem)),
+        aside=_total_loss(status, snapshots, timeline, warned=warned),
     )
 
 
@@ -90,7 +91,13 @@ def _is_listing_stale(timeline: Timeline, now: datetime) -> bool:
     )
 
 
-def _total_loss(status: Status, snapshots: Snapshots, *, warned: bool) -> Tag:
+def _is_empty(timeline: Timeline) -> bool:
+    return bool(timeline.listed_at and not (timeline.snapshots or timeline.problem))
+
+
+def _total_loss(
+    status: Status, snapshots: Snapshots, timeline: Timeline, *, warned: bool
+) -> Tag:
     phrases = loss_phrases(snapshots)
     caveat = snapshots.no_promise
     if caveat and phrases is None:
@@ -100,10 +107,12 @@ def _total_loss(status: Status, snapshots: Snapshots, *, warned: bool) -> Tag:
         return state(
             Tone.UNKNOWN, "The cost of a total loss is not known on this node."
         )
+    if _is_empty(timeline):  # the rest of the status follows in a moment
+        return state(Tone.BAD, "The store lists no snapshot of this cluster.")
     lost_writes, restore_time = phrases
     wait: Content = [". The restore would take ", element("b", restore_time)]
     return state(
-        Tone.CAUTION if warned or caveat else Tone.GOOD,
+        Tone.CAUTION if warned or caveat or timeline.problem else Tone.GOOD,
         "If all machines failed now, you would lose ",
         element("b", lost_writes),
         None if status.agent else wait,
@@ -184,12 +193,23 @@ def _change_log(status: Status, snapshots: Snapshots) -> Content:
 
 def _newest(status: Status, timeline: Timeline) -> Content:
     recorded = status.snapshots.newest if status.snapshots else None
-    newest = recorded or next(reversed(timeline.snapshots), None)
+    known = filter(None, (recorded, *timeline.snapshots[-1:]))
+    newest = max(known, key=lambda snapshot: snapshot.taken_at, default=None)
     if newest is None:
         return "none yet" if lacks_first_snapshot(status) else None
-    size = f", {format_size(recorded.stored_bytes)}" if recorded else ""
-    details = quiet(f"revision {newest.revision}{size}")
-    return [ago(newest.taken_at, status.at), ", ", details]
+    details = f"revision {newest.revision}"
+    if _is_empty(timeline):
+        details = "but the store does not list it"
+    elif recorded and newest is recorded:
+        details += f", {format_size(recorded.stored_bytes)}"
+    return [ago(newest.taken_at, status.at), ", ", quiet(details)]
+
+
+def _encrypted(snapshots: Snapshots) -> Content:
+    if snapshots.encrypted is None:
+        return None
+    words = "yes" if snapshots.encrypted else state(Tone.CAUTION, "no")
+    return [words, " ", quiet("(the newest snapshot)")]
 
 
 def _has_run(drill: Drill | None) -> bool:

@@ -341,6 +341,7 @@ class StoreSurvey:
             cluster_name=manifest.cluster_name,
             revision=point.revision,
             taken_at=point.reached_at,
+            stored_bytes=manifest.stored_bytes,
             is_shared=heartbeat is not None and heartbeat.is_shared,
             is_encrypted=bool(manifest.keys),
         )

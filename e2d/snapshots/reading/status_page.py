@@ -49,12 +49,18 @@ No second listing is started meanwhile.
 
 @define(eq=False, repr=False, kw_only=True)
 class TimelineReader:
-    """Caches the timeline of backups for the status page. Needs no etcd or quorum."""
+    """
+    Caches the timeline of backups for the status page. Needs no etcd or quorum.
+
+    :param on_change: called when the newest snapshot has changed or vanished. The rest
+        of the status reads the store more rarely, and must not contradict the timeline.
+    """
 
     _clock: IReactorTime
     _wall_clock: Callable[[], datetime]
     _store: ISnapshotStore
     _loop: ILoop
+    _on_change: Callable[[], object] = lambda: None
     _log: Logger = field(factory=Logger)
     _timeline: Timeline = field(factory=Timeline, init=False)
     _began: float | None = field(default=None, init=False)
@@ -108,7 +114,11 @@ class TimelineReader:
             )
             catalogue = Catalogue(snapshots=tuple(stored), unfinished=(), unknown=())
             histories = Histories(contents_of(self._store, catalogue), folder)
+            before = self._timeline
             self._timeline = await self._timeline_of(runs, histories.line_of(lineage))
+            is_same = before.snapshots[-1:] == self._timeline.snapshots[-1:]
+            if before.listed_at is None or not is_same:
+                self._on_change()
         except (StoreError, ArchiveError) as error:
             self._timeline = evolve(self._timeline, problem=str(error))
         finally:

@@ -190,6 +190,23 @@ class BackupTests(SynchronousTestCase):
             Shown(report, listed(span(3600, 60, (1, 9)))).bars("span"), [(0, 73)]
         )
 
+    def test_emptied_store(self):
+        """Nothing is promised once the listing is empty."""
+        words = Shown(backed_up(), listed())["backups"]
+        self.assertNotIn("you would lose", words)
+        self.assertIn("10 m ago, but the store does not list it", words)
+
+    def test_newest_snapshot(self):
+        """It is never older than one on the time line."""
+        page = Shown(backed_up(), listed(snapshots=[(600, 7), (30, 12)]))
+        self.assertIn("Newest snapshot 30 s ago, revision 12 ", page["backups"])
+
+    def test_encrypted(self):
+        """What is not known passes for neither answer."""
+        for encrypted, words in ((True, "yes"), (False, "no ("), (None, "not known")):
+            page = Shown(backed_up(encrypted=encrypted), listed())
+            self.assertIn(f"Encrypted {words}", page["backups"])
+
     def test_no_copy(self):
         """A copy that nobody asked for is no unknown."""
         self.assertIn("Copy not configured", Shown(backed_up(), listed())["backups"])

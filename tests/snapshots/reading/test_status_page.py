@@ -47,7 +47,9 @@ class TimelineTests(SynchronousTestCase):
             wall_clock=self.cluster.saving.wall_clock,
             store=self.store,
             loop=SimpleNamespace(last_situation=lambda: self.situation),
+            on_change=lambda: self.changes.append(self.clock.seconds()),
         )
+        self.changes = []
         self.situation = None
 
     def serve(self, logged=None):
@@ -127,6 +129,15 @@ class TimelineTests(SynchronousTestCase):
         del self.cluster.store.content[str(lost)]
         (span,) = self.reader.current().spans
         self.assertEqual(span.last_revision, lost.first - 1)
+
+    def test_on_change(self):
+        """The first listing is news, and so is one without the newest snapshot."""
+        for _ in range(2):
+            self.reader.current()
+            self.clock.advance(10)
+        self.remove(".snap")
+        self.reader.current()
+        self.assertEqual(self.changes, [0, 20])
 
     def test_only_on_demand(self):
         """Calls share a listing, and there is none without them."""
