@@ -38,7 +38,7 @@ from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.jobs import job_for, start_when_due
 from e2d.cluster.recovery.steps import Salvage, Salvaged, StartJob
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import Halt, Wait
+from e2d.cluster.steps import Halt, Obstacle, Wait
 from e2d.model import (
     ChildFailed,
     HoldsMember,
@@ -193,8 +193,10 @@ def halt_on_damage(situation: Situation) -> Halt | None:
     )
 
 
-def explain_not_restored(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+def explain_not_restored(step: Obstacle, situation: Situation) -> Obstacle:
     """Add why ``recovery.onDamage: restore`` does not act to a report of a failure."""
+    if step is None:
+        return None
     if step.code is Code.BACKING_OFF and (remedy := restoring_remedy(situation)):
         return evolve(step, remedy=remedy)
     if is_damaged(situation):

@@ -2,14 +2,17 @@
 Decides what this node does next: an observation in, one plan out. Pure.
 
 The rules are tried in order, and the first that returns something decides.
-`e2d.cluster.guards` says what forbids a step, whichever rule wants it. The steps are
-values: only `e2d.loop.act` carries them out.
+`e2d.cluster.guards` says what forbids a step, whichever rule wants it. If the node
+does not act, the explanations say why. The steps are values: only `e2d.loop.act`
+carries them out.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from typing import assert_never
+
+from attrs import evolve
 
 from e2d.cluster.announcement import health_conditions
 from e2d.cluster.backups.behind import held_back_conditions, stop_behind
@@ -37,7 +40,7 @@ from e2d.cluster.diagnosis.causes import (
     explain_by_lost_address,
     reach_conditions,
 )
-from e2d.cluster.diagnosis.chart import explain_inherited, with_chart_values
+from e2d.cluster.diagnosis.chart import explain_chart_values, explain_inherited
 from e2d.cluster.diagnosis.cut_off import cut_off_conditions, explain_cut_off
 from e2d.cluster.diagnosis.leader import leader_conditions
 from e2d.cluster.diagnosis.lost_majority import explain_lost_majority
@@ -68,7 +71,7 @@ from e2d.cluster.recovery.rules import (
     recovery_conditions,
     wait_for_recovery,
 )
-from e2d.cluster.recovery.two_clusters import report_other_cluster
+from e2d.cluster.recovery.two_clusters import explain_other_cluster
 from e2d.cluster.restarts.reservation import reservation_conditions
 from e2d.cluster.rollback import rollback_conditions, set_aside_old_data
 from e2d.cluster.serving import (
@@ -101,7 +104,7 @@ from e2d.cluster.startup import (
     wait_for_start,
     wait_for_stop,
 )
-from e2d.cluster.steps import Halt, Plan, Step, Wait
+from e2d.cluster.steps import Halt, Obstacle, Plan, Step, Wait
 from e2d.cluster.trust.client_auth import restart_spare, stop_unguarded
 from e2d.cluster.trust.reloading import reload_without_lock
 from e2d.model import Absent, ChildFailed, ChildState, Serving, Starting, Stopping
@@ -171,6 +174,40 @@ WHILE_SERVING: tuple[Rule, ...] = (
     change_cluster,
 )
 
+type Explanation = Callable[[Obstacle, Situation], Obstacle]
+"""
+A function that rewords or replaces an obstacle if it knows more, or else returns it.
+
+It never sees a plan that acts, and cannot make one.
+"""
+
+# The table of explanations. Unlike the rules, all of them are applied, each to the
+# result of the one before. So a later row has the last word: one that replaces the
+# obstacle discards what earlier rows have added, and later rows see its new code.
+#
+# The first part corrects the answer of a rule, which sees only its own subject. The
+# next turn is timed for the corrected answer.
+CORRECTIONS: tuple[Explanation, ...] = (
+    explain_no_new_clients,
+    explain_by_old_holders,
+    explain_no_password,
+    explain_lost_majority,
+    explain_cut_off,  # withdraws the advice to restore, if the cluster still serves
+    explain_twin,  # a twin must be neither restored nor reconnected
+    explain_not_added,
+)
+
+# The second part names the cause, also where a guard has forbidden the rule's step.
+CAUSES: tuple[Explanation, ...] = (
+    explain_by_tls,
+    explain_other_cluster,
+    explain_by_failure,
+    explain_chart_values,  # reads the remedy that the rows above have chosen
+    explain_inherited,  # the errors that the rows above have added are not the cause
+    explain_not_restored,
+    explain_by_lost_address,  # no other remedy works without the address
+)
+
 
 def _rules(child: ChildState) -> Sequence[Rule]:
     match child:
@@ -194,42 +231,36 @@ def plan(situation: Situation) -> Plan:
     """
     rules = _rules(situation.observation.child)
     answers = (answer for rule in rules if (answer := rule(situation)) is not None)
-    decided = explain_no_new_clients(next(answers), situation)
-    if isinstance(decided, Wait | Halt):
-        decided = explain_by_old_holders(decided, situation)
-        decided = explain_no_password(decided, situation)
-        decided = explain_cut_off(explain_lost_majority(decided, situation), situation)
-        decided = explain_not_added(explain_twin(decided, situation), situation)
+    decided = next(answers)
     if not isinstance(decided, Plan):
         decided = plan_of(decided, look_again_after(decided, situation))
-    explained = explain_by_tls(_allowed(decided, situation), situation)
-    return _with_cause(report_other_cluster(explained, situation), situation)
+    step = _explained(decided, CORRECTIONS, situation) or _forbidden(decided, situation)
+    if step is not None:
+        decided = plan_of(step, look_again_after(step, situation))
+    step = _explained(decided, CAUSES, situation)
+    if step is None:
+        return decided
+    due = step.due if isinstance(step, Wait) else decided.due  # a halt stops no timer
+    return evolve(plan_of(step, decided.look_again), due=due)
 
 
-def _with_cause(decided: Plan, situation: Situation) -> Plan:
-    """Add the error that explains why a plan only waits or halts."""
-    if lost := explain_by_lost_address(decided, situation):
-        return plan_of(lost, decided.look_again)
-    match decided.steps:
-        case (Wait() | Halt() as step,):
-            explained = explain_inherited(step, situation) or with_chart_values(
-                explain_by_failure(step, situation), situation
-            )
-            explained = explain_not_restored(explained, situation)
-            return (
-                decided if explained is step else plan_of(explained, decided.look_again)
-            )
-        case _:
-            return decided
+def _explained(
+    decided: Plan, explanations: Sequence[Explanation], situation: Situation
+) -> Wait | Halt | None:
+    """The plan's new obstacle; None if the plan acts, or no explanation applies."""
+    before = decided.steps[0] if decided.steps else None
+    if not isinstance(before, Wait | Halt | None):
+        return None
+    step = before
+    for explain in explanations:
+        step = explain(step, situation)
+    return None if step is before else step
 
 
-def _allowed(decided: Plan, situation: Situation) -> Plan:
-    """Return the plan if its steps are allowed, or else a plan that says why not."""
-    for step in decided.steps:
-        reason = forbidden(step, situation)
-        if reason is not None:
-            return plan_of(reason, look_again_after(reason, situation))
-    return decided
+def _forbidden(decided: Plan, situation: Situation) -> Wait | Halt | None:
+    """The reason why a step of the plan is forbidden; None if all are allowed."""
+    reasons = (forbidden(step, situation) for step in decided.steps)
+    return next(filter(None, reasons), None)
 
 
 def conditions(situation: Situation) -> Sequence[Condition]:

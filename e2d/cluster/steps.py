@@ -355,6 +355,10 @@ class Halt:
     setting: str | None = None
 
 
+type Obstacle = Wait | Halt | None
+"""Why a node does not act; None if all is well, and there is nothing to do."""
+
+
 Step = (
     RecordBootstrap
     | StartCluster

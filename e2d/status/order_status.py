@@ -40,10 +40,9 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
     view = situation.recovery
     keys = situation.observation.keys
     order = view.order
-    awaits = what_recovery_awaits(situation)
-    awaits = awaits and explain_twin(awaits, situation)
+    awaits = explain_twin(what_recovery_awaits(situation), situation)
     if awaits is not None:
-        explained = explain_cut_off(awaits, situation)
+        explained = explain_cut_off(awaits, situation) or awaits
         remedy = None if serves_elsewhere(situation) else awaits.remedy
         awaits = explain_by_failure(
             Wait(code=awaits.code, reason=explained.reason, remedy=remedy), situation

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import EnableAuth, Halt, Wait
+from e2d.cluster.steps import EnableAuth, Obstacle, Wait
 from e2d.model.codes import Code
 
 CORRECT_FILE = "correct the password file; e2d reads it again by itself"
@@ -18,12 +18,12 @@ _WITHOUT_LOGIN = frozenset(
 """The codes that a healthy etcd gets if e2d cannot ask it anything."""
 
 
-def explain_no_password(decided: Wait | Halt, situation: Situation) -> Wait | Halt:
+def explain_no_password(step: Obstacle, situation: Situation) -> Obstacle:
     """Name an unreadable password file in place of its symptom."""
     observation = situation.observation
     error = observation.password_error
-    if not error or observation.status or decided.code not in _WITHOUT_LOGIN:
-        return decided
+    if not (step and error) or observation.status or step.code not in _WITHOUT_LOGIN:
+        return step
     return Wait(
         code=Code.DENIED,
         reason=f"e2d cannot log in to etcd: {error}",

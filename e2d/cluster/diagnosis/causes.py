@@ -42,7 +42,7 @@ from e2d.cluster.membership.members import (
 )
 from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Membership, Situation
-from e2d.cluster.steps import Halt, Plan, Wait
+from e2d.cluster.steps import Halt, Obstacle, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import (
     Address,
@@ -301,19 +301,19 @@ def nobody_is_reached(membership: Membership) -> Iterator[Problem]:
 # -- a node that waits or halts ---------------------------------------------------
 
 
-def explain_by_lost_address(plan: Plan, situation: Situation) -> Wait | None:
-    """The wait for a lost address, unless the plan acts or halts for another cause."""
-    for step in plan.steps:
-        if not isinstance(step, Wait | Halt):
-            return None
+def explain_by_lost_address(step: Obstacle, situation: Situation) -> Obstacle:
+    """Report a lost address, unless this node halts for another cause."""
+    if isinstance(step, Halt):
         traits = step.code.traits
-        if isinstance(step, Halt) and not (traits.needs_members or traits.looks_lost):
-            return None
-    return situation.observation.failures.lost_address
+        if not (traits.needs_members or traits.looks_lost):
+            return step
+    return situation.observation.failures.lost_address or step
 
 
-def explain_by_failure(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+def explain_by_failure(step: Obstacle, situation: Situation) -> Obstacle:
     """Add to a symptom the error that explains it, and advise that error's remedy."""
+    if step is None:
+        return None
     observation = situation.observation
     child = observation.child
     pid = child.pid if isinstance(child, Starting | Serving) else None

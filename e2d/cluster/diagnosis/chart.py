@@ -19,7 +19,7 @@ from e2d.cluster.diagnosis.quorum import (
 from e2d.cluster.membership.size import odd
 from e2d.cluster.recovery.cautious import restores_from_survivors
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import Halt, Wait
+from e2d.cluster.steps import Halt, Obstacle, Wait
 from e2d.cluster.wording import list_names
 from e2d.model.codes import Code
 
@@ -28,20 +28,20 @@ _MOVE_SYMPTOMS = frozenset(
 )
 
 
-def explain_inherited(step: Wait | Halt, situation: Situation) -> Wait | Halt | None:
+def explain_inherited(step: Obstacle, situation: Situation) -> Obstacle:
     """
-    Say what a pod needs to serve on the volumes of another chart; None in other cases.
+    Say what a pod needs to serve on the volumes of another chart.
 
     The old names no longer resolve, but that error is not the one to repair.
     """
     policy = situation.policy
-    if step.code not in _MOVE_SYMPTOMS or not is_chart_pod(policy.peer_url):
-        return None
+    if not (step and step.code in _MOVE_SYMPTOMS and is_chart_pod(policy.peer_url)):
+        return step
     voter_list, presence = newest_voter_list(situation), voter_presence(situation)
     if voter_list is None or presence is None or situation.recovery.has_work:
-        return None
+        return step
     if any(is_chart_pod(url) for voter in voter_list.voters for url in voter.peer_urls):
-        return None
+        return step
     if presence.voters > policy.required_size:
         return evolve(
             step,
@@ -50,7 +50,7 @@ def explain_inherited(step: Wait | Halt, situation: Situation) -> Wait | Halt | 
             remedy="uninstall the release, which keeps the volumes; once its pods are"
             f" gone, install it again with replicas={odd(presence.voters)}",
         )
-    return _advise_recover(step, situation, presence) if presence.all_moved else None
+    return _advise_recover(step, situation, presence) if presence.all_moved else step
 
 
 def _advise_recover(
@@ -73,8 +73,10 @@ def _advise_recover(
     return evolve(step, reason=reason, remedy=remedy)
 
 
-def with_chart_values(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+def explain_chart_values(step: Obstacle, situation: Situation) -> Obstacle:
     """In a pod, add to a remedy the values of the Helm chart that it concerns."""
+    if step is None:
+        return None
     remedy = step.remedy or ""
     setting = step.setting if isinstance(step, Halt) else None
     values = chart_values(remedy, situation.policy.peer_url, setting)

@@ -31,7 +31,7 @@ from e2d.cluster.recovery.watching import (
     long_interval,
 )
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import Halt, Wait
+from e2d.cluster.steps import Halt, Obstacle, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import StoredCluster, format_id
 from e2d.model.codes import Code
@@ -183,11 +183,11 @@ def _unless_quorum_is_near(step: Wait | Halt, situation: Situation) -> Wait | Ha
     return evolve(step, remedy=remedy)
 
 
-def explain_cut_off(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+def explain_cut_off(step: Obstacle, situation: Situation) -> Obstacle:
     """
     Reword a wait or halt if the cluster is not lost, but serves without this node.
     """
-    if not step.code.traits.looks_lost:
+    if step is None or not step.code.traits.looks_lost:
         return step
     serves = serves_elsewhere(situation, certain=True)
     if serves is None and step.code in _WITHOUT_QUORUM:

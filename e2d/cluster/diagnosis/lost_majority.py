@@ -20,14 +20,14 @@ from e2d.cluster.recovery.fencing import (
 from e2d.cluster.recovery.orders import LOST_FOR_GOOD, can_open, may_order
 from e2d.cluster.recovery.voter_lists import why_survivors_may_be_missing
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import Halt, Wait
+from e2d.cluster.steps import Obstacle
 from e2d.cluster.wording import list_names
 from e2d.model.codes import Code
 
 _NEEDS_QUORUM = {Code.STARTING, Code.NO_QUORUM, Code.NOT_ENOUGH, Code.NOT_INVITED}
 
 
-def explain_lost_majority(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+def explain_lost_majority(step: Obstacle, situation: Situation) -> Obstacle:
     """
     Reword a wait or halt if a majority of the voters is lost.
 
@@ -35,7 +35,8 @@ def explain_lost_majority(step: Wait | Halt, situation: Situation) -> Wait | Hal
     help.
     """
     view = situation.recovery
-    if step.code not in _NEEDS_QUORUM or len(view.held) != 1 or view.has_work:
+    may_be_lost = len(view.held) == 1 and not view.has_work
+    if step is None or step.code not in _NEEDS_QUORUM or not may_be_lost:
         return step
     fence = fence_by_data(situation, view.held[0])
     if fence is None or any(

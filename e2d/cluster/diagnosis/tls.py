@@ -16,7 +16,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from e2d.advice import Advice, Command, joined
-from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.quorum import (
     local_member_id,
     newest_voter_list,
@@ -24,7 +23,7 @@ from e2d.cluster.diagnosis.quorum import (
 )
 from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import Halt, Plan, Wait
+from e2d.cluster.steps import Halt, Obstacle, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import ChildFailed, ProblemKind
 from e2d.model.codes import Code
@@ -125,18 +124,16 @@ _TLS_SYMPTOMS = frozenset(
 """The codes of the symptoms that a refused TLS connection can cause."""
 
 
-def explain_by_tls(plan: Plan, situation: Situation) -> Plan:
+def explain_by_tls(step: Obstacle, situation: Situation) -> Obstacle:
     """
-    Replace a plan that only reports a symptom of a TLS fault by one that names it.
+    Replace a symptom of a TLS fault by a wait that names it.
 
-    A plan that takes an action is returned unchanged. One that says that all is well is
-    replaced, too: etcd may serve on connections that were opened before a certificate
-    expired, while new ones are refused.
+    It also does so if all seems well: etcd may serve on connections that were opened
+    before a certificate expired, while new ones are refused.
     """
-    if not _may_be_tls_symptom(plan, situation.observation):
-        return plan
-    step = mixed_tls(situation) or _refused(situation.observation)
-    return plan if step is None else plan_of(step, plan.look_again)
+    if step is not None and not _may_be_tls_symptom(step, situation.observation):
+        return step
+    return mixed_tls(situation) or _refused(situation.observation) or step
 
 
 def _refused(observation: Observation) -> Wait | None:
@@ -150,19 +147,13 @@ def _refused(observation: Observation) -> Wait | None:
     )
 
 
-def _may_be_tls_symptom(plan: Plan, observation: Observation) -> bool:
-    """Whether a plan is idle, or waits or halts for a reason that TLS can cause."""
-    if not plan.steps:
-        return True
-    last = plan.steps[-1]
+def _may_be_tls_symptom(step: Wait | Halt, observation: Observation) -> bool:
     child = observation.child
-    if not isinstance(last, Wait | Halt):
-        return False
-    if last.code is Code.ORIGINALS:
+    if step.code is Code.ORIGINALS:
         return False  # etcd would not be started with good certificates either
     if isinstance(child, ChildFailed):
         return child.problem.kind is ProblemKind.CERTIFICATE
-    return last.code in _TLS_SYMPTOMS
+    return step.code in _TLS_SYMPTOMS
 
 
 def certificate_warnings(observation: Observation, code: str | None) -> Sequence[str]:

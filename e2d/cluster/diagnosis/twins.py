@@ -32,7 +32,7 @@ from e2d.cluster.diagnosis.cut_off import is_beating
 from e2d.cluster.recovery.fencing import PROVED, fences
 from e2d.cluster.recovery.watching import long_interval
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import Halt, Wait
+from e2d.cluster.steps import Halt, Obstacle
 from e2d.cluster.wording import duration_text
 from e2d.model import OrderKind
 from e2d.model.codes import Code
@@ -146,8 +146,10 @@ def twin_halt(situation: Situation) -> Halt:
     )
 
 
-def explain_twin(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+def explain_twin(step: Obstacle, situation: Situation) -> Obstacle:
     """Replace a wait or halt for a lost cluster, if these nodes are its twin."""
+    if step is None:
+        return None
     looks_lost = step.code.traits.looks_lost or step.code in _HALTS_OF_A_COPY
     is_twin = has_twin(situation) or is_stopped_for_twin(situation)
     if looks_lost and is_twin and _lacks_quorum(situation):

@@ -14,7 +14,7 @@ from e2d.advice.problem import Problem
 from e2d.cluster.conditions import Behind
 from e2d.cluster.membership.members import title
 from e2d.cluster.situation import Membership, Situation
-from e2d.cluster.steps import Plan, Step, Wait
+from e2d.cluster.steps import Halt, Obstacle, Wait
 from e2d.model.codes import Code
 
 NO_NEW_CLIENTS = Wait(
@@ -66,13 +66,8 @@ def stalled_warnings(membership: Membership) -> Iterator[Problem]:
             )
 
 
-def explain_no_new_clients(decided: Step | Plan, situation: Situation) -> Step | Plan:
-    """Report that the local etcd ignores new clients, unless e2d acts or halts."""
+def explain_no_new_clients(step: Obstacle, situation: Situation) -> Obstacle:
+    """Report that the local etcd ignores new clients, unless e2d halts."""
     observation = situation.observation
-    is_idle = isinstance(decided, Plan) and not decided.steps
     applies = observation.ignores_new_clients and observation.quorum
-    return (
-        NO_NEW_CLIENTS
-        if applies and (is_idle or isinstance(decided, Wait))
-        else decided
-    )
+    return NO_NEW_CLIENTS if applies and not isinstance(step, Halt) else step

@@ -12,7 +12,7 @@ from math import ceil
 from e2d.advice import Advice, Command
 from e2d.cluster.peers import Peer
 from e2d.cluster.situation import Membership, Situation
-from e2d.cluster.steps import Halt, Wait
+from e2d.cluster.steps import Obstacle, Wait
 from e2d.cluster.wording import mebibytes
 from e2d.model import Alarm
 from e2d.model.codes import Code
@@ -59,13 +59,13 @@ def is_named_spare(situation: Situation) -> bool:
     return any(situation.observation.node_id in state.spares for state in states)
 
 
-def explain_not_added(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+def explain_not_added(step: Obstacle, situation: Situation) -> Obstacle:
     """
     Replace the wait for an invitation, if this node is a spare or falls short of the
     demands.
     """
     observation = situation.observation
-    if step.code not in (Code.NOT_INVITED, Code.NO_SEAT):
+    if step is None or step.code not in (Code.NOT_INVITED, Code.NO_SEAT):
         return step
     if step.code is Code.NOT_INVITED and is_named_spare(situation):
         reason = "the cluster already has all its members; this node waits as a spare"

@@ -37,7 +37,7 @@ from e2d.cluster.recovery.steps import (
     StopEtcd,
 )
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import Halt, Step, Wait
+from e2d.cluster.steps import Obstacle, Step, Wait
 from e2d.cluster.wording import countdown
 from e2d.model import (
     Alarm,
@@ -129,9 +129,9 @@ def await_old_holders(situation: Situation) -> Wait | None:
     return None
 
 
-def explain_by_old_holders(step: Wait | Halt, situation: Situation) -> Wait | Halt:
+def explain_by_old_holders(step: Obstacle, situation: Situation) -> Obstacle:
     """Say why a node cannot join yet, while the restorer holds etcd back."""
-    if step.code in (Code.NOT_INVITED, Code.RESTORING):
+    if step is not None and step.code in (Code.NOT_INVITED, Code.RESTORING):
         for node in situation.recovery.others:
             if not node.running and (seconds := _wait_in(node.state.record)):
                 return Wait(code=Code.RESTORING, reason=_reason(node.name, seconds))

@@ -17,10 +17,7 @@ chooses one: see `e2d.cluster.recovery.keeping`.
 
 from __future__ import annotations
 
-from attrs import evolve
-
 from e2d.advice import ELSEWHERE, Advice, Command, joined
-from e2d.cluster.describing import plan_of
 from e2d.cluster.guards import must_not_run, two_clusters
 from e2d.cluster.recovery.choosing import offers_advice
 from e2d.cluster.recovery.generations import (
@@ -31,7 +28,7 @@ from e2d.cluster.recovery.generations import (
 from e2d.cluster.recovery.quarantine import needs_quarantine
 from e2d.cluster.recovery.watching import WATCHED_INTERVALS, long_interval
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import Halt, Plan, Wait
+from e2d.cluster.steps import Halt, Obstacle
 from e2d.model import Serving, StoredCluster
 from e2d.model.codes import Code
 from e2d.model.recovery import RestoreOffer
@@ -119,25 +116,18 @@ def _goes_on(situation: Situation, other: StoredCluster) -> bool:
     return after > child.since + LATE_SECONDS and asked_at - after < lately
 
 
-def report_other_cluster(decided: Plan, situation: Situation) -> Plan:
-    """
-    Replace the control loop's idle or waiting plan with a halt for an operator, if two
-    clusters share the snapshot store.
-    """
+def explain_other_cluster(step: Obstacle, situation: Situation) -> Obstacle:
+    """Halt for an operator if two clusters share the snapshot store."""
     view = situation.recovery
     other = other_generation(situation)
-    last = decided.steps[-1] if decided.steps else None
-    is_lesser = isinstance(last, Halt) and last.code in _LESSER_HALTS
-    if other is None or not (is_lesser or isinstance(last, Wait | None)):
-        return decided
+    if other is None or (isinstance(step, Halt) and step.code not in _LESSER_HALTS):
+        return step
     if view.has_work or needs_quarantine(situation) or two_clusters(situation):
-        return decided
+        return step
     assert view.local.holds is not None
     own = generation_of(situation, view.local.holds)
-    also = ""
-    if isinstance(last, Wait | Halt):
-        also = Advice(f"; also {last.code.value}: ", last.reason)
-    halt = Halt(
+    also = "" if step is None else Advice(f"; also {step.code.value}: ", step.reason)
+    return Halt(
         code=Code.TWO_IN_STORE,
         reason=Advice(
             "two clusters use the snapshot store, so no snapshots are pruned: this"
@@ -146,7 +136,6 @@ def report_other_cluster(decided: Plan, situation: Situation) -> Plan:
         ),
         remedy=choice_advice(situation, other),
     )
-    return evolve(plan_of(halt, decided.look_again), due=decided.due)
 
 
 def choice_advice(situation: Situation, other: Generation) -> str:
