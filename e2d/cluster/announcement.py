@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from enum import Enum, auto
 from typing import assert_never
 
 from attrs import evolve
@@ -169,6 +170,37 @@ For e2d it only matters whether any such node exists; the names help an operator
 """
 
 
+class NoStore(Enum):
+    """
+    Why a node offers no snapshot store, so that the others skip it as a writer.
+
+    Gossip has an empty ``store`` for all four. Only the first also lacks ``store_id``.
+    """
+
+    NOT_CONFIGURED = auto()
+    """The node has no ``snapshot.file``."""
+    FAILING = auto()
+    """It cannot write the heartbeat, without which the cluster would look lost."""
+    OUTVOTED = auto()
+    """More voters have another store than have this node's."""
+    GIVES_WAY = auto()
+    """Another node has more cautious settings: see Note [Giving way]."""
+
+
+def why_no_store(situation: Situation) -> NoStore | None:
+    """Why this node offers no snapshot store to its cluster; None if it offers one."""
+    observation = situation.observation
+    if situation.policy.store is None:
+        return NoStore.NOT_CONFIGURED
+    if observation.store_fails and observation.quorum:
+        return NoStore.FAILING
+    if has_minority_store(situation):
+        return NoStore.OUTVOTED
+    if gives_way(situation, snapshot_interval(situation)):
+        return NoStore.GIVES_WAY
+    return None
+
+
 def own_state(
     situation: Situation,
     *,
@@ -188,16 +220,12 @@ def own_state(
     if running and before is not None and before.data is DataKind.HOLDS:
         # etcd runs on the data and did not answer: nothing has changed.
         member = before.member
-    # Then another node writes the heartbeat: a cluster without one looks lost.
-    hides_store = observation.store_fails and observation.quorum
-    hides_store |= has_minority_store(situation)
-    hides_store |= gives_way(situation, snapshot_interval(situation))
     return PeerState(
         data=data,
         member=member,
         required_size=situation.policy.required_size,
         bootstrap_record=observation.bootstrap_record,
-        store=None if hides_store else situation.policy.store,
+        store=None if why_no_store(situation) else situation.policy.store,
         paused=situation.pause is not None,
         unanswered=tuple(
             sorted(

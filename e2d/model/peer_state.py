@@ -234,7 +234,8 @@ class PeerState:
     :param member: the member whose data it holds or held; None: none, or not known.
     :param required_size: its ``requiredClusterSize``.
     :param bootstrap_record: its record of proposals; None: it can't be read.
-    :param store: a short hash of its snapshot store's URL; None: it has no store.
+    :param store: a short hash of its snapshot store's URL; None if it offers none: see
+        `e2d.cluster.announcement.NoStore`.
     :param paused: whether an operator has paused it.
     :param unanswered: etcd members that do not answer it.
     :param invitation: its offer to a node to join, if it is the coordinator.
@@ -295,6 +296,11 @@ class PeerState:
     store_id: str | None = None
     spares: tuple[NodeID, ...] = ()
     data_end: DataEnd | None = None
+
+    @property
+    def offers_store(self) -> bool:
+        """Whether the sender has a snapshot store, and is willing to write to it."""
+        return self.store is not None
 
 
 @frozen(kw_only=True)

@@ -6,7 +6,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.announcement import own_state
+from e2d.cluster.announcement import NoStore, own_state, why_no_store
 from e2d.cluster.observation import Observation
 from e2d.cluster.policy import Policy
 from e2d.cluster.situation import Situation
@@ -75,6 +75,14 @@ class OwnStateTests(SynchronousTestCase):
         policy, failing = evolve(THREE, store="s3"), evolve(cluster(), store_fails=True)
         self.assertEqual(said(cluster(), policy=policy).store, "s3")
         self.assertIsNone(said(failing, policy=policy).store)
+        self.assertIs(why_no_store(Situation(failing, policy)), NoStore.FAILING)
+
+    def test_store_not_configured(self) -> None:
+        """Such a node sends no ID of a store either."""
+        self.assertIs(why_no_store(Situation(cluster(), THREE)), NoStore.NOT_CONFIGURED)
+        self.assertEqual(
+            (said(cluster()).store, said(cluster()).store_id), (None, None)
+        )
 
     def test_whole(self) -> None:
         """Everything that decisions of others need."""

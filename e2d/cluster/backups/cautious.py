@@ -4,7 +4,7 @@ Gives the backups to a node with the cautious settings, while the nodes differ. 
 Note [Giving way]
 
 One ranking serves all duties: the keys in the order of `Cautious`. A node gives way if
-one that ranks higher is willing to write. It then reports no store, as if that failed,
+one that ranks higher is willing to write. It then offers no store, as if that failed,
 and an agent reports a failure. So all nodes skip it, and count the same turns. The
 best of the willing nodes never gives way, whatever values it lacks.
 

@@ -128,7 +128,9 @@ def working_writer(situation: Situation) -> str | None:
     """Another node that writes the change log, and reports no failure of its store."""
     agents = situation.observation.agents
     failing: set[str] = {
-        peer.name for peer in situation.peers if peer.state and not peer.state.store
+        peer.name
+        for peer in situation.peers
+        if peer.state and not peer.state.offers_store
     }
     failing.update(
         agent.name for agent in (agents.all if agents else ()) if agent.fails

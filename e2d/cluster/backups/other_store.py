@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2d.cluster.backups.snapshots import has_store
+from e2d.cluster.backups.snapshots import offers_store
 from e2d.cluster.conditions import Condition, NoOtherWriter
 from e2d.cluster.diagnosis.settings import STORE_KEYS, differences, is_lasting
 from e2d.cluster.membership.members import MemberView, title
@@ -53,7 +53,7 @@ def other_store_problem(situation: Situation) -> str:
 
 
 def _others_with_store(membership: Membership) -> list[MemberView]:
-    return [view for view in membership.voters if not view.local and has_store(view)]
+    return [view for view in membership.voters if not view.local and offers_store(view)]
 
 
 def _no_writer(membership: Membership) -> str | None:

@@ -42,13 +42,13 @@ def writer_conditions(situation: Situation) -> Sequence[Condition]:
         agent = observation.agents.writer
         writers = [agent.name] if agent else writers
     elif (membership := situation.membership) and not is_quarantined(situation):
-        # One of these has the turn: a voter hides its store while its writes fail.
+        # One of these has the turn: a voter offers no store while its writes fail.
         writers = writers if any(view.local for view in membership.voters) else []
         writers += [
             view.peer.name
             for view in membership.voters
             if not view.local and view.peer and membership.can_coordinate(view)
-            if view.state and view.state.store is not None
+            if view.state and view.state.offers_store
         ]
     else:
         return ()

@@ -121,7 +121,7 @@ def has_turn(situation: Situation, interval: float) -> bool:
     able = [
         view
         for view in membership.voters
-        if membership.can_coordinate(view) and has_store(view)
+        if membership.can_coordinate(view) and offers_store(view)
     ]
     fit = [view for view in able if is_fit(view, membership)] or able
     order = sorted(
@@ -184,12 +184,12 @@ def member_instances(situation: Situation | None) -> InstanceView | None:
     return None if observation.store is None else observation.instances
 
 
-def has_store(view: MemberView) -> bool:
+def offers_store(view: MemberView) -> bool:
     """
-    Whether a member's node has a snapshot store. This node, and a node that has not
-    reported, are assumed to have one.
+    Whether a member's node offers a snapshot store. This node, and a node that has not
+    reported, are assumed to do so.
     """
-    return view.local or view.state is None or view.state.store is not None
+    return view.local or view.state is None or view.state.offers_store
 
 
 def snapshots_are_late(observation: Observation, interval: float) -> str | None:

@@ -50,9 +50,9 @@ def stored_voters_warnings(situation: Situation) -> Iterable[Problem]:
     if since is None or observation.members is None:
         return ()
     was_read = situation.recovery.store.asked_at >= since + HEARTBEAT_SECONDS
-    # A voter stops reporting its store while its heartbeats fail.
+    # A voter offers no store while its heartbeats fail.
     others_write = any(
-        peer.state and peer.state.store is not None
+        peer.state and peer.state.offers_store
         for peer in situation.peers
         if peer.alive and peer.member_id in _voter_ids(observation.members)
     )

@@ -68,7 +68,7 @@ def _other_voters(situation: Situation, own: dict[str, Setting]) -> Iterable[Wri
         peer = view.peer or by_member.get(view.member_id)
         if view.local or peer is None or not (peer.state and peer.state.settings):
             continue
-        offers_store = peer.state.store is not None
+        offers_store = peer.state.offers_store
         has_store = offers_store or peer.state.store_id in own_stores
         is_fit_now = membership.can_coordinate(view) and is_fit(view, membership)
         yield Writer(

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.advice.problem import printed
 from e2d.agent.duties import AgentDuties
 from e2d.agent.verdicts import plan_for
-from e2d.cluster.announcement import own_state
+from e2d.cluster.announcement import NoStore, own_state, why_no_store
 from e2d.cluster.backups import cautious
 from e2d.cluster.backups.agents import Agent, OtherAgents
 from e2d.cluster.backups.change_log import should_write_log
@@ -170,6 +170,7 @@ class RankingTests(SynchronousTestCase):
         seen = nodes(CLEAR, CLEAR, SEALED)
         state = own_state(Situation(seen, POLICY), before=None, invitation=None)
         self.assertEqual((state.store, state.store_id), (None, "a"))
+        self.assertIs(why_no_store(Situation(seen, POLICY)), NoStore.GIVES_WAY)
         self.assertFalse(duties(seen).writes_heartbeats())
 
     def test_steps_in(self) -> None:

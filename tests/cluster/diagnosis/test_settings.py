@@ -7,7 +7,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.announcement import own_state
+from e2d.cluster.announcement import NoStore, own_state, why_no_store
 from e2d.cluster.backups.change_log import total_loss
 from e2d.cluster.backups.snapshots import may_prune, should_take_snapshots
 from e2d.cluster.diagnosis import settings
@@ -204,7 +204,7 @@ class StoreTests(SynchronousTestCase):
 
         def risk(view, seconds=1):
             situation = Situation(lasting(view, seconds, STORED), STORED)
-            self.assertTrue(settings.has_minority_store(situation))
+            self.assertIs(why_no_store(situation), NoStore.OUTVOTED)
             cost = total_loss(situation, LossCost(), now_at=NOON, tick=1.0)
             report = SnapshotReport(store="", interval=1, no_promise=cost.no_promise)
             return backup_risk(report)
