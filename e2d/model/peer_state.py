@@ -302,6 +302,11 @@ class PeerState:
         """Whether the sender has a snapshot store, and is willing to write to it."""
         return self.store is not None
 
+    @property
+    def has_store(self) -> bool:
+        """Whether a snapshot store is configured on the sender, offered or not."""
+        return self.offers_store or self.store_id is not None
+
 
 @frozen(kw_only=True)
 class PeerReport:

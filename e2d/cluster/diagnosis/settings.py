@@ -158,9 +158,7 @@ def has_dropped_store(situation: Situation) -> bool:
     restore brings along the inventory of another cluster, while a move keeps its own.
     """
     keys, status = situation.observation.keys, situation.observation.status
-    others = (
-        one.state.offers_store for one in situation.peers if one.alive and one.state
-    )
+    others = (one.state.has_store for one in situation.peers if one.alive and one.state)
     if (
         situation.policy.store
         or any(others)

@@ -77,9 +77,9 @@ def keeps(value) -> int:
 class DroppedStoreTests(SynchronousTestCase):
     """`has_dropped_store`."""
 
-    def is_dropped(self, *, own_id: bool, policy=THREE, **keys) -> bool:
+    def is_dropped(self, *, own_id: bool, policy=THREE, other=None, **keys) -> bool:
         """The answer if a cluster of generation 2 has written the inventory."""
-        seen = cluster()
+        seen = cluster() if other is None else with_node(cluster(), holder(2), other)
         cluster_id = seen.status.cluster_id + (not own_id)
         folder = ClusterFolder(lineage="0" * 16, generation=2, cluster_id=cluster_id)
         inventory = json.dumps({"folder": str(folder)}).encode()
@@ -91,6 +91,11 @@ class DroppedStoreTests(SynchronousTestCase):
         self.assertTrue(self.is_dropped(own_id=True, generation=2))
         self.assertTrue(self.is_dropped(own_id=False, generation=3, moved_from=2))
         self.assertFalse(self.is_dropped(own_id=True, generation=2, policy=STORED))
+
+    def test_not_offered(self) -> None:
+        """A node still has its store while it offers none, as when the store fails."""
+        other = evolve(says(DataKind.HOLDS, member_ref(2)), store_id="a")
+        self.assertFalse(self.is_dropped(own_id=True, generation=2, other=other))
 
     def test_restored(self) -> None:
         """The inventory that came with another cluster's snapshot does not count."""
