@@ -61,7 +61,7 @@ packaging/libexec/start.
 file_option = config_option(
     "path",
     help="The configuration file; - for standard input. Default: ./config.yaml, else "
-    "the packaged service's file, unless one of Go e2d's environment variables is set.",
+    "the packaged service's file.",
 )
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 

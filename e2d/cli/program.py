@@ -16,46 +16,58 @@ import click
 
 from e2d import __version__
 
-COMMANDS: Mapping[str, tuple[str, str]] = {
-    "init": ("init.command", "Write a secure configuration, with its keys."),
-    "run": ("run", "Run the daemon in the foreground."),
-    "status": (
-        "status.commands",
-        "Show whether the cluster is healthy and, if not, what to do.",
-    ),
-    "why": ("status.commands", "Show the last decisions and the reasons for them."),
-    "wait": ("wait", "Wait until this node serves, may stop, or is backed up."),
-    "explain": ("explain", "Explain a code from the status or the log."),
-    "endpoints": ("endpoints", "Print the URLs at which clients reach etcd."),
-    "etcdctl": ("etcdctl", "Run etcdctl on this cluster."),
-    "member": ("members.commands", "Remove and replace members of etcd."),
-    "scale": ("members.commands", "Change how many members the cluster has."),
-    "snapshot": ("backups.commands", "Take and restore snapshots of etcd."),
-    "keys": (
-        "keys.commands",
-        "Undo a wrong delete, or see which keys fill the database.",
-    ),
-    "recover": (
-        "backups.recover",
-        "Recover a cluster that has lost its quorum for good.",
-    ),
-    "gossip": ("gossip", "Show the gossip ring."),
-    "discover": ("discover", "Show which machines discovery finds."),
-    "restart": ("control", "Stop etcd and start it again on its data."),
-    "defrag": ("defrag", "Defragment all members now, one at a time."),
-    "reexec": ("reexec", "Switch to the installed e2d, without stopping etcd."),
-    "pause": ("control", "Keep e2d from making changes for a while."),
-    "resume": ("control", "End a pause."),
-    "certs": ("certs.commands", "Make, show and rotate certificates."),
-    "config": ("config", "Check and show configurations."),
-    "version": ("version", "Show versions."),
-    "completion": ("completion", "Print a completion script for a shell."),
+TASKS: Mapping[str, Mapping[str, tuple[str, str]]] = {
+    "Set up": {
+        "init": ("init.command", "Write a secure configuration, with its keys."),
+        "config": ("config", "Check and show configurations."),
+        "run": ("run", "Run the daemon in the foreground."),
+        "certs": ("certs.commands", "Make, show and rotate certificates."),
+        "completion": ("completion", "Print a completion script for a shell."),
+    },
+    "Check and diagnose": {
+        "status": (
+            "status.commands",
+            "Show whether the cluster is healthy and, if not, what to do.",
+        ),
+        "explain": ("explain", "Explain a code from the status or the log."),
+        "why": ("status.commands", "Show the last decisions and the reasons for them."),
+        "gossip": ("gossip", "Show the gossip ring."),
+        "discover": ("discover", "Show which machines discovery finds."),
+        "version": ("version", "Show versions."),
+    },
+    "Use etcd": {
+        "endpoints": ("endpoints", "Print the URLs at which clients reach etcd."),
+        "etcdctl": ("etcdctl", "Run etcdctl on this cluster."),
+        "wait": ("wait", "Wait until this node serves, may stop, or is backed up."),
+    },
+    "Back up and recover": {
+        "snapshot": ("backups.commands", "Take and restore snapshots of etcd."),
+        "keys": (
+            "keys.commands",
+            "Undo a wrong delete, or see which keys fill the database.",
+        ),
+        "recover": (
+            "backups.recover",
+            "Recover a cluster that has lost its quorum for good.",
+        ),
+    },
+    "Maintain": {
+        "member": ("members.commands", "Remove and replace members of etcd."),
+        "scale": ("members.commands", "Change how many members the cluster has."),
+        "restart": ("control", "Stop etcd and start it again on its data."),
+        "defrag": ("defrag", "Defragment all members now, one at a time."),
+        "reexec": ("reexec", "Switch to the installed e2d, without stopping etcd."),
+        "pause": ("control", "Keep e2d from making changes for a while."),
+        "resume": ("control", "End a pause."),
+    },
 }
 """
-The module and the line of help for each command, in the order of ``e2d --help``: the
-most important first. The module is in `e2d.cli`, and has a ``click.Command`` of the
-command's name.
+The sections of ``e2d --help``, with the module and the line of help for each command.
+The module is in `e2d.cli`, and has a ``click.Command`` of the command's name.
 """
+
+COMMANDS = {name: row for task in TASKS.values() for name, row in task.items()}
+"""The commands of all `TASKS`."""
 
 
 class LazyGroup(click.Group):
@@ -95,9 +107,13 @@ class LazyGroup(click.Group):
         ctx: click.Context,  # noqa: ARG002
         formatter: click.HelpFormatter,
     ) -> None:
-        """Write the list of commands, without importing them."""
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, line) for name, (_, line) in COMMANDS.items()])
+        """Write the commands for each task, without importing them."""
+        width = max(map(len, COMMANDS))
+        for task, commands in TASKS.items():
+            with formatter.section(task):
+                formatter.write_dl(
+                    [(name.ljust(width), line) for name, (_, line) in commands.items()]
+                )
 
 
 def _refuse_repetitions(command: click.Command, words: list[str]) -> None:

@@ -67,8 +67,7 @@ def run(
     """
     Run the daemon in the foreground.
 
-    SIGTERM and SIGINT stop it cleanly, with exit code 0. Flags and E2D_* variables of
-    Go e2d are used for settings that the configuration leaves out.
+    SIGTERM and SIGINT stop it cleanly, with exit code 0.
     """
     require_linux()
     gc.enable()  # only short commands go without the collector

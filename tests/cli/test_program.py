@@ -40,6 +40,12 @@ class ProgramTests(SynchronousTestCase):
         listed = [name for name in COMMANDS if f"\n  {name} " in result.output]
         self.assertEqual(listed, list(COMMANDS))
 
+    def test_help_by_task(self) -> None:
+        """The commands stand below their tasks, with the summaries in one column."""
+        output = self.invoke("--help").output
+        self.assertIn("\nSet up:\n  init        Write", output)
+        self.assertIn("\nBack up and recover:\n  snapshot    Take", output)
+
     def test_unknown_command(self) -> None:
         """A command that does not exist is wrong usage."""
         self.assert_wrong("No such command 'stauts'", "stauts")

@@ -22,8 +22,7 @@ if TYPE_CHECKING:
 store_config_option = config_option(
     help="The configuration file that names the snapshot store. Default: "
     "./config.yaml, else the packaged service's file. The packaged file is not the "
-    "default for restore, prune and rekey, or if one of Go e2d's "
-    "environment variables is set."
+    "default for restore, prune and rekey."
 )
 version_argument = click.argument("version", metavar="[VERSION|FILE]", required=False)
 

@@ -145,7 +145,7 @@ def verify(
     Read a whole snapshot, and check everything that can be checked.
 
     VERSION is a snapshot in e2d snapshot list. FILE is a snapshot file from e2d
-    snapshot fetch, etcdctl snapshot save, a store or Go e2d. The default is the newest
+    snapshot fetch, etcdctl snapshot save or a store. The default is the newest
     snapshot, with all later changes in the change log.
 
     Use --key to test whether a key that is kept elsewhere decrypts it alone.
@@ -215,7 +215,7 @@ def fetch(
     Write a snapshot to a file, for etcdutl snapshot restore.
 
     VERSION is a snapshot in e2d snapshot list. FILE is a snapshot file from e2d
-    snapshot fetch, etcdctl snapshot save, a store or Go e2d. The default is the newest
+    snapshot fetch, etcdctl snapshot save or a store. The default is the newest
     snapshot, with all later changes in the change log.
 
     The snapshot is checked on the way. The output only appears once it is complete.

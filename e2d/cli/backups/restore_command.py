@@ -87,7 +87,7 @@ def restore(
     Make a new cluster from a snapshot, on this node.
 
     VERSION is a snapshot in e2d snapshot list. FILE is a snapshot file from e2d
-    snapshot fetch, etcdctl snapshot save, a store or Go e2d. The default is the newest
+    snapshot fetch, etcdctl snapshot save or a store. The default is the newest
     snapshot, with all later changes in the change log.
 
     The other nodes join the new cluster. A cluster that still runs is stopped once the

@@ -173,7 +173,7 @@ def init(
     Create a CA: ca.crt and ca.key.
 
     Create one CA for the whole cluster. Keep a copy of ca.key elsewhere: it is needed
-    to decrypt the cluster's backups. Go e2d needs --key-type rsa2048.
+    to decrypt the cluster's backups.
     """
     if renew and (force or key_type):
         raise WrongUsage(
