@@ -89,7 +89,7 @@ class AgentTests(DebianTestCase):
         )
         host.sh(f"sed -i '/^#caCert/,/^$/s/^#//' {CONFIG}")
         start(host)
-        host.wait("e2d status | grep 'no drill runs'")
+        host.wait("e2d status --full | grep 'no drill runs'")
         self.assertEqual(host.sh("ps -o user=,oomadj= -C e2d").split(), ["e2d", "900"])
 
         host.sh(f"echo 'etcd: {{binary: /opt/theirs/usr/bin/etcd}}' >>{CONFIG}")

@@ -102,7 +102,7 @@ class DropletTests(CloudTestCase):
     def test_healthy(self) -> None:
         """The cluster has backups and no warning, and is closed after a reboot too."""
         for host in list(self.hosts.values())[:2]:
-            host.wait("e2d status | grep 'snapshots newest'")
+            host.wait("e2d status --full | grep 'snapshots newest'")
             self.assertEqual(own_warnings(host.status()), [])
             balancer = urlsplit(self.outputs["endpoint"]).hostname
             host.sh(
@@ -130,7 +130,7 @@ class DropletTests(CloudTestCase):
     def test_destroyed(self) -> None:
         """A destroy leaves the backups and their keys, and an apply restores them."""
         for host in self.hosts.values():
-            host.wait("e2d status | grep 'snapshots newest'")
+            host.wait("e2d status --full | grep 'snapshots newest'")
         error = self.assertRaises(TofuFailed, self.tofu.run, "destroy", "-auto-approve")
         self.assertIn("BucketNotEmpty", str(error))
         left = [kind for kind, known in self.account.resources.items() if known]

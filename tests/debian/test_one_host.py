@@ -194,13 +194,13 @@ os.system("systemctl stop e2d")'""")
             systemctl start --no-block e2d
             systemd-run --no-block -u client -p After=e2d.service sleep infinity
         """)
-        host.wait("e2d status | grep 10.77.0.98")
+        host.wait("e2d status --full | grep 10.77.0.98")
         host.sh(f"echo 10.77.0.99 >{peers}")
         # systemd makes a reload a part of the start, which goes on waiting.
         host.sh("systemctl reload --no-block e2d")
         self.assertRegex(host.sh("systemctl list-jobs"), r"e2d.service +start ")
         host.sh(reload)
-        host.wait("e2d status | grep 10.77.0.99")
+        host.wait("e2d status --full | grep 10.77.0.99")
         self.assertEqual(host.unit("ActiveState"), "activating")
         self.assertRegex(host.sh("systemctl list-jobs"), r"client.service +start +wait")
 
@@ -221,7 +221,7 @@ os.system("systemctl stop e2d")'""")
         host.sh(
             "systemctl stop e2d; umount /var/lib/e2d; systemctl start --no-block e2d"
         )
-        host.wait("e2d status | grep mounted")
+        host.wait("e2d status --full | grep mounted")
         self.assertEqual(host.etcds(), [])
 
     def test_restore(self) -> None:

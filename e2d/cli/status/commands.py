@@ -32,7 +32,13 @@ WATCH_SECONDS = 1.0
 @click.command()
 @click.option("--watch", is_flag=True, help="Repeat every second, until Ctrl-C.")
 @click.option(
-    "-v", "--verbose", is_flag=True, help="Also show paths, process IDs and peer URLs."
+    "--full",
+    is_flag=True,
+    expose_value=False,
+    help="Show every section, and each member.",
+)
+@click.option(
+    "-v", "--verbose", is_flag=True, help="Like --full, with paths, PIDs and peer URLs."
 )
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options

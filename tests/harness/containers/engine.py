@@ -140,7 +140,7 @@ class Engine:
         try:
             until(f"{container} is healthy", is_healthy, seconds, poll=2)
         except AssertionError as error:
-            status = self.attempt("exec", container, "e2d", "status").out
+            status = self.attempt("exec", container, "e2d", "status", "--full").out
             log = self.logs(container)[-8000:]
             raise AssertionError(f"{error}\n{status}\n{log}") from None
 

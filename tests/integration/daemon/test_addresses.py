@@ -35,7 +35,7 @@ class ChangedAddressTests(DaemonTestCase):
         )
         self.assertEqual(status["etcd"]["client_url"], f"http://127.0.0.1:{old}")
         until("it is not ready", lambda: node.get("/readyz")[0] == 503)
-        shown = node.e2d("status")
+        shown = node.e2d("status", "--full")
         self.assertIn(f"at http://127.0.0.1:{old}, ", " ".join(shown.out.split()))
         self.assertIn("e2d restart", shown.out.partition("\n\n")[0])
         self.assertRegex(node.log(), "What to do: .*e2d restart.*E2D-H12")

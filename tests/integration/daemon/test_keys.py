@@ -60,7 +60,7 @@ class FullTests(DaemonTestCase):
         )
 
         node.wait_status("the keys are counted", lambda s: "names the" in str(s))
-        self.assertIn("/registry/events/", node.e2d("status").out)
+        self.assertIn("/registry/events/", node.e2d("status", "--full").out)
         for text in (node.get("/status")[1], node.get("/metrics")[1], node.log()):
             self.assertNotIn("/registry/", text)
 

@@ -36,7 +36,7 @@ class FullTests(DaemonTestCase):
         node = self.full()
         self.assertIn(
             "etcd.quotaBackendBytes",
-            " ".join(node.e2d("status").out.split()),
+            " ".join(node.e2d("status", "--full").out.split()),
         )
         node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": "1Gi"})
         self.assertEqual(node.e2d("restart", "--yes").code, 0)
@@ -47,7 +47,7 @@ class FullTests(DaemonTestCase):
     def test_make_room(self) -> None:
         """The history is removed, and then what it took of the file."""
         node = self.full()
-        shown = re.search(r"revision (\d+)", node.e2d("status").out)
+        shown = re.search(r"revision (\d+)", node.e2d("status", "--full").out)
         assert shown is not None
         self.assertEqual(node.etcdctl("compact", shown[1]).code, 0)
         self.assertEqual(node.etcdctl("defrag").code, 0)

@@ -86,7 +86,9 @@ class SlownessTests(ClusterTestCase):
             self.assertRegex(
                 text, r"the disk of n2 is slow: \d+ % of its \w+ take over"
             )
-            self.assertIn("the disk of n2 is slow", nodes[0].e2d("status").out)
+            self.assertIn(
+                "the disk of n2 is slow", nodes[0].e2d("status", "--full").out
+            )
             self.assertGreater(metric(slow, "e2d_etcd_sync_seconds"), 0.4)
         await_warnings(nodes)
         until("both events", lambda: len(events_in(path)) == 2, MINUTES, 1)
@@ -150,7 +152,9 @@ class AgentTests(AgentTestCase):
             until(
                 "a warning", lambda: self.put("a", "b") and slowness(agent), MINUTES, 3
             )
-            self.assertIn(f"the disk of {member.name} is slow", agent.command("status"))
+            self.assertIn(
+                f"the disk of {member.name} is slow", agent.command("status", "--full")
+            )
             self.assertGreater(metric(agent, "e2d_etcd_sync_seconds"), 0.4)
         await_warnings([agent])
         until("both events", lambda: len(events_in(path)) == 2, MINUTES, 1)

@@ -106,11 +106,11 @@ class PlaceTests(BrokenTestCase):
             until("etcd serves", lambda: _serves(node))
             until("status works", lambda: node.e2d("status").code == 0)
             warning = f"api.addr 127.0.0.1:{node.api}: in use already"
-            self.assertIn(warning, node.e2d("status").out)
+            self.assertIn(warning, node.e2d("status", "--full").out)
             self.assertEqual(node.log().count(warning), 1)
         node.wait_ready()
         self.assertEqual(node.get("/healthz")[0], 200)
-        self.assertNotIn(warning, node.e2d("status").out)
+        self.assertNotIn(warning, node.e2d("status", "--full").out)
 
     def test_socket_path_too_long(self, etcd: EtcdLine) -> None:
         """One that was configured and cannot be is an error, with the limit."""
@@ -231,7 +231,7 @@ class BadReleaseTests(BrokenTestCase):
         self.assertTrue(
             any(bad in each for each in node.status()["warnings"]), node.status()
         )
-        self.assertIn(bad, node.e2d("status").out)
+        self.assertIn(bad, node.e2d("status", "--full").out)
 
     def test_known_bad_version_in_a_cluster(self, etcd: EtcdLine) -> None:
         """For three nodes it is refused, with the way to insist; insisting works."""

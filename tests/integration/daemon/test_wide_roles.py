@@ -73,7 +73,7 @@ class WideRoleTests(WideRoleCase):
         for key, value in (("restart", restart.decode()), ("drill", json.dumps(drill))):
             self.ctl(node, "--user=app:secret", "put", f"/.e2d/{key}", value)
         node.wait_status("it quotes", lambda s: "drill says" in str(s["warnings"]))
-        shown = node.e2d("status").out
+        shown = node.e2d("status", "--full").out
         self.assertRegex(shown, r"/\.e2d/restart\s+says")
         pages = [node.get(path)[1] for path in ("/", "/events", "/metrics")]
         warnings = str(node.status()["warnings"])

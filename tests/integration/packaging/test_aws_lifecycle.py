@@ -115,6 +115,17 @@ class LaunchTests(LifecycleTestCase):
         self.assertIn("journal of e2d\n", seen)
         self.assertIn(json.dumps(NODES["spare"]), seen)
 
+    def test_console_with_either_release(self):
+        """The console has the full status, which 1.6 prints without an option."""
+        for e2d in (
+            '[ "$*" = "status --full" ] && echo every section',
+            '[ "$*" = status ] && echo every section',
+        ):
+            self.setUp()
+            self.calls(node="echo none", e2d=e2d)
+            console = (self.disk / "console").read_text()
+            self.assertEqual(console.count("every section"), 1)
+
     def test_broken_console(self):
         """A console that cannot be written does not keep the instance."""
         (self.disk / "console").mkdir()

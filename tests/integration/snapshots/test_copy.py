@@ -67,7 +67,7 @@ class DirectoryTests(Case):
         node.serve()
         node.wait_status("it is copied", is_copied)
         self.assertIn("\ne2d_backup_copy_lag_seconds ", node.get("/metrics")[1])
-        self.assertRegex(node.e2d("status").out, r"copy/\s+is\s.*\sbehind")
+        self.assertRegex(node.e2d("status", "--full").out, r"copy/\s+is\s.*\sbehind")
         revision = Gateway(node.client).put("colour", "blue")
         self.assertEqual(node.stop(), 0)
         secret.unlink()

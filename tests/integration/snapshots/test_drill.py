@@ -53,7 +53,9 @@ class DrillTests(DaemonTestCase):
         store = with_store(node, ONCE, compression=False, continuous=NO_LOG)
         node.serve()
         version = passed(node)["verified"]["version"]
-        self.assertIn(f"{version} verified by a drill", node.e2d("status").out)
+        self.assertIn(
+            f"{version} verified by a drill", node.e2d("status", "--full").out
+        )
         self.assertIn("e2d_drills_total 1.0", node.get("/metrics")[1])
         self.assertIn("drilled at 20", node.e2d("snapshot", "show", version).out)
 

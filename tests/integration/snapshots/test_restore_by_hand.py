@@ -156,12 +156,12 @@ class WithDaemonTests(RestoreTestCase):
         _, node = self.alone(recovery={"mode": "manual"})
         node.etcdctl("put", "/registry/namespaces/kube-system", "x")
         command(node, "snapshot", "save")
-        self.assertNotIn("Kubernetes", node.e2d("status").out)
+        self.assertNotIn("Kubernetes", node.e2d("status", "--full").out)
         lose(node)
         node.start()
         await_code(node, "E2D-H23")
         self.assertIn("pod runs twice", command(node, "recover", "--now", "--yes").err)
-        self.assertIn("Kubernetes", node.e2d("status").out)
+        self.assertIn("Kubernetes", node.e2d("status", "--full").out)
 
     def test_oldest_kept(self) -> None:
         """The snapshot that is taken first does not push the chosen one out."""
@@ -191,7 +191,9 @@ class WithDaemonTests(RestoreTestCase):
         running = self.spawn(node, *restoring(node))
         until("the tool runs", hold.with_suffix(".reached").exists)
         cluster.await_looks(1, node)
-        self.assertRegex(node.e2d("status").out, r"restore, for .*: restoring")
+        self.assertRegex(
+            node.e2d("status", "--full").out, r"restore, for .*: restoring"
+        )
         cluster.write(node, 1)
         follow(node, "E2D-W24", "e2d recover --stop")
         self.assertIn("nothing was restored", running.communicate(timeout=FORMING)[0])

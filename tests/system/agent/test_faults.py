@@ -112,7 +112,7 @@ class SetupTests(AgentTestCase):
             "root", since=long_ago, until=long_ago + timedelta(1)
         )
         await_words(agent, "expired")
-        self.assertNotIn("e2d certs", agent.command("status"))
+        self.assertNotIn("e2d certs", agent.command("status", "--full"))
 
     def test_auto_tls(self) -> None:
         """The agent asks for TLS. Then it works, or names the key that gRPC refuses."""

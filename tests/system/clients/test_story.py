@@ -46,7 +46,7 @@ class StoryTests(RestoreTestCase):
         kept = ["/db/a/initialize", "/db/a/members/pg1", "/db/a/sync"]
         self.assertEqual([*node.all("/db/")], kept)
         self.assertRegex(done.out + done.err, "(?s)CANCELLED.*patronictl pause")
-        for text in (done.out, node.e2d("status").out):
+        for text in (done.out, node.e2d("status", "--full").out):
             self.assertIn("restore cancelled", text)
             self.assertIn("Restart the clients", text)
         self.assertIn("Clients lose their locks", done.err)

@@ -64,7 +64,9 @@ class PatroniCase(LogCase):
         done = command(node, *shlex.split(advised[1].partition(" -c ")[0]), "--yes")
         node.wait_ready(FORMING)
         self.assertEqual(node.all("/db/a/sync"), {"/db/a/sync": ON})
-        self.assertNotIn("synchronous_mode", done.out + node.e2d("status").out)
+        self.assertNotIn(
+            "synchronous_mode", done.out + node.e2d("status", "--full").out
+        )
 
 
 class TotalLossTests(PatroniCase):

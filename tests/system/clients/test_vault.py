@@ -233,7 +233,7 @@ class VaultTests(RestoreTestCase):
         self.await_active(without=locks)
         self.write("third")
         self.assert_secrets("first", "second", "third")
-        self.assertIn("Restart the clients", self.nodes[1].e2d("status").out)
+        self.assertIn("Restart the clients", self.nodes[1].e2d("status", "--full").out)
 
     @step
     def undo_leaves_out_a_released_lock(self) -> None:

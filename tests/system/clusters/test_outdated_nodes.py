@@ -52,7 +52,7 @@ class OutdatedTests(RestoreTestCase):
 
     def status(self, node: Node) -> str:
         """What ``e2d status`` prints, in one line."""
-        return " ".join(node.e2d("status").out.split())
+        return " ".join(node.e2d("status", "--full").out.split())
 
     def test_quota_and_store(self) -> None:
         """Its file harms only the node itself."""
@@ -161,7 +161,9 @@ class EncryptionTests(RestoreTestCase):
         before = self.in_the_clear()
         refused = outdated.e2d("snapshot", "save")
         self.assertIn("snapshot.encryption is off", refused.err)
-        self.assertNotIn("backups are not encrypted", outdated.e2d("status").out)
+        self.assertNotIn(
+            "backups are not encrypted", outdated.e2d("status", "--full").out
+        )
 
         sealing.stop()
         outdated.stop()
@@ -169,7 +171,9 @@ class EncryptionTests(RestoreTestCase):
         for node in outdated, other:
             until(
                 "it says why backups wait",
-                lambda n=node: "no backups are written" in n.e2d("status").out,
+                lambda n=node: (
+                    "no backups are written" in n.e2d("status", "--full").out
+                ),
                 FORMING,
                 POLL,
             )
@@ -195,7 +199,7 @@ class EncryptionTests(RestoreTestCase):
             other = next(node for node in nodes if node is not outdated)
             until(
                 "it names the difference",
-                lambda n=other: "the keys for backups" in n.e2d("status").out,
+                lambda n=other: "the keys for backups" in n.e2d("status", "--full").out,
                 FORMING,
                 POLL,
             )

@@ -49,7 +49,7 @@ class DamagedTests(ClusterTestCase):
             each.wait_status(
                 finding, lambda it: finding in str(it["warnings"]), scaled(120)
             )
-        self.assertIn(finding, blamed.e2d("status").out)
+        self.assertIn(finding, blamed.e2d("status", "--full").out)
         leader.ctl("alarm", "disarm")
         leader.wait_status("its end", lambda it: finding not in str(it["warnings"]))
 

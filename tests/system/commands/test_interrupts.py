@@ -73,7 +73,7 @@ class RestoreTests(_InterruptTestCase):
             until("it cleans up", lambda: not (node.data / "e2d/restoring").exists())
         hold.unlink()
         cluster.await_looks(2, node)
-        self.assertIn("was interrupted", node.e2d("status").out)
+        self.assertIn("was interrupted", node.e2d("status", "--full").out)
         self.assertEqual((node.identity(), node.etcd_pid()), (identity, pid))
         cluster.check(node)
 

@@ -176,6 +176,6 @@ class AgentTests(ComposeTestCase):
             self.etcdctl(line)
         self.login = "--user root:sesame"
         self.type(*self.add)
-        self.assertNotIn("warning", self.compose("exec e2d-agent e2d status"))
+        self.assertNotIn("warning", self.compose("exec e2d-agent e2d status --full"))
         self.lose_volume_and_restore()
         self.assertNotEqual(self.attempt("exec etcd etcdctl get last").code, 0)

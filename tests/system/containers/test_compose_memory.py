@@ -119,7 +119,7 @@ class MemoryLimitTests(ComposeTestCase):
             *(f"snapshot {verb} {CONFIG}" for verb in ("save", "verify")),
         ):
             self.assert_refused(f"e2d {line}", "add memory")
-        self.assertIn("etcd-0", self.inside("e2d status").out)
+        self.assertIn("etcd-0", self.inside("e2d status --full").out)
 
     @step
     def kernel_chooses_the_command(self) -> None:

@@ -42,7 +42,9 @@ class NetworkTests(ComposeTestCase):
         """Wait until ``e2d status`` shows these words."""
 
         def shows() -> bool:
-            shown = self.engine.attempt("exec", container, "e2d", "status").out
+            shown = self.engine.attempt(
+                "exec", container, "e2d", "status", "--full"
+            ).out
             return words in " ".join(shown.split())
 
         until(f"{container} says {words}", shows, PATIENCE, poll=2)
@@ -154,4 +156,4 @@ class NetworkTests(ComposeTestCase):
             self.assert_serves_everywhere("https")
         self.assertEqual(self.members(), members)
         self.assertIn("yes", self.compose("exec etcd-2 e2d etcdctl get kept"))
-        self.assertNotIn("listen", self.compose("exec etcd-0 e2d status"))
+        self.assertNotIn("listen", self.compose("exec etcd-0 e2d status --full"))

@@ -134,7 +134,9 @@ class AddressTests(ClusterTestCase):
         self.assertEqual(node.stop(), 0)
         node.start("-c", node.config.name)
         await_code(node, "E2D-W63", "wg0")
-        self.assertNotIn("is not set", node.e2d("status").out + node.get("/")[1])
+        self.assertNotIn(
+            "is not set", node.e2d("status", "--full").out + node.get("/")[1]
+        )
         self.assertIn("E2D-W63", node.run(*node.program, "etcdctl", "get", "a").err)
         self.assertIn("E2D-W63", node.e2d("gossip", "members").err)
         self.assertEqual(node.e2d("reexec").code, 0)

@@ -85,7 +85,7 @@ class NewestTests(DefragCase):
         self.assertFalse(leftover.exists())
 
         def listed() -> bool:  # the leader may not have heard from the others yet
-            shown = leader.e2d("status").out
+            shown = leader.e2d("status", "--full").out
             rows = re.findall(r"(n.) +1\d\S* MB .* quota 1.1 GB", shown)
             return sorted(rows) == sorted(each.name for each in nodes)
 

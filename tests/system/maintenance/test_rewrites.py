@@ -66,7 +66,7 @@ class RewriteTests(AgentTestCase):
         def is_named(daemon):
             self.rewrite()
             return "E2D-W47" in str(daemon.status()) and (
-                "/scanner/" in daemon.e2d("status").out
+                "/scanner/" in daemon.e2d("status", "--full").out
             )
 
         for daemon in self.options:

@@ -115,7 +115,7 @@ class TroubleTests(RestoreTestCase):
         blocked = f"blocked: etcd does not start on {broken.name}"
         until(
             "the status says so",
-            lambda: blocked in leader.e2d("status").out,
+            lambda: blocked in leader.e2d("status", "--full").out,
             FORMING,
             2.0,
         )

@@ -51,7 +51,9 @@ class StoryTests(RebootCase):
             self.assertEqual(waiting.pop(holder).returncode, 0)
             other = next(node for node in nodes if node is not holder)
             await_holder(other, holder.name)
-            self.assertIn(f"{holder.name} has the turn", other.e2d("status").out)
+            self.assertIn(
+                f"{holder.name} has the turn", other.e2d("status", "--full").out
+            )
             self.assertEqual(holder.stop(), 0)
             other.ctl("put", "without", holder.name)
             self.assertEqual(answered(), [])

@@ -108,7 +108,10 @@ class StateTests(PageCase):
             with contextlib.suppress(GatewayError):
                 for _ in range(100):
                     self.gateway.put(f"secret-prefix/{next(numbers)}", VALUE)
-            return any("are secret-prefix" in each.e2d("status").out for each in nodes)
+            return any(
+                "are secret-prefix" in each.e2d("status", "--full").out
+                for each in nodes
+            )
 
         until("the control socket names the keys", keys_are_named, RESEATING, 2)
         for node in nodes:

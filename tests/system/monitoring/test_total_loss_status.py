@@ -17,7 +17,7 @@ class SingleNodeTests(LogCase):
         _, node = self.one(newest())
 
         def says(words):
-            return words in " ".join(node.e2d("status").out.split())
+            return words in " ".join(node.e2d("status", "--full").out.split())
 
         until("it promises", lambda: says("would take about 41 s"), FORMING)
         lose(node)

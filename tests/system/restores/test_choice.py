@@ -91,7 +91,7 @@ class MoveTests(ChoiceCase):
             node.serve()
             command(node, "wait", "--for=backed-up")
             self.await_generation(node, generation)
-        for text in (node.e2d("status").out, node.get("/")[1], node.log()):
+        for text in (node.e2d("status", "--full").out, node.get("/")[1], node.log()):
             self.assertNotRegex(text, "was restored|may be lost|rolled back")
         self.assertIn("e2d_cluster_restored_generation 1", node.get("/metrics")[1])
         node.stop()
@@ -131,9 +131,7 @@ class OtherHistoryTests(ChoiceCase):
         self.assertIn(
             f"revision {last}", node.e2d(*advised(refused.err, "generation 1")).out
         )
-        self.assertNotIn(
-            "would cost", command(node, "status", code=node.e2d("status").code).out
-        )
+        self.assertNotIn("would cost", command(node, "status", "--full").out)
         command(node, "snapshot", "prune", "--yes", code=1)
 
     def test_clone_of_idle(self) -> None:

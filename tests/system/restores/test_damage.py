@@ -67,7 +67,7 @@ class DamageCase(LogCase):
         self.assertEqual(len(node.all("large-")), 10)
         (database,) = set_aside(node)
         self.assertTrue(wal_of(database.parents[1]).read_bytes() == old)
-        self.assertRegex(node.e2d("status").out, r"was\s+damaged")
+        self.assertRegex(node.e2d("status", "--full").out, r"was\s+damaged")
         until("the event tells", lambda: "was damaged" in node.get("/events")[1])
         return node
 

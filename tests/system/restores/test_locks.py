@@ -54,7 +54,7 @@ class LongLockTests(RestoreTestCase):
             done = command(node, "snapshot", "restore", newest_version(node), "--yes")
             self.assertIn(f"{key} stays blocked for up to 1 d", done.out)
             self.assertNotIn("starts etcd after", node.log())
-        self.assertIn(key, node.e2d("status").out)
+        self.assertIn(key, node.e2d("status", "--full").out)
         for path in ("/", "/status", "/decisions", "/events", "/metrics", "/readyz"):
             url = f"http://127.0.0.1:{node.api}{path}"
             request = Request(url, headers={"Accept": "text/html"})
@@ -66,7 +66,7 @@ class LongLockTests(RestoreTestCase):
         (words,) = re.findall("`e2d (etcdctl [^`]*)`", done.out)
         freed = node.run(*node.program, *shlex.split(words))
         self.assertEqual((freed.code, node.ctl("get", key).strip()), (0, ""), freed)
-        until("it is not named", lambda: key not in node.e2d("status").out)
+        until("it is not named", lambda: key not in node.e2d("status", "--full").out)
 
 
 @long

@@ -164,7 +164,9 @@ class OtherServerTests(RestoreTestCase):
         cluster.write(first)
         command(others[0], "snapshot", "save")
         between = newest_version(others[0])
-        until("it is outvoted", lambda: "S3 endpoint" in first.e2d("status").out)
+        until(
+            "it is outvoted", lambda: "S3 endpoint" in first.e2d("status", "--full").out
+        )
         for node in others:
             holds(node, "safe-to-stop")
             change(node, snapshot=new)

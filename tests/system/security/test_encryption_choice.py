@@ -52,7 +52,7 @@ def await_refusal(node, words: str) -> None:
     """Wait until a node is not healthy, and names the reason and both choices."""
 
     def shown() -> str | None:
-        text = " ".join(node.e2d("status").out.split())
+        text = " ".join(node.e2d("status", "--full").out.split())
         return text if words in text else None
 
     text = until("it says why it writes nothing", shown, FORMING, POLL)

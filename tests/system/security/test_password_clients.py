@@ -264,7 +264,7 @@ class SingleTests(PasswordCase):
         node.start()
         await_code(node, None)
         self.assertEqual(node.etcds(), [pid])
-        self.assertNotRegex(node.e2d("status").out, "differ|JSON clients")
+        self.assertNotRegex(node.e2d("status", "--full").out, "differ|JSON clients")
 
 
 @long

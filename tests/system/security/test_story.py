@@ -68,7 +68,9 @@ class StoryTests(RestoreTestCase):
         node.wait_status(
             "the new end", lambda status: status["certificates"][1]["days_left"] < 50
         )
-        self.assertIn("server, peer, client: 49 days left", node.e2d("status").out)
+        self.assertIn(
+            "server, peer, client: 49 days left", node.e2d("status", "--full").out
+        )
         self.assertIn('expiry_timestamp_seconds{kind="ca"}', node.get("/metrics")[1])
         self.assertEqual(node.etcd_pid(), etcd)
 

@@ -148,7 +148,7 @@ class DefaultTests(DrillCase):
 
         until("all agree", agree, FORMING, POLL)
         for each in nodes:
-            self.assertIn("a total loss would cost", each.e2d("status").out)
+            self.assertIn("a total loss would cost", each.e2d("status", "--full").out)
             self.assertIn("e2d_restore_estimate_seconds", each.get("/metrics")[1])
 
         def is_old():

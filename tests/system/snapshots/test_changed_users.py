@@ -88,7 +88,7 @@ class WithoutMetricsTests(AgentCase):
         agent = self.begin(line_at_hand("3.5"), split=True)
         self.enable()
         self.assertTrue(agent.status()["snapshots"]["users_unknown"])
-        self.assertIn("users", agent.command("status"))
+        self.assertIn("users", agent.command("status", "--full"))
         self.assertEqual(requests_of(self.metrics)["OK", "AuthStatus"], 0)
         restore(self.member, self.fetch(agent))
         self.assertTrue(self.ctl("auth", "status")["enabled"])

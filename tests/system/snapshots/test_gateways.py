@@ -57,7 +57,7 @@ class NodeTests(RestoreTestCase):
         """Each promises a loss, and names no difference."""
 
         def agrees(node) -> bool:
-            text = node.e2d("status").out
+            text = node.e2d("status", "--full").out
             return "would cost" in text and "differ" not in text
 
         for node in nodes:
@@ -85,7 +85,7 @@ class NodeTests(RestoreTestCase):
             proxy.otherwise = DOWN
             save(self.nodes, node)
             for each in nodes:
-                self.assertNotIn("gets no backups", each.e2d("status").out)
+                self.assertNotIn("gets no backups", each.e2d("status", "--full").out)
             proxy.otherwise = forward
         for stopped, other in pairwise([*nodes, nodes[0]]):
             stopped.stop()

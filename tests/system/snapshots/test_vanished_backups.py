@@ -128,7 +128,7 @@ class AgentTests(AgentTestCase):
         self.stored(self.put("third", "3"), agent)
         self.assertRegex(agent.command("status"), "(?s)^backups AT RISK.*--accept-loss")
         agent.wait_status("it is ready", lambda status: status["ready"], SECONDS)
-        self.assertIn("not mounted", agent.command("status"))
+        self.assertIn("not mounted", agent.command("status", "--full"))
         done = agent.e2d("snapshot", "save", "--accept-loss")
         self.assertIn("accepted loss: the snapshot store has lost", str(done))
         await_warning([agent], shown=False)

@@ -31,4 +31,6 @@ class SnapshotCountTests(DaemonTestCase):
         node.serve()
         self.assertNotIn("snapshot-count", node.etcd_arguments())
         self.assertEqual(node.e2d("reexec").code, 0)
-        self.assertNotIn("restart to apply", node.e2d("status").out + node.log())
+        self.assertNotIn(
+            "restart to apply", node.e2d("status", "--full").out + node.log()
+        )

@@ -143,7 +143,9 @@ class RefusalTests(ClusterTestCase):
         for node in nodes:
             until(
                 f"{node.name} shows the advice",
-                lambda node=node: advice in " ".join(node.e2d("status").out.split()),
+                lambda node=node: (
+                    advice in " ".join(node.e2d("status", "--full").out.split())
+                ),
                 FORMING,
                 1.0,
             )
