@@ -12,6 +12,12 @@ from e2d.advice import HERE, Advice, Command
 PACKAGED_SOCKET = "/run/e2d/e2d.sock"
 """The control socket of the packaged service, which commands find without an option."""
 
+PACKAGED_FILE = "/etc/e2d/e2d.yaml"
+"""The configuration file of the packaged services and of the image."""
+
+_IN_IMAGE = ("/tmp/e2d.sock", PACKAGED_FILE)  # noqa: S108 - the container's own
+"""The daemon of the image, whose environment leads commands to its socket."""
+
 LOAD_VARIABLES = "set -a; . /etc/e2d.conf; set +a"
 """Gives the commands of root's shell the variables of the packaged service."""
 
@@ -49,6 +55,20 @@ _TAKE_SOCKET = {
     "why",
 }
 _TAKE_NO_CONFIG = {"completion", "config schema", "explain", "init", "version"}
+_FIND_CONFIG = {
+    "config",
+    "discover",
+    "endpoints",
+    "keys",
+    "snapshot copy",
+    "snapshot fetch",
+    "snapshot list",
+    "snapshot save",
+    "snapshot show",
+    "snapshot verify",
+    *_TAKE_SOCKET,
+}
+"""The commands that find the default file. The others can destroy data or keys."""
 
 
 @frozen(kw_only=True)
@@ -60,16 +80,25 @@ class Target:
     :param socket: its control socket; None if commands are to use the file.
     :param config: its configuration file; None if it has none, or that is not known.
     :param sockets: the control sockets of nodes, by name.
+    :param default_socket: the socket that a command finds without an option, if any.
+    :param default_config: the file that a command finds without an option, if any.
     """
 
     socket: str | None = None
     config: str | None = None
     sockets: Mapping[str, str | None] = field(factory=dict)
+    default_socket: str | None = field()
+    default_config: str | None = PACKAGED_FILE
+
+    @default_socket.default
+    def _packaged_socket(self) -> str | None:
+        is_image = (self.socket, self.config) == _IN_IMAGE
+        return self.socket if is_image else PACKAGED_SOCKET
 
     def complete(self, message: str) -> str:
         """
-        Add ``-c`` or ``--socket`` to the commands in a message, so that they reach this
-        daemon when they are pasted.
+        Add ``-c`` or ``--socket`` to those commands in a message that would not reach
+        this daemon otherwise.
         """
         if not isinstance(message, Advice):
             return message
@@ -95,12 +124,15 @@ class Target:
         if program != "e2d" or names & _TAKE_NO_CONFIG:
             return ()
         socket = self.socket if command.where is HERE else None
+        defaults = {self.default_socket}
         if isinstance(command.where, str):
             socket = self.sockets.get(command.where)
+            defaults.add(PACKAGED_SOCKET)
         if socket is not None and names & _TAKE_SOCKET:
-            return () if socket == PACKAGED_SOCKET else ("--socket", socket)
+            return () if socket in defaults else ("--socket", socket)
         if command.where is HERE and self.config is not None:
-            return ("-c", self.config)
+            is_found = self.config == self.default_config and names & _FIND_CONFIG
+            return () if is_found else ("-c", self.config)
         return command.selector
 
 

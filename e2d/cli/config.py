@@ -11,7 +11,7 @@ import json
 import os
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -23,6 +23,7 @@ from e2d.advice import Advice
 from e2d.cli.options import config_option
 from e2d.cli.terminal import (
     WrongUsage,
+    advise_for_file,
     completed,
     echo,
     require_agent_command,
@@ -38,7 +39,7 @@ from e2d.config import (
 from e2d.config.document import MAXIMUM_BYTES
 from e2d.config.loading import DEFAULT_FILE
 from e2d.config.needs import EVERYTHING, Needs
-from e2d.config.original_flags import OriginalFlags
+from e2d.config.original_flags import CREDENTIALS, OriginalFlags
 from e2d.config.sections.gossip import parse_ring_keys
 from e2d.config.sections.snapshot import other_scheme
 from e2d.formats.text_files import text_of
@@ -61,7 +62,7 @@ packaging/libexec/start.
 file_option = config_option(
     "path",
     help="The configuration file; - for standard input. Default: ./config.yaml, else "
-    "the packaged service's file.",
+    "the packaged service's file, else the running daemon's.",
 )
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
@@ -86,7 +87,8 @@ def check(path: str | None, *, as_json: bool) -> None:
     errors: tuple[ConfigProblem, ...]
     warnings: tuple[ConfigProblem, ...] = ()
     notice = ""
-    path = _announced(service_file(_packaged_file())) if path is None else path
+    if path is None and not local_file():
+        path = _announced(default_file(_running_or_unedited_file))
     try:
         loaded = load(path)
     except ConfigurationError as error:
@@ -139,7 +141,7 @@ def show_configuration(path: str | None, *, as_json: bool) -> None:
     from e2d.config.writing import as_json_document
 
     try:
-        loaded = load(file_or_packaged(path))
+        loaded = load(file_or_default(path))
     except ConfigurationError as error:
         click.echo(str(error), err=True)
         sys.exit(_WRONG_CONFIGURATION)
@@ -159,28 +161,65 @@ def schema(*, as_json: bool) -> None:  # noqa: ARG001 - it is JSON either way
     click.echo(json.dumps(make_schema(), indent=2))
 
 
-def file_or_packaged(path: str | None) -> str | None:
+def file_or_default(path: str | None) -> str | None:
     """
-    The given configuration file, or else that of the packaged service, if any.
+    The given configuration file, or else `default_file`. None stands for the file in
+    the working directory too.
 
-    Only commands that destroy nothing may fall back on the service's file.
+    Commands that destroy backups or a cluster must not fall back on a file elsewhere.
+
+    :raises WrongUsage: several daemons run, and none has the packaged service's file.
     """
-    return _announced(service_file()) if path is None else path
+    if path is not None or local_file():
+        return path
+    return _announced(default_file(_running_file))
 
 
-def service_file(*fallbacks: str) -> str | None:
+def default_file(running: Callable[[], str | None]) -> str | None:
     """
-    The configuration file of the packaged service; None if there is none, or if ``e2d
-    run`` would find settings in the working directory or the environment.
+    The file that a command reads without ``-c``: that in the working directory, else
+    the packaged service's, else that of the daemon or agent that is running.
+
+    :param running: finds the last of these.
     """
-    if OriginalFlags(environment=os.environ).texts or os.path.lexists(DEFAULT_FILE):
+    if _has_own_settings():
+        return local_file()
+    return service_file() or running()
+
+
+def local_file() -> str | None:
+    """The absolute path of the configuration file in the working directory, if any."""
+    return os.path.abspath(DEFAULT_FILE) if os.path.lexists(DEFAULT_FILE) else None
+
+
+def service_file() -> str | None:
+    """The packaged service's file, unless there are settings that come before it."""
+    if _has_own_settings():
         return None
-    return next(filter(os.path.exists, [*_service_files(), *fallbacks]), None)
+    return next(filter(os.path.exists, _service_files()), None)
+
+
+def _has_own_settings() -> bool:
+    """Whether ``e2d run`` has settings in the working directory or the environment."""
+    variables = OriginalFlags(environment=os.environ).texts.keys() - CREDENTIALS
+    return bool(variables or local_file())
+
+
+def _running_file() -> str | None:
+    from e2d.cli.daemon.access import DaemonLocation, daemon_file
+
+    return daemon_file(DaemonLocation(None, None), has_socket_option=False)
+
+
+def _running_or_unedited_file() -> str | None:
+    unedited = _packaged_file()
+    return _running_file() or (unedited if os.path.exists(unedited) else None)
 
 
 def _announced(path: str | None) -> str | None:
     if path is not None:
         click.echo(f"reading {path}", err=True)
+        advise_for_file(path)
     return path
 
 

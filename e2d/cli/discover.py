@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from attrs import asdict, evolve
 
-from e2d.cli.config import file_option, file_or_packaged, json_option, load_or_refuse
+from e2d.cli.config import file_option, file_or_default, json_option, load_or_refuse
 from e2d.cli.terminal import Failed, WrongUsage, print_json, run_with_reactor
 from e2d.config.needs import DISCOVER
 from e2d.status.text import format_count, printable
@@ -35,7 +35,7 @@ def discover(path: str | None, watched: Sequence[str], *, as_json: bool) -> None
     This needs no daemon, and uses the credentials of whoever runs it. The exit code is
     1 if the provider refuses or can't be reached.
     """
-    loaded = load_or_refuse(file_or_packaged(path), DISCOVER)
+    loaded = load_or_refuse(file_or_default(path), DISCOVER)
     if not loaded.configuration.discovery.is_asked:
         raise WrongUsage(
             f"no discovery provider is configured in {loaded.source}; use -c to give "

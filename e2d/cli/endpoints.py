@@ -10,7 +10,7 @@ import click
 from attrs import evolve
 
 from e2d.advice import ELSEWHERE, Advice, Command
-from e2d.cli.config import file_or_packaged, json_option, load_quietly
+from e2d.cli.config import file_or_default, json_option, load_quietly
 from e2d.cli.daemon.access import (
     DaemonLocation,
     configured_candidates,
@@ -113,7 +113,7 @@ def _find(
     try:
         status = _daemon_status(path, given)
     except Unreachable as error:
-        configuration = given or load_for_client(file_or_packaged(None))
+        configuration = given or load_for_client(file_or_default(None))
         own = []
         if configuration.is_agent:
             own = [member_url(configuration)]

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from attrs import evolve
 
-from e2d.advice import Advice, Command
+from e2d.advice import Advice, Command, commands_of
 from e2d.advice.problem import Problem
 from e2d.advice.target import Target
 from e2d.cli.text import Line, Tone
@@ -40,30 +40,52 @@ def advise_for(daemon: Target) -> None:
         context.meta[__name__] = daemon
 
 
-def _target() -> Target:
+def advise_for_file(path: str) -> None:
+    """Remember the configuration file in use, unless a daemon was found."""
+    if context := click.get_current_context(silent=True):
+        context.meta.setdefault(__name__, Target(config=path))
+
+
+def _target(context: click.Context) -> Target:
     """
     The daemon that recommended commands should address: the one in the user's
     ``--socket`` or ``-c``, or else the one that was found.
+
+    No other daemon is asked to find out whether that option was needed.
     """
-    context = click.get_current_context(silent=True)
-    if context is None:
-        return Target()
+    from e2d.cli.config import default_file, local_file
+
     target: Target = context.meta.get(__name__, Target())
     names = (param.name for param in context.command.params if "--config" in param.opts)
-    config = context.params.get(next(names, None) or "")
-    if config and config != "-":
-        target = evolve(target, config=os.path.abspath(config), socket=None)
-    if socket := context.params.get("socket"):
-        target = evolve(target, socket=os.path.abspath(socket))
-    return target
+    config = _typed_path(context, next(names, None) or "")
+    socket = _typed_path(context, "socket")
+    if socket is None and config in {None, local_file()}:
+        target = evolve(target, default_socket=target.socket)
+    elif local_file():  # a command without options would ask that file's daemon
+        target = evolve(target, default_socket=None)
+    running = target.config if target.socket == target.default_socket else None
+    target = evolve(target, default_config=default_file(lambda: running))
+    if config is not None:
+        # Repeat the user's own option, if any is needed.
+        socket_too = target.socket if config == target.default_config else None
+        target = evolve(target, config=config, socket=socket_too)
+    return evolve(target, socket=socket or target.socket)
+
+
+def _typed_path(context: click.Context, parameter: str) -> str | None:
+    path = context.params.get(parameter)
+    return os.path.abspath(path) if path and path != "-" else None
 
 
 def completed(message: str) -> str:
     """
-    Add ``-c`` or ``--socket`` to the commands that a message recommends, so that they
-    reach the daemon in use.
+    Add ``-c`` or ``--socket`` to the commands that a message recommends, where they
+    need it to reach the daemon in use.
     """
-    return _target().complete(message)
+    context = click.get_current_context(silent=True)
+    if context is None or not commands_of(message):
+        return message
+    return _target(context).complete(message)
 
 
 def echo(message: str, *, err: bool = False) -> None:

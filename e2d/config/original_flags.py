@@ -205,7 +205,10 @@ Go e2d's flags for DigitalOcean credentials, and the environment variable for ea
 The credentials are read from that variable, or from the flag's ``E2D_`` variable.
 """
 
-FLAGS = (*_KEYS, "host", "peer-discovery", *_WITHOUT_KEY, *_DIGITALOCEAN_VARIABLES)
+CREDENTIALS = (*_WITHOUT_KEY, *_DIGITALOCEAN_VARIABLES)
+"""The flags of Go e2d that do not describe a node."""
+
+FLAGS = (*_KEYS, "host", "peer-discovery", *CREDENTIALS)
 """The names of all flags of Go e2d, without their dashes."""
 
 

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice import ELSEWHERE, HERE, Advice, Command, commands_of
 from e2d.advice.encoding import with_commands
-from e2d.advice.target import PACKAGED_SOCKET, UNKNOWN_CONFIG, Target
+from e2d.advice.target import PACKAGED_FILE, PACKAGED_SOCKET, UNKNOWN_CONFIG, Target
 from e2d.archive.errors import KeyMissing
 from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.recover import recover
@@ -190,6 +190,17 @@ class OutputTests(SynchronousTestCase):
             text = target.complete(Advice(Command("e2d resume", where=node)))
             option = " --socket /2.sock" if node == "n2" else ""
             self.assertEqual(text, f"`e2d resume{option}`")
+
+    def test_packaged_daemon(self):
+        """In a service or the image, only the commands that destroy get the file."""
+        for socket in (PACKAGED_SOCKET, "/tmp/e2d.sock"):  # noqa: S108 - not opened
+            target = Target(socket=socket, config=PACKAGED_FILE)
+            for words in ("status", "config check", "snapshot save", "keys top"):
+                advice = Advice(Command(f"e2d {words}"))
+                self.assertEqual(target.complete(advice), f"`e2d {words}`")
+            for words in ("snapshot restore", "snapshot prune", "snapshot rekey"):
+                advice = target.complete(Advice(Command(f"e2d {words}")))
+                self.assertEqual(advice, f"`e2d {words} -c {PACKAGED_FILE}`")
 
     def test_warning_of_another_node(self):
         """Its command keeps that node's socket."""

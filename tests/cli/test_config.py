@@ -12,18 +12,22 @@ from click.testing import CliRunner, Result
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice import Advice, Command, commands_of
+from e2d.advice.target import PACKAGED_SOCKET, Target
 from e2d.cli import config as commands
-from e2d.cli.backups.access import configuration_or_packaged
+from e2d.cli.backups.access import configuration_or_default
 from e2d.cli.backups.commands import snapshot
 from e2d.cli.certs.commands import certs
 from e2d.cli.config import config
-from e2d.cli.terminal import WrongUsage
+from e2d.cli.status.commands import status
+from e2d.cli.terminal import WrongUsage, advise_for, completed
 from e2d.config import needs
 from e2d.discovery import host
 from simulation.certificates import TestAuthority
 
 _EXPLICIT = "clientAddr: 127.0.0.1:1\npeerAddr: 127.0.0.1:2\n"
 _BETA = "apiVersion: e2d.crit.sh/v1beta1\n"
+_HINTS = ("e2d why", "e2d snapshot list", "e2d snapshot restore")
 _STORE = "snapshot: {file: file:///x/}\n"
 
 
@@ -454,10 +458,10 @@ class PackagedTests(SynchronousTestCase):
         Path("copy.db").touch()
         self.file.write_text("[")
         self.assertIsNone(
-            configuration_or_packaged(None, needs.OPEN, "copy.db").snapshot.file
+            configuration_or_default(None, needs.OPEN, "copy.db").snapshot.file
         )
         self.assertRaises(
-            WrongUsage, configuration_or_packaged, None, needs.OPEN, "3fa2"
+            WrongUsage, configuration_or_default, None, needs.OPEN, "3fa2"
         )
 
     def test_the_working_directory_comes_first(self) -> None:
@@ -469,6 +473,34 @@ class PackagedTests(SynchronousTestCase):
         """So are the variables of Go e2d."""
         result = _runner().invoke(config, ["show"], env={"E2D_DATA_DIR": "/x"})
         self.assertNotIn(str(self.file), result.stderr)
+
+    def test_credentials_are_no_settings(self) -> None:
+        """A shell with the service's credentials still finds its file."""
+        result = _runner().invoke(config, ["show"], env={"E2D_DO_SPACES_KEY": "k"})
+        self.assertIn(f"reading {self.file}", result.stderr)
+
+    def hints(self, *typed: str, socket: str = PACKAGED_SOCKET) -> list[str]:
+        """The options in three hints of ``e2d status``, from the file's daemon."""
+        with status.make_context("status", list(typed)):
+            advise_for(Target(socket=socket, config=str(self.file)))
+            advice = Advice(*map(Command, _HINTS))
+            return [" ".join(c.selector) for c in commands_of(completed(advice))]
+
+    def test_hints(self) -> None:
+        """Only a restore names the service's file, whatever was typed."""
+        for typed in ([], ["-c", str(self.file)], ["--socket", PACKAGED_SOCKET]):
+            self.assertEqual(self.hints(*typed), ["", "", f"-c {self.file}"])
+
+    def test_hints_beside_another_file(self) -> None:
+        """All name it if a plain command would read ``config.yaml``."""
+        Path("config.yaml").write_text(_EXPLICIT)
+        self.assertEqual(self.hints("-c", str(self.file)), [f"-c {self.file}"] * 3)
+
+    def test_hints_of_a_daemon_started_by_hand(self) -> None:
+        """Its socket is named, unless it was found without an option."""
+        hints = self.hints("-c", str(self.file), socket="/a.sock")
+        self.assertEqual(hints[:2], ["--socket /a.sock", ""])
+        self.assertEqual(self.hints(socket="/a.sock")[:2], ["", ""])
 
     def test_not_edited(self) -> None:
         """A file that was never edited fails the check, and defaults are shown."""

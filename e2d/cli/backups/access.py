@@ -19,7 +19,7 @@ from e2d.archive.history import History, Point
 from e2d.archive.names import LEFT_MARK, SnapshotName
 from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.options import KeyOptions, Wanted, point_lines
-from e2d.cli.config import file_or_packaged, load_or_refuse
+from e2d.cli.config import file_or_default, load_or_refuse
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note, run_with_reactor
 from e2d.config import needs
 from e2d.interfaces import EtcdError, SnapshotFailed, StoreError
@@ -406,17 +406,17 @@ def command_for(choice: Alternative) -> Command:
     return Command("e2d", *words, where=Place.AS_TYPED).with_options(*choice.arguments)
 
 
-def configuration_or_packaged(
+def configuration_or_default(
     path: str | None, needed: needs.Needs, version: str | None = None
 ) -> Configuration:
     """
-    Load the configuration at ``path``, or by default that of the packaged e2d service.
+    Load the configuration at ``path``, or else the default one.
 
     :param version: the backup that the command will read. If it is a local file, no
-        store is needed, so the service's configuration is skipped if it is unusable.
+        store is needed, so the default configuration is skipped if it is unusable.
     """
     try:
-        return load_or_refuse(file_or_packaged(path), needed).configuration
+        return load_or_refuse(file_or_default(path), needed).configuration
     except WrongUsage:
         if path is not None or not os.path.isfile(version or ""):
             raise

@@ -82,7 +82,7 @@ def copy(
     snapshot.copy.retention; any other copy deletes nothing. With --from or
     --store-as-of, the target is read as well, and its damaged objects are replaced.
     """
-    configuration = access.configuration_or_packaged(config, needs.COPY)
+    configuration = access.configuration_or_default(config, needs.COPY)
     snapshot = configuration.snapshot
     # The commands that e2d prints have a configured URL with its query masked.
     urls = filter(None, (snapshot.file, snapshot.copy.file))

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
 store_config_option = config_option(
     help="The configuration file that names the snapshot store. Default: "
-    "./config.yaml, else the packaged service's file. The packaged file is not the "
-    "default for restore, prune and rekey."
+    "./config.yaml, else the packaged service's file, else the running daemon's. "
+    "restore, prune and rekey default only to ./config.yaml."
 )
 version_argument = click.argument("version", metavar="[VERSION|FILE]", required=False)
 

@@ -14,7 +14,7 @@ from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import KeyMissing
 from e2d.cli.backups.access import (
     SNAPSHOT_ALONE,
-    configuration_or_packaged,
+    configuration_or_default,
     note_ways_back,
     require_working_memory,
     warn_of_missing,
@@ -90,7 +90,7 @@ def list_snapshots(
         if await warn_of_missing(store, only_page, store_as_of):
             await note_ways_back(configuration, pool, store)
 
-    configuration = configuration_or_packaged(config, needs.LIST)
+    configuration = configuration_or_default(config, needs.LIST)
     with_store(configuration, look, as_of=store_as_of)
 
 
@@ -108,7 +108,7 @@ def show(
     VERSION is a snapshot in e2d snapshot list. FILE is a snapshot file that was copied
     from a store, with its .json file beside it. The default is the newest snapshot.
     """
-    configuration = configuration_or_packaged(config, needs.OPEN, version)
+    configuration = configuration_or_default(config, needs.OPEN, version)
     _, backup = with_backup(version, configuration, opening, _with_mark, SNAPSHOT_ALONE)
     if backup.manifest is None:
         raise click.ClickException(
@@ -171,7 +171,7 @@ def verify(
         return result.revision
 
     needed = needs.DRILL if drill else needs.OPEN
-    configuration = configuration_or_packaged(config, needed, version)
+    configuration = configuration_or_default(config, needed, version)
     opening = evolve(opening, reports_signature=True)
     drilled: dict[str, object] = {}
     require_working_memory()
@@ -233,7 +233,7 @@ def fetch(
         with progress_bar("fetching", size) as progress:
             return await fetcher.fetch(backup, output, grown)
 
-    configuration = configuration_or_packaged(config, needs.OPEN, version)
+    configuration = configuration_or_default(config, needs.OPEN, version)
     require_working_memory()
     backup, revision = with_backup(
         version, configuration, opening, get, wanted, store_as_of

@@ -8,7 +8,7 @@ import click
 from attrs import evolve
 
 from e2d.cli.backups.access import (
-    configuration_or_packaged,
+    configuration_or_default,
     require_working_memory,
     why_outdated,
     with_store,
@@ -62,7 +62,7 @@ _BEFORE_ANY_KEY = 1
 @json_option
 def save(config: str | None, *, accept_loss: bool, as_json: bool) -> None:
     """Take a snapshot of this node's etcd now, even if nothing changed."""
-    configuration = configuration_or_packaged(config, needs.SAVE)
+    configuration = configuration_or_default(config, needs.SAVE)
     require_working_memory()
 
     async def take(pool: SnapshotThreads, store: ISnapshotStore) -> TakenSnapshot:

@@ -18,7 +18,7 @@ from e2d.cli.backups.access import make_fetcher, store_errors
 from e2d.cli.backups.agent import recognize
 from e2d.cli.backups.options import KeyOptions
 from e2d.cli.backups.output import progress_bar
-from e2d.cli.config import file_or_packaged, load_or_refuse
+from e2d.cli.config import file_or_default, load_or_refuse
 from e2d.cli.key_access import with_etcd, word
 from e2d.cli.terminal import Failed, WrongUsage, echo, print_note
 from e2d.config import needs
@@ -187,7 +187,7 @@ def with_session(
     :param needs_cluster: if false, go on with the backups alone when etcd is
         unavailable.
     """
-    configuration = load_or_refuse(file_or_packaged(path), needs.UNDO).configuration
+    configuration = load_or_refuse(file_or_default(path), needs.UNDO).configuration
     on_disk = read_identity(f"{configuration.data_dir}/e2d")
 
     async def run(pool: SnapshotThreads, client: EtcdClient) -> None:

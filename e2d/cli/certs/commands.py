@@ -19,7 +19,7 @@ from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cli.certs.ca_rotation import rotate
 from e2d.cli.certs.expiry import expiring, for_application, valid_for_option
 from e2d.cli.certs.tls_migration import migration
-from e2d.cli.config import file_or_packaged, load_or_refuse
+from e2d.cli.config import file_or_default, load_or_refuse
 from e2d.cli.options import config_option, path_option
 from e2d.cli.terminal import Failed, WrongUsage, print_json
 from e2d.cli.text import paragraph
@@ -475,7 +475,7 @@ def show(
     from e2d.etcd.client.certificates import certificate_paths, examine_certificates
 
     if cert_dir is None and not glob("*.crt"):
-        path = file_or_packaged(path)
+        path = file_or_default(path)
     configuration = _configuration(path, cert_dir)
     now = _now()
     if path is None:

@@ -19,8 +19,14 @@ from e2d.advice import Advice, Command, target
 from e2d.api import listen_addresses
 from e2d.cli.daemon.finding import SocketCandidate, find_daemon
 from e2d.cli.options import config_option, path_option
-from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor, understood
-from e2d.status.document import Status
+from e2d.cli.terminal import (
+    Failed,
+    Unreachable,
+    WrongUsage,
+    run_with_reactor,
+    understood,
+)
+from e2d.status.document import Status, target_of
 from e2d.status.health import lacks_address
 from e2d.status.text import printable
 from e2d.support.files import owned_by_daemon
@@ -81,6 +87,24 @@ def read_status(where: DaemonLocation) -> Status:
     """Find the daemon, and read its status. This needs no reactor."""
     _path, sent = find_daemon(socket_candidates(where))
     return evolve(understood(Status, sent), sent=sent)
+
+
+def daemon_file(where: DaemonLocation, *, has_socket_option: bool = True) -> str | None:
+    """
+    The daemon's configuration file; None if it has none here, or there is no daemon.
+
+    :param has_socket_option: whether messages may advise ``--socket``.
+    :raises Unreachable: no daemon answers at the socket that was named.
+    """
+    candidates = socket_candidates(where)
+    try:
+        _path, sent = find_daemon(candidates, has_socket_option=has_socket_option)
+    except Unreachable:
+        if where.socket is not None:
+            raise
+        return None
+    path = target_of(understood(Status, sent)).config
+    return path if path is not None and os.path.isfile(path) else None
 
 
 def require_address(status: Status) -> None:

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import os
-
 from e2d.advice import Advice, Command, joined
 from e2d.archive.names import PERMIT
 from e2d.cli.backups.access import with_store
-from e2d.cli.config import file_or_packaged, load_or_refuse
-from e2d.cli.daemon.access import DaemonLocation, read_status
+from e2d.cli.config import file_or_default, load_or_refuse
+from e2d.cli.daemon.access import DaemonLocation, daemon_file
 from e2d.cli.terminal import (
     Failed,
     NotForAgent,
-    Unreachable,
     confirm_with_reactor,
     echo,
     print_note,
@@ -47,7 +44,7 @@ def permit_new_cluster(
     The daemon is at most asked for its configuration file. So this also works before
     the nodes have started.
     """
-    path = file_or_packaged(where.config or _file_of_daemon(where))
+    path = file_or_default(where.config or daemon_file(where))
     configuration = load_or_refuse(path, needs.COPY).configuration
     if configuration.is_agent:
         raise NotForAgent("recover --new-cluster", path or "the configuration")
@@ -78,17 +75,6 @@ def permit_new_cluster(
     document = {"store": with_store(configuration, permit), "permitted": not dry_run}
     if as_json or not dry_run:
         print_result(document, _PERMITTED, as_json=as_json)
-
-
-def _file_of_daemon(where: DaemonLocation) -> str | None:
-    """The daemon's configuration file; None if it has none, or there is no daemon."""
-    try:
-        path = read_status(where).node.config
-    except Unreachable:
-        if where.socket is not None:
-            raise
-        return None
-    return path if os.path.isfile(path) else None
 
 
 async def _require_no_backups(

@@ -21,7 +21,7 @@ from e2d.cli.backups.options import (
     key_options,
     point_options,
 )
-from e2d.cli.config import file_option, file_or_packaged, json_option, load_or_refuse
+from e2d.cli.config import file_option, file_or_default, json_option, load_or_refuse
 from e2d.cli.key_access import key_of, with_etcd, word
 from e2d.cli.keys.history import history
 from e2d.cli.keys.options import (
@@ -197,7 +197,7 @@ def get(*, name: str, wanted: Wanted, path: str | None, opening: KeyOptions) -> 
         show(value, f" at {past.title}")
 
     if wanted.at is None:  # neither the store nor its keys are needed
-        loaded = load_or_refuse(file_or_packaged(path), needs.OWN_ETCD)
+        loaded = load_or_refuse(file_or_default(path), needs.OWN_ETCD)
         item = with_etcd(loaded.configuration, lambda _pool, client: client.get(key))
         show(None if item is None else item.value)
     else:

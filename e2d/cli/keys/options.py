@@ -16,6 +16,7 @@ from e2d.cli.backups.options import (
     KeyOptions,
     key_arguments,
 )
+from e2d.cli.config import default_file
 from e2d.cli.key_access import key_of
 from e2d.cli.terminal import (
     WrongUsage,
@@ -129,7 +130,8 @@ def command_for(
     :param more: further arguments to include.
     """
     key = escape_key(selection.key)
-    config = [] if path is None else ["-c", path if path == "-" else abspath(path)]
+    path = path if path in {None, "-"} else abspath(str(path))
+    config = [] if path is None or path == default_file(lambda: None) else ["-c", path]
     excluded = _repeated("--exclude", selection.excluded)
     options = [*more, *excluded, *config, *key_arguments(opening)]
     if isinstance(selection, Kubernetes):

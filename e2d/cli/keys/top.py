@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from attrs import asdict, frozen
 
-from e2d.cli.config import file_option, file_or_packaged, json_option, load_or_refuse
+from e2d.cli.config import file_option, file_or_default, json_option, load_or_refuse
 from e2d.cli.key_access import key_of, with_etcd, word
 from e2d.cli.terminal import (
     print_json,
@@ -77,7 +77,7 @@ def top(prefix: str, depth: int | None, path: str | None, *, as_json: bool) -> N
     from e2d.etcd.page_limit import PageLimit
 
     below = key_of("--prefix", prefix)
-    configuration = load_or_refuse(file_or_packaged(path), needs.OWN_ETCD).configuration
+    configuration = load_or_refuse(file_or_default(path), needs.OWN_ETCD).configuration
     bar = partial(progress_bar, "reading")
 
     async def count(clock: IDaemonReactor, client: EtcdClient) -> KeyUsage:

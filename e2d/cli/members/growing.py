@@ -14,7 +14,7 @@ from textwrap import wrap
 from urllib.parse import urlsplit
 
 from e2d.advice import quoted
-from e2d.advice.target import PACKAGED_SOCKET
+from e2d.advice.target import PACKAGED_FILE, PACKAGED_SOCKET
 from e2d.cli.terminal import Failed
 from e2d.cli.text import WIDTH
 from e2d.config.endpoints import GOSSIP_PORT, is_loopback
@@ -39,6 +39,7 @@ def growing_steps(status: Status, size: int) -> Iterator[str]:
         )
     is_service = status.node.socket == PACKAGED_SOCKET
     run = quoted("e2d", "run", "-c", file)
+    option = () if is_service and file == PACKAGED_FILE else ("-c", file)
     yield from _text(
         "Nothing was changed: this configuration is for a single node, which other"
         " nodes cannot find. A machine with a copy of it would not join,"
@@ -50,7 +51,7 @@ def growing_steps(status: Status, size: int) -> Iterator[str]:
     yield from _text(
         "2. Check the file, and restart e2d. This interrupts clients for some seconds."
     )
-    yield _typed(quoted("e2d", "config", "check", "-c", file))
+    yield _typed(quoted("e2d", "config", "check", *option))
     if is_service:
         yield _typed("systemctl restart e2d")
     else:
@@ -65,7 +66,7 @@ def growing_steps(status: Status, size: int) -> Iterator[str]:
     )
     yield _typed("systemctl enable --now --no-block e2d" if is_service else run)
     yield f"4. They join by themselves. Wait until this shows {size} of {size} voters:"
-    yield _typed(quoted("e2d", "status", "-c", file))
+    yield _typed(quoted("e2d", "status", *option))
 
 
 def _preparations(status: Status, size: int) -> Iterator[str]:

@@ -105,7 +105,7 @@ class PauseTests(DaemonTestCase):
             self.assertIn("did not serve", node.e2d("reexec").out)
             node.wait_status("it is adopted", lambda status: status["etcd"]["adopted"])
             self.assertEqual(node.status()["etcd"]["state"], "not-answering")
-            self.assertNotIn("starting", node.e2d("status").out)
+            self.assertNotIn("starting", node.e2d("status", "--full").out)
         finally:
             os.kill(pid, signal.SIGCONT)
         node.wait_ready()
@@ -155,6 +155,13 @@ class FoundTests(DaemonTestCase):
             done = node.run(*E2D, *command)
             self.assertEqual((done.code, done.err), (0, ""), command)
 
+        # Its file is found too, but not by the commands that destroy data.
+        done = node.run(*E2D, "config", "show")
+        self.assertIn(f"dataDir: {node.data}\n", done.out)
+        self.assertIn(f"reading {node.config}", node.run(*E2D, "keys", "top").err)
+        self.assertNotIn("reading", node.run(*E2D, "snapshot", "prune").err)
+        self.assertIn("`e2d resume`", node.run(*E2D, "pause", "--for", "1h").out)
+
         # A second one: which of them is for a person to say.
         second = self.elsewhere(etcd, "two", XDG_RUNTIME_DIR=str(node.root))
         done = node.run(*E2D, "status")
@@ -163,6 +170,9 @@ class FoundTests(DaemonTestCase):
             self.assertIn(
                 f"{each.data}/e2d/e2d.sock (configuration {each.config})", done.err
             )
+        done = node.run(*E2D, "snapshot", "list")
+        self.assertIn(f"-c {second.config}", done.err)
+        self.assertEqual(done.code, 2)
 
         # Whoever was killed is no more in the way, and one that is named is no other.
         node.kill()
