@@ -6,6 +6,7 @@ import os
 import time
 from datetime import UTC, datetime
 from itertools import repeat
+from math import inf
 from typing import Any
 
 from e2d.archive.catalogue import catalogue_of
@@ -298,8 +299,12 @@ class OutageTests(ProxiedTestCase):
             FAILING(asked)
 
         self.proxy.faults = {"write": iter([FAILING, FAILING, rival_wins])}
-        self.assertFalse(await self.store.create("a", b"1"))
-        self.assertEqual(await self.store.read("a", whole), b"2")
+        # However long the rival takes, there is a fourth attempt.
+        patient = S3Timeouts(outage=inf)
+        store = self.open("/etcd/", patient, endpoint=self.proxy.endpoint)
+        self.assertFalse(await store.create("a", b"1"))
+        self.assertEqual(self.proxy.seen.count("write"), 4)
+        self.assertEqual(await store.read("a", whole), b"2")
 
 
 class AgeTests(ProxiedTestCase):
