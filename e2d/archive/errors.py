@@ -16,9 +16,11 @@ class ArchiveError(Exception):
 
     :ivar failure: the error in structured form, for the report of a failed restore.
     :ivar fault: the reason without the advice to use another snapshot, if it has that.
+    :ivar damage: what is wrong with the pages of a database, if that is the reason.
     :ivar title: the title that `about` has put in front of the message, if any.
     """
 
+    damage: str | None = None
     title: str | None = None
 
     def __init__(

@@ -34,7 +34,7 @@ class IEtcdServer(Interface):
         """Warnings for the operator about etcd's binary or process, one line each."""
 
     def failures() -> Sequence[str]:
-        """The `warnings` about etcd that report a failure, rather than a setting."""
+        """The failures of etcd's process, one line each. They are not `warnings`."""
 
     def standing_warnings() -> Sequence[str]:
         """

@@ -142,10 +142,8 @@ class Reporter(BaseReporter):
 
     def _warnings(self, report: Report) -> Iterator[StatusWarning]:
         yield from choices(Code.ETCD, *self._server.standing_warnings())
-        failures = self._server.failures()
-        for text in self._server.warnings():
-            code = Code.NODE_FAILURE if text in failures else Code.ETCD
-            yield StatusWarning(code, text)
+        yield from coded(Code.ETCD, *self._server.warnings())
+        yield from coded(Code.NODE_FAILURE, *self._server.failures())
         yield from coded(Code.NOT_RECORDED, self._step_runner.warning)
         yield from ring_warnings(report.ring)
         if (situation := self._loop.last_situation()) is not None:

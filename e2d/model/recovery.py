@@ -336,6 +336,8 @@ class RecoveryOrder:
     :param chosen: whether the operator chose that cluster, even if a backup is newer.
     :param problem: why the order before was given up, for `OrderKind.STOP`.
     :param cause: the cause of ``problem``. It is not compared.
+    :param saw_twin: whether it is an order to stop because a cluster with these nodes'
+        addresses or disks was alive elsewhere.
     """
 
     order_id: str
@@ -353,6 +355,7 @@ class RecoveryOrder:
     chosen: bool = False
     problem: str | None = None
     cause: FailureCause = field(default=FailureCause(), eq=False)
+    saw_twin: bool = False
 
 
 class RestorePhase(Enum):

@@ -72,7 +72,7 @@ class FeatureTests(NodeCase):
     def test_failure_of_etcd(self) -> None:
         """It does not have the code of a setting."""
         view = self.node().view
-        self.patch(type(view._server), "warnings", lambda _: ("not applied", "hangs"))
+        self.patch(type(view._server), "warnings", lambda _: ("not applied",))
         self.patch(type(view._server), "failures", lambda _: ("hangs",))
         said = list(map(str, view.report().warnings))
         self.assertEqual(said, ["E2D-W34: not applied", "E2D-W57: hangs"])

@@ -235,4 +235,7 @@ def _rows(
 
 
 def _damaged(number: int, problem: str) -> ArchiveError:
-    return bad_snapshot(f"is damaged: page {number} {problem}")
+    damage = f"page {number} {problem}"
+    error = bad_snapshot(f"is damaged: {damage}")
+    error.damage = damage
+    return error

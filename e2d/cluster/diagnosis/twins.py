@@ -34,12 +34,8 @@ from e2d.cluster.recovery.watching import long_interval
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Obstacle
 from e2d.cluster.wording import duration_text
-from e2d.model import OrderKind
 from e2d.model.codes import Code
 from e2d.model.recovery import TwinSighting
-
-TWIN_SEEN = "a cluster with these nodes' addresses or disks was alive elsewhere"
-"""The reason in a twin's order to stop. It identifies stored orders: never reword."""
 
 _HALTS_OF_A_COPY = (Code.APART, Code.ROLLED_BACK)
 
@@ -117,7 +113,7 @@ def _overlap_seconds(situation: Situation) -> float:
 def is_stopped_for_twin(situation: Situation) -> bool:
     """Whether a node has recorded that it saw such a cluster."""
     order = situation.recovery.order
-    return bool(order and order.kind is OrderKind.STOP and order.problem == TWIN_SEEN)
+    return order is not None and order.saw_twin
 
 
 def twin_halt(situation: Situation) -> Halt:

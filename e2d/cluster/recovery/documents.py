@@ -44,6 +44,9 @@ MAX_ITEMS = 32
 MAX_TEXT = 512
 """The maximum number of characters in a name, URL or message of a recovery document."""
 
+TWIN_SEEN = "a cluster with these nodes' addresses or disks was alive elsewhere"
+"""The reason in a twin's order to stop. A document has no other mark: never reword."""
+
 _UNMARKED = re.compile("(?<=changes, run )[a-z0-9 -]{1,120} -c CONFIG")
 """
 Matches the command that restores the state before a gap in the change log, which e2d
@@ -277,6 +280,7 @@ def _order(value: object) -> RecoveryOrder:
         lineage=fields.optional("lineage", _short_id),
         problem=_problem(fields),
         cause=_cause(fields),
+        saw_twin=fields.document.get("problem") == TWIN_SEEN,
     )
     subject = order.snapshot if order.kind is OrderKind.SNAPSHOT else order.cluster_id
     if subject is None and order.kind is not OrderKind.STOP:

@@ -23,7 +23,6 @@ from e2d.cluster.conditions import SeemsLost
 from e2d.cluster.diagnosis.cut_off import serves_elsewhere
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
 from e2d.cluster.diagnosis.twins import (
-    TWIN_SEEN,
     current_sighting,
     has_lasting_twin,
     is_stopped_for_twin,
@@ -31,7 +30,7 @@ from e2d.cluster.diagnosis.twins import (
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.peers import UNCLEAR
 from e2d.cluster.recovery.cautious import restores_from_survivors
-from e2d.cluster.recovery.documents import MAX_TEXT, as_text
+from e2d.cluster.recovery.documents import MAX_TEXT, TWIN_SEEN, as_text
 from e2d.cluster.recovery.fencing import (
     Account,
     fence_by_data,
@@ -129,7 +128,8 @@ def stop_twin(situation: Situation) -> RecordRecovery | None:
     """Record a twin's order to stop: Note [Twins] in `e2d.cluster.diagnosis.twins`."""
     if not has_lasting_twin(situation) or is_stopped_for_twin(situation):
         return None
-    stop = evolve(new_order(situation, OrderKind.STOP, None), problem=TWIN_SEEN)
+    order = new_order(situation, OrderKind.STOP, None)
+    stop = evolve(order, problem=TWIN_SEEN, saw_twin=True)
     return _record(situation, stop, f"stopping all restores: {TWIN_SEEN}")
 
 

@@ -31,8 +31,6 @@ from e2d.rpc.errors import CallError, is_denial, one_line
 
 _NO_KEYS = {"key": b"1", "range_end": b"0"}
 
-_ANOTHER_CLUSTER = "another cluster, or a restored one"
-
 _PAUSE_SECONDS = 0.1
 """
 Seconds between two probes of one address, in the search for a serving etcd member.
@@ -57,6 +55,10 @@ by default.
 """
 
 
+class _AnotherCluster(Unavailable):
+    """A member answers at an address, but it belongs to another cluster."""
+
+
 @define(eq=False)
 class Search:
     """
@@ -79,6 +81,7 @@ class Search:
     _ended: Event = field(factory=Event, init=False)
     _found: tuple[Endpoint, GrpcChannel] | None = field(default=None, init=False)
     _failures: dict[Endpoint, str] = field(factory=dict, init=False)
+    _is_foreign: dict[Endpoint, bool] = field(factory=dict, init=False)
     _probes: dict[Endpoint, threading.Thread] = field(factory=dict, init=False)
     _guard: threading.RLock = field(factory=late("RLock"), init=False)
 
@@ -96,6 +99,7 @@ class Search:
             if now >= self._until:
                 self._began = now
                 self._failures = {}
+                self._is_foreign = {}
             self._members = members
             self._until = max(self._until, now + seconds + _GRACE_SECONDS)
             for endpoint in self._candidates():
@@ -141,14 +145,7 @@ class Search:
                 for endpoint in self._members.addresses
                 if endpoint not in self._given
             )
-            return next(
-                (
-                    endpoint
-                    for endpoint in learned
-                    if self._failures.get(endpoint) == _ANOTHER_CLUSTER
-                ),
-                None,
-            )
+            return next(filter(self._is_foreign.get, learned), None)
 
     def close(self) -> None:
         """
@@ -184,6 +181,7 @@ class Search:
             except (CallError, Unavailable, ValueError) as error:
                 text = error.details if isinstance(error, CallError) else str(error)
                 self._failures[endpoint] = one_line(text)
+                self._is_foreign[endpoint] = isinstance(error, _AnotherCluster)
                 is_long = self._runtime.now() > self._began + _LONG_OUTAGE_SECONDS
                 pause = _LONG_PAUSE_SECONDS if is_long else _PAUSE_SECONDS
                 self._runtime.run(self._runtime.wait(self._closed, pause))
@@ -211,7 +209,7 @@ class Search:
             endpoint in self._given
             and self._runtime.now() >= self._began + _GRACE_SECONDS
         ):
-            raise Unavailable(_ANOTHER_CLUSTER)
+            raise _AnotherCluster("another cluster, or a restored one")
 
 
 def _cluster_id(channel: GrpcChannel, seconds: float) -> int:

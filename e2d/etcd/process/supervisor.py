@@ -216,11 +216,10 @@ class EtcdSupervisor:
         """
         Warnings for the operator about etcd's process and settings, one line each.
         """
-        lines = (*self._launcher.warnings, self._settings_warning, *self.failures())
-        return tuple(filter(None, lines))
+        return tuple(filter(None, (*self._launcher.warnings, self._settings_warning)))
 
     def failures(self) -> Sequence[str]:
-        """The warnings about etcd's process that report a failure, one line each."""
+        """The failures of etcd's process, one line each."""
         lines = (
             *self._launcher.failures,
             self._launcher.password_refusal,

@@ -106,6 +106,15 @@ class StateTests(SynchronousTestCase):
         self.assertEqual(record_from_json(stored).order, order)
         self.assertEqual(evolve(order, cause=FailureCause(lacks_key=True)), order)
 
+    def test_stop_for_twin(self):
+        """Only its text marks a twin's order to stop, as 1.6 writes and reads it."""
+        text = "a cluster with these nodes' addresses or disks was alive elsewhere"
+        order = evolve(ORDER, kind=OrderKind.STOP, problem=text, saw_twin=True)
+        stored = record_to_json(RecoveryRecord(order=order))
+        self.assertEqual(record_from_json(stored).order, order)
+        stored["order"]["problem"] = "no key"
+        self.assertFalse(record_from_json(stored).order.saw_twin)
+
     def test_not_understood(self):
         """The rest of a report counts without it."""
         self.assertEqual(read_peer_state([*peer_state_values(says()), "{"]), says())

@@ -211,6 +211,7 @@ class StartTests(SupervisorTests):
         self.successResultOf(self._start(b"etcd Version: 3.5.1\n"))
         self.assertIsInstance(self.supervisor.state(), Starting)
         self.assertEqual(self.supervisor.warnings(), ())
+        self.assertEqual(self.supervisor.failures(), ())
         self.assertIn("known bugs", self.supervisor.standing_warnings()[0])
 
     def test_nothing_is_left_behind(self) -> None:

@@ -154,7 +154,7 @@ class ForeignAnswerTests(SupervisorTests):
         second = self._adopted(E2D_LAUNCH="0000000000000001")
         self.reactor.advance(0)
         self.assertIsInstance(second.state(), Starting)
-        self.assertRegex(second.warnings()[-1], "member 1 .* 127.0.0.1:0.*e2d restart")
+        self.assertRegex(second.failures()[-1], "member 1 .* 127.0.0.1:0.*e2d restart")
         self.assertEqual(self._record()["launch_id"], "0000000000000001")
 
     def test_ours_is_found_by_a_start(self) -> None:
@@ -176,7 +176,7 @@ class ForeignAnswerTests(SupervisorTests):
         self.answer = status(member_id=0xAB)
         self.reactor.advance(0.02)
         self.assertIsInstance(second.state(), Serving)
-        self.assertFalse([each for each in second.warnings() if "answers" in each])
+        self.assertFalse([each for each in second.failures() if "answers" in each])
 
     def test_adopted_before_its_binary_is_asked(self) -> None:
         """An adoption does not wait for a binary that hangs."""
@@ -244,13 +244,13 @@ class DiskTests(SupervisorTests):
             pass
         self._start_existing()
         self.assertIsInstance(self.supervisor.state(), Starting)
-        record, log = self.supervisor.warnings()
+        record, log = self.supervisor.failures()
         self.assertIn("can't be recorded", record)
         self.assertIn("etcd's log can't be opened", log)
         stopping = self._stop()
         self.reactor.processes[-1].end(signal=15)
         self.successResultOf(stopping)
-        self.assertEqual(self.supervisor.warnings(), ())
+        self.assertEqual(self.supervisor.failures(), ())
 
     def test_record_of_another_start(self) -> None:
         """A stop removes the record of its own etcd only."""

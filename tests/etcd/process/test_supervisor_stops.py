@@ -121,11 +121,11 @@ class StopTests(SupervisorTests):
         self.reactor.advance(17.0)
         self.reactor.advance(30.0)
         self.assertNoResult(stopping)
-        self.assertIn("dmesg", self.supervisor.warnings()[-1])
+        self.assertIn("dmesg", self.supervisor.failures()[-1])
         self.assertEqual(self.supervisor.standing_warnings(), ())
         etcd.end(signal=9)
         self.successResultOf(stopping)
-        self.assertEqual(self.supervisor.warnings(), ())
+        self.assertEqual(self.supervisor.failures(), ())
 
     def test_twice(self) -> None:
         """A second stop waits for the same end."""

@@ -284,7 +284,7 @@ class NewestTests(Supervision, TestCase):
         self.node.port = stranger.port
         second = self.node.supervisor(expected_member=lambda: ours)
         self.assertTrue(await second.adopt())
-        while "not this node's member" not in " ".join(second.warnings()):
+        while "not this node's member" not in " ".join(second.failures()):
             await self.node.rest(0.05)
         self.assertEqual(second.state().pid, pid)
         self.assertIsInstance(second.state(), Starting)
@@ -334,7 +334,7 @@ class NewestTests(Supervision, TestCase):
         start = evolve(self.node.start(), state=InitialState.EXISTING)
         await supervisor.start(start)
         state = await self.node.until(supervisor, Serving)
-        self.assertTrue(any("recorded" in each for each in supervisor.warnings()))
+        self.assertTrue(any("recorded" in each for each in supervisor.failures()))
         second = self.node.supervisor()
         self.node.supervisors.remove(supervisor)
         supervisor._process.child.stop_watching()

@@ -33,7 +33,7 @@ async def database_damage(path: str, run_in_pool: RunInPool) -> str | None:
     except (FileNotFoundError, BboltError) as error:
         return str(error)
     except ArchiveError as error:
-        return str(error.fault).removeprefix("the snapshot is damaged: ")
+        return error.damage or str(error)
     return None
 
 
