@@ -54,7 +54,8 @@ class Checks(Feature):
         """Add etcd's metrics, the certificates' dates and a problem with the keys."""
         backups = report.snapshots
         assert backups is not None
-        backups = evolve(backups, failure=backups.failure or self._keys.problem)
+        if not backups.failure and (problem := self._keys.problem):
+            backups = evolve(backups, failure=problem.text)
         if doubt := self.coverage.doubt():
             backups = evolve(backups, loss_seconds=None, no_promise=doubt)
         limits = (*report.limits, *self.disk.usage())
@@ -76,11 +77,9 @@ class Checks(Feature):
                 remedy="restart the client that holds the most connections (`ss -tn`),"
                 " or raise that limit",
             )
-        findings = self._certificates.findings()
-        yield from coded(Code.CERTIFICATE_FAULT, *map(str, findings))
-        if (problem := self._keys.problem) is not None:
-            remedy = "give all agents the same passphrase or key files"
-            yield StatusWarning(Code.BACKUP, problem, remedy=remedy)
+        for finding in self._certificates.findings():
+            yield from coded(Code.CERTIFICATE_FAULT, finding.as_problem())
+        yield from coded(Code.BACKUP, self._keys.problem)
 
 
 def make_checks(

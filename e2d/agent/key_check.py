@@ -9,10 +9,13 @@ from contextlib import suppress
 
 from attrs import define, field
 
+from e2d.advice.problem import Problem
 from e2d.cluster.backups.snapshots import own_snapshot
 from e2d.interfaces import ILoop, StoreError
 from e2d.snapshots.writing.unlogged import UnloggedChanges
 from e2d.support.services import InterruptibleService
+
+_SAME_KEYS = "give all agents the same passphrase or key files"
 
 _CHECK_SECONDS = 10.0
 
@@ -32,16 +35,16 @@ class KeyCheck(InterruptibleService):
     _unlogged: UnloggedChanges
     _check_certificates: Callable[[], object]
     _load_keys: Callable[[], Awaitable[object]]
-    _unreadable: str | None = field(default=None, init=False)
+    _unreadable: Problem | None = field(default=None, init=False)
 
     @property
-    def problem(self) -> str | None:
+    def problem(self) -> Problem | None:
         """
         The fault that the last check found in this agent's encryption keys, if any.
         """
         if self._unreadable or self._unlogged.unrestorable is None:
             return self._unreadable
-        return "this agent's keys do not open the newest snapshot"
+        return Problem("this agent's keys do not open the newest snapshot", _SAME_KEYS)
 
     async def _turn(self) -> float:
         """Check keys and certificates, and return the seconds until the next check."""
@@ -62,9 +65,10 @@ class KeyCheck(InterruptibleService):
             self._unreadable = None
         return _CHECK_SECONDS
 
-    async def _why_unreadable(self) -> str | None:
+    async def _why_unreadable(self) -> Problem | None:
         try:
             await self._load_keys()
         except StoreError as error:
-            return str(error)
+            problem = Problem.of(error)
+            return Problem(problem.text, problem.remedy or _SAME_KEYS)
         return None

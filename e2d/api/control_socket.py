@@ -33,6 +33,7 @@ from twisted.internet.tcp import Port as StreamPort
 from twisted.internet.unix import Port
 from twisted.python.failure import Failure
 
+from e2d.advice.problem import Problem
 from e2d.api.listen_addresses import CannotListen, SocketLocation, check_owner
 from e2d.api.retrying_port import listen_error_text
 from e2d.interfaces import IDaemonReactor
@@ -114,10 +115,7 @@ class ControlSocket:
             port = SocketPort(location.path, self._factory, self._reactor)
             port.startListening()
         except CannotListenError as error:
-            raise CannotListen(
-                f"control socket {location.path}: {listen_error_text(error)}; set"
-                " api.socket to a path that can be written to"
-            ) from error
+            raise _cannot_listen(location.path, listen_error_text(error)) from error
         finally:
             os.umask(old_umask)
         self._was_open = True
@@ -158,14 +156,16 @@ def remove_stale_socket(path: str) -> None:
     """
     try:
         if not stat.S_ISSOCK(os.lstat(path).st_mode):
-            raise CannotListen(
-                f"control socket {path}: a file that is not a socket is in the way; "
-                "remove it, or set api.socket"
+            raise _cannot_listen(
+                path,
+                "a file that is not a socket is in the way",
+                "remove it, or set api.socket",
             )
         if _somebody_listens(path):
-            raise CannotListen(
-                f"control socket {path}: another process is listening on it, perhaps "
-                "another e2d; stop that process, or set api.socket to another path"
+            raise _cannot_listen(
+                path,
+                "another process is listening on it, perhaps another e2d",
+                "stop that process, or set api.socket to another path",
             )
         os.unlink(path)
     except FileNotFoundError:
@@ -192,10 +192,15 @@ def _inode_of(path: str) -> tuple[int, int] | None:
 
 
 def _socket_refused(path: str, error: OSError) -> CannotListen:
-    return CannotListen(
-        f"control socket {path}: {(error.strerror or str(error)).lower()}; set"
-        " api.socket to a path that can be written to"
-    )
+    return _cannot_listen(path, (error.strerror or str(error)).lower())
+
+
+def _cannot_listen(
+    path: str,
+    reason: str,
+    remedy: str = "set api.socket to a path that can be written to",
+) -> CannotListen:
+    return CannotListen(Problem(f"control socket {path}: {reason}", remedy))
 
 
 LINK_CHECK_SECONDS = 60.0

@@ -18,6 +18,8 @@ from hashlib import sha256
 
 from attrs import frozen
 
+from e2d.advice.problem import Problem
+
 MAX_SOCKET_PATH_BYTES = 107
 """The size of ``sun_path`` in Linux, without the final zero."""
 
@@ -37,7 +39,7 @@ class CannotListen(Exception):
     """
     A port can't be opened now, but maybe later. Nothing is left half open.
 
-    The message is one line with the address or path and what to do.
+    It carries a `Problem` that names the address or path.
     """
 
 
@@ -139,8 +141,10 @@ def check_owner(directory: str, uid: int) -> None:
     is_owned = stat.S_ISDIR(file_status.st_mode) and file_status.st_uid == uid
     if not is_owned or stat.S_IMODE(file_status.st_mode) & 0o077:
         raise CannotListen(
-            f"{directory} is not a private directory of uid {uid}: remove it, or set"
-            " api.socket"
+            Problem(
+                f"{directory} is not a private directory of uid {uid}",
+                "remove it, or set api.socket",
+            )
         )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable
 
-from attrs import define, field
+from attrs import define, evolve, field
 
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.error import CannotListenError
@@ -13,6 +13,7 @@ from twisted.internet.interfaces import IDelayedCall, IListeningPort, IReactorTi
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from e2d.advice.problem import Problem
 from e2d.api.listen_addresses import CannotListen
 
 LISTEN_AGAIN_SECONDS = 5.0
@@ -37,7 +38,7 @@ class RetryingPort:
         opened anew, and afterwards the old one is closed. None for ports that can't
         be lost.
     :ivar listening: the open port; None if there is none now.
-    :ivar problem: why the port is not open although it should be, in one line.
+    :ivar problem: why the port is not open although it should be.
     """
 
     _clock: IReactorTime
@@ -46,7 +47,7 @@ class RetryingPort:
     _is_lost: Callable[[IListeningPort], bool] | None = None
     _log: Logger = field(factory=Logger)
     listening: IListeningPort | None = field(default=None, init=False)
-    problem: str | None = field(default=None, init=False)
+    problem: Problem | None = field(default=None, init=False)
     _timer: IDelayedCall | None = field(default=None, init=False)
     _closing: list[Deferred[object]] = field(factory=list, init=False)
 
@@ -74,10 +75,11 @@ class RetryingPort:
         try:
             port = self._listen()
         except CannotListen as error:
-            if self._retry_later(str(error)):
-                self._log.warn("{problem}", problem=self.problem, port=self._name)
+            if self._retry_later(Problem.of(error)):
+                self._log.warn("{problem}", problem=str(self.problem), port=self._name)
         except Exception as error:  # noqa: BLE001 - awaits nothing; must be tried again
-            if self._retry_later(f"{self._name}: {type(error).__name__}: {error}"):
+            bug = Problem(f"{self._name}: {type(error).__name__}: {error}")
+            if self._retry_later(bug):
                 self._log.failure(
                     "cannot listen on {port} because of an unexpected error; e2d "
                     "retries",
@@ -114,12 +116,15 @@ class RetryingPort:
             )
         self._try()
 
-    def _retry_later(self, reason: str) -> bool:
+    def _retry_later(self, error: Problem) -> bool:
         """
-        Schedule another attempt to open the listening port. Return whether ``reason``
+        Schedule another attempt to open the listening port. Return whether ``error``
         differs from that of the previous failure.
         """
-        problem = f"{reason}; trying again every {LISTEN_AGAIN_SECONDS:.0f} s"
+        again = f"trying again every {LISTEN_AGAIN_SECONDS:.0f} s"
+        problem = evolve(
+            error, remedy=f"{error.remedy}; {again}" if error.remedy else again
+        )
         is_new = problem != self.problem
         self.problem = problem
         # An open port that was hidden may become visible again.

@@ -16,6 +16,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.error import CannotListenError
 from twisted.internet.interfaces import IListeningPort
 
+from e2d.advice.problem import Problem
 from e2d.advice.target import Target
 from e2d.api.control_socket import ControlSocket, SocketLink
 from e2d.api.host_names import GuardedResource
@@ -103,10 +104,8 @@ class ApiService(Service):
         return Address(host.host, host.port)
 
     @property
-    def warnings(self) -> Sequence[str]:
-        """
-        One line for each port or socket of the API that is not open, with the reason.
-        """
+    def warnings(self) -> Sequence[Problem]:
+        """The problem of each port or socket of the API that is not open."""
         problems = (self._unix.problem, self._tcp.problem)
         return tuple(problem for problem in problems if problem is not None)
 
@@ -145,8 +144,10 @@ class ApiService(Service):
             return self._listen_at(address.host)
         except CannotListenError as error:
             raise CannotListen(
-                f"api.addr {address}: {listen_error_text(error)}; set api.addr to a"
-                " free address of this host"
+                Problem(
+                    f"api.addr {address}: {listen_error_text(error)}",
+                    "set api.addr to a free address of this host",
+                )
             ) from error
 
     def _listen_at(self, host: str) -> IListeningPort:

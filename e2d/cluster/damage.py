@@ -33,6 +33,7 @@ from datetime import datetime, timedelta
 from attrs import evolve
 
 from e2d.advice import Advice, Command
+from e2d.advice.problem import printed
 from e2d.advice.recovery import restore_command
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.jobs import job_for, start_when_due
@@ -249,7 +250,7 @@ def _why_forbidden(situation: Situation) -> str | None:
         return view.order.problem or "a recovery was requested or stopped"
     if wait := recovery_forbidden(situation):
         return wait.reason
-    return observation.recovery_problem or observation.aside_problem
+    return printed(observation.recovery_problem or observation.aside_problem)
 
 
 def _why_unfit(

@@ -43,6 +43,7 @@ from collections.abc import Sequence
 from typing import assert_never
 
 from e2d.advice import ELSEWHERE, Advice, Command, joined, on_nodes
+from e2d.advice.problem import retried
 from e2d.advice.recovery import gone_option
 from e2d.cluster.backups.behind import held_back
 from e2d.cluster.conditions import Condition, PeersUnheard
@@ -258,7 +259,8 @@ def _paused_bootstrap(situation: Situation) -> Wait | None:
 def _data_stays(step: SetAside, situation: Situation) -> Halt | None:
     code = Code.MEMBER_REMOVED if step.rollback is None else Code.ROLLED_BACK
     if problem := situation.observation.aside_problem:
-        return Halt(code=code, reason=step.because, remedy=problem)
+        reason = Advice(step.because, "; ", problem.text)
+        return Halt(code=code, reason=reason, remedy=problem.remedy or retried(problem))
     if situation.pause is None:
         return None
     return Halt(
@@ -478,9 +480,9 @@ def _promises_unknown(situation: Situation) -> Halt | None:
     return Halt(
         code=Code.UNREADABLE,
         reason="etcd is not started or restarted, because e2d cannot tell whether this"
-        f" node has agreed to a restore that replaces its cluster: {problem}",
+        f" node has agreed to a restore that replaces its cluster: {problem.text}",
         remedy="make sure that no other node has restored the cluster in the meantime,"
-        " then fix the file that the message names",
+        f" then {problem.remedy or 'fix the file that the message names'}",
     )
 
 

@@ -289,9 +289,9 @@ class Observation:
     agents: OtherAgents | None = None
     early_claims: tuple[RestoreClaim, ...] = ()
     recovery_record: RecoveryRecord = RecoveryRecord()
-    recovery_problem: str | None = None
+    recovery_problem: Problem | None = None
     long_locks: tuple[LongLock, ...] = ()
-    aside_problem: str | None = None
+    aside_problem: Problem | None = None
     restore_files: bool = False
     restart_reasons: tuple[RestartReason, ...] = ()
     reported_restart: ReportedRestart | None = None

@@ -15,6 +15,7 @@ from attrs import define, evolve, field
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from e2d.advice.problem import Problem
 from e2d.cluster.describing import describe
 from e2d.cluster.etcd_keys import leaving_key
 from e2d.cluster.recovery.steps import RecoveryStep
@@ -133,7 +134,7 @@ class StepRunner:
     _enable_auth: Callable[[], Awaitable[None]] | None = None
     starts: int = field(default=0, init=False)
     recorded_member: MemberID | None = field(default=None, init=False)
-    warning: str | None = field(default=None, init=False)
+    warning: Problem | None = field(default=None, init=False)
 
     @property
     def changes(self) -> dict[str, int]:
@@ -367,9 +368,11 @@ class StepRunner:
             if not (await self._directory.bootstrap_record()).started:
                 await self._directory.record_member(evolve(data, name=name))
         except DataDirectoryError as error:
-            self.warning = (
-                f"{error.message}; etcd is started anyway, but until this file can be"
-                " written, e2d would mistake a loss of the data for a new node"
+            problem = Problem.of(error)
+            self.warning = Problem(
+                f"{problem.text}; etcd is started anyway, but until this file can be"
+                " written, e2d would mistake a loss of the data for a new node",
+                problem.remedy,
             )
         else:
             self.warning = None

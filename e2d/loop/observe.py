@@ -17,6 +17,7 @@ from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
+from e2d.advice.problem import Problem
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.bootstrap.proposal import withdrawn_bootstrap
 from e2d.cluster.bootstrap.rivals import withdrawal_check
@@ -436,13 +437,13 @@ class Observer:
             return Space(quota_bytes=self._server.quota_bytes())
         return await self._space()
 
-    async def _recovery_record(self) -> tuple[RecoveryRecord, str | None]:
+    async def _recovery_record(self) -> tuple[RecoveryRecord, Problem | None]:
         try:
             return await self._directory.recovery_record(), None
         except DataDirectoryError as error:
-            return RecoveryRecord(), error.message
+            return RecoveryRecord(), Problem.of(error)
 
-    async def _aside_problem(self, data: DataState | None) -> str | None:
+    async def _aside_problem(self, data: DataState | None) -> Problem | None:
         now = self._clock.seconds()
         # Unreadable data has advice of its own, which comes first.
         if now < self._layout_check_due or isinstance(data, Unreadable):
@@ -450,7 +451,7 @@ class Observer:
         try:
             await self._directory.check_layout()
         except DataDirectoryError as error:
-            return error.message
+            return Problem.of(error)
         self._layout_check_due = now + _RECHECK_SECONDS
         return None
 

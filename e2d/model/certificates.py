@@ -6,7 +6,7 @@ from datetime import datetime
 
 from attrs import frozen
 
-from e2d.advice import Advice
+from e2d.advice.problem import Problem
 
 
 @frozen(kw_only=True)
@@ -29,8 +29,12 @@ class CertificateFinding:
     alternative: str = ""
     caused_by: str | None = None
 
+    def as_problem(self) -> Problem:
+        """The path with its clause, and the remedy."""
+        return Problem(f"{self.path} {self.problem}", self.remedy)
+
     def __str__(self) -> str:
-        return Advice(f"{self.path} {self.problem}; ", self.remedy)
+        return str(self.as_problem())
 
 
 @frozen(kw_only=True)

@@ -229,10 +229,10 @@ class Reloader:
         """Refuse a new login whose password cannot be read: every call would fail."""
         wanted = fresh.configuration
         is_new = wanted.etcd.auth != self._loaded.configuration.etcd.auth
-        if is_new and (texts := password_file_warnings(wanted)):
+        if is_new and (problems := password_file_warnings(wanted)):
             raise ConfigurationError(
-                ConfigProblem(source=fresh.source, place=None, key="", message=text)
-                for text in texts
+                ConfigProblem(source=fresh.source, place=None, key="", message=str(one))
+                for one in problems
             )
 
     def _apply(self, fresh: Loaded) -> Sequence[str]:

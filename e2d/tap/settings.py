@@ -106,8 +106,8 @@ class Settings:
             text = f"the change of {keys} applies once you restart e2d"
             warnings.append(StatusWarning(Code.CONFIGURATION, text))
         if self._reactor.seconds() > self._checking_since + _CHECK_SECONDS:
-            text = "cannot check the secret files: look for a disk that hangs"
-            warnings.append(StatusWarning(Code.NODE_FAILURE, text))
+            text, remedy = "cannot check the secret files", "look for a disk that hangs"
+            warnings.append(StatusWarning(Code.NODE_FAILURE, text, remedy=remedy))
         return tuple(warnings)
 
     def _find_warnings(self) -> Iterator[StatusWarning]:

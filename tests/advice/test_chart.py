@@ -192,5 +192,5 @@ class InheritedDataTests(SynchronousTestCase):
         assert seen.keys is not None
         size = SizeInForce(size=1, configured=3)
         seen = evolve(seen, keys=evolve(seen.keys, size=size))
-        words = size_warning(membership(seen, POD)) or ""
+        words = size_warning(membership(seen, POD)).remedy
         self.assertRegex(words, "replicas=1, or run `e2d scale 3`")

@@ -79,7 +79,7 @@ class RetryingPortTests(SynchronousTestCase):
         self.error = TAKEN
         self.port.open()
         self.assertEqual(
-            self.port.problem,
+            str(self.port.problem),
             "api.addr 127.0.0.1:7981: in use already; trying again every 5 s",
         )
         self.error = None
@@ -120,7 +120,7 @@ class RetryingPortTests(SynchronousTestCase):
         self.clock.advance(5.0)
         self.assertEqual(len(self.flushLoggedErrors(ValueError)), 1)
         self.assertEqual(
-            self.port.problem,
+            str(self.port.problem),
             "api.addr: ValueError: embedded null byte; trying again every 5 s",
         )
         self.error = None

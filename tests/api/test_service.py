@@ -20,6 +20,7 @@ from twisted.logger import LogPublisher, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
+from e2d.advice.problem import Problem
 from e2d.api.control_commands import (
     node_commands,
 )
@@ -291,7 +292,7 @@ class ApiServiceTests(SynchronousTestCase):
         """Any other IPv6 address does not open the API to the network instead."""
         self.start_at("::1")
         self.assertEqual(self.reactor.open_at(), [])
-        self.assertIn("api.addr [::1]:25000", self.service.warnings[0])
+        self.assertIn("api.addr [::1]:25000", self.service.warnings[0].text)
 
     def test_umask(self) -> None:
         """The socket is private from the beginning, and the umask stays as it was."""
@@ -309,8 +310,11 @@ class ApiServiceTests(SynchronousTestCase):
         self.assertEqual(
             self.service.warnings,
             (
-                "api.addr 127.0.0.1:25000: in use already, perhaps by another e2d; set"
-                " api.addr to a free address of this host; trying again every 5 s",
+                Problem(
+                    "api.addr 127.0.0.1:25000: in use already, perhaps by another e2d",
+                    "set api.addr to a free address of this host; trying again"
+                    " every 5 s",
+                ),
             ),
         )
         self.assertIsNone(self.service.http_address)
@@ -332,7 +336,7 @@ class ApiServiceTests(SynchronousTestCase):
         self.service.startService()
         self.assertEqual(self.reactor.open_at(), ["127.0.0.1"])
         (warning,) = self.service.warnings
-        self.assertIn("file exists; set api.socket", warning)
+        self.assertIn("file exists; set api.socket", str(warning))
         self.directory.unlink()
         self.reactor.advance(5.0)
         self.assertEqual(self.service.warnings, ())

@@ -420,8 +420,8 @@ class RefusalTests(SynchronousTestCase):
         self.refused(damaged(), "manual", restores_snapshots=False)
         self.refused(damaged(), "maxAge", max_backup_age=60.0)
         self.refused(damaged(pause=PAUSE), "paused")
-        self.refused(damaged(aside_problem="a mount"), "a mount")
-        self.refused(damaged(recovery_problem="no record"), "no record")
+        self.refused(damaged(aside_problem=Problem("a mount")), "a mount")
+        self.refused(damaged(recovery_problem=Problem("no record")), "no record")
 
 
 @slow

@@ -26,7 +26,7 @@ class ConfirmedCase(RequestsCase):
     def warnings(self, host: str) -> str:
         """The warnings of a node."""
         report = self.nodes[host].view.report()
-        return " ".join(warning.text for warning in report.warnings)
+        return " ".join(map(str, report.warnings))
 
     @property
     def followers(self) -> list[str]:

@@ -6,6 +6,7 @@ from attrs import evolve
 
 from twisted.internet.defer import Deferred
 
+from e2d.advice.problem import Problem
 from e2d.interfaces import DataDirectoryError
 from e2d.model import (
     BootstrapPhase,
@@ -46,7 +47,7 @@ class MountedDirectory(FakeDataDirectory):
 
     async def check_layout(self) -> None:
         """Refused."""
-        raise DataDirectoryError("wal is a mount point")
+        raise DataDirectoryError(Problem("wal is a mount point", "unmount it"))
 
 
 class DiskTests(NodeCase):
@@ -221,11 +222,12 @@ class DiskTests(NodeCase):
         node.disk.write(node.holds)
         node.run()
         warnings = list(map(str, node.view.report().warnings))
-        self.assertEqual(warnings, ["E2D-W69: wal is a mount point"])
+        self.assertEqual(warnings, ["E2D-W69: wal is a mount point; unmount it"])
         node.server.fail(ProblemKind.MEMBER_REMOVED)
         node.turn()
         plan = node.view.report().plan
-        self.assertEqual((plan.code, plan.remedy), ("E2D-H08", "wal is a mount point"))
+        self.assertEqual((plan.code, plan.remedy), ("E2D-H08", "unmount it"))
+        self.assertIn("wal is a mount point", plan.reason)
         self.assertEqual((len(node.server.started), node.disk.aside), (1, []))
 
     def test_a_removed_member_that_ends(self) -> None:

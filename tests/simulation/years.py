@@ -133,7 +133,9 @@ class Years:
                     self._renewer.renew()
                 if day == 14:
                     self._check()
-                self._fail_on("person", *self._days.problems(), *self._renewer.warnings)
+                self._fail_on(
+                    "person", *self._days.problems(), *map(str, self._renewer.warnings)
+                )
             try:
                 self._outage()
                 if month in RESTORE_MONTHS:
@@ -145,7 +147,7 @@ class Years:
         """Let only the certificates age; return the day of a warning, and its files."""
         self._world.lose(self._world.clusters[0])
         while not (findings := examine_certificates(self._tls, self._now())):
-            self._fail_on("person", *self._renewer.warnings)
+            self._fail_on("person", *map(str, self._renewer.warnings))
             self._world.wait(7 * DAY)
             self._renewer.renew()
         return int(self._world.now / DAY), [Path(each.path).name for each in findings]

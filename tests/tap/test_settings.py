@@ -35,7 +35,7 @@ class ReloadTests(SynchronousTestCase):
         running.use(plain)
         self.assertEqual(running.warnings(), before)
         clock.advance(60)
-        self.assertIn("hangs", running.warnings()[-1].text)
+        self.assertIn("hangs", running.warnings()[-1].remedy)
         answers.set()
         function, result = calls.get(timeout=scaled(10))
         function(result)

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from e2d.advice.problem import Problem
 from e2d.cluster.backups.cautious import (
     another_keeps_more,
     is_outranked,
@@ -192,24 +193,24 @@ def offers_store(view: MemberView) -> bool:
     return view.local or view.state is None or view.state.offers_store
 
 
-def snapshots_are_late(observation: Observation, interval: float) -> str | None:
+def snapshots_are_late(observation: Observation, interval: float) -> Problem | None:
     """
-    A one-line warning that snapshots are overdue; None if they are not known to be.
+    A warning that snapshots are overdue; None if they are not known to be.
 
     :param interval: seconds between two snapshots of a cluster that changes.
     """
     if observation.denied is not None:
-        return (
-            "this node takes no snapshots, because etcd refuses e2d's requests: see"
-            " `e2d explain E2D-W11`"
+        return Problem(
+            "this node takes no snapshots, because etcd refuses e2d's requests",
+            "see `e2d explain E2D-W11`",
         )
     age = unsaved_for(observation)
     if age <= _late_after_seconds(observation, interval):
         return None
     if own_snapshot(observation) is None:
-        return f"there is no snapshot of this cluster yet: {_CHECK_LOG_ADVICE}"
+        return Problem("there is no snapshot of this cluster yet", _CHECK_LOG_ADVICE)
     old = f"the newest snapshot is {duration_text(age)} old"
-    return f"{old}, and etcd has changed since: {_CHECK_LOG_ADVICE}"
+    return Problem(f"{old}, and etcd has changed since", _CHECK_LOG_ADVICE)
 
 
 def own_snapshot(observation: Observation) -> LastSnapshot | None:

@@ -13,9 +13,10 @@ both schemes have certificates then (`e2d.cluster.trust.tls_migration`).
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 from e2d.advice import Advice, Command, joined
+from e2d.advice.problem import Problem
 from e2d.cluster.diagnosis.quorum import (
     local_member_id,
     newest_voter_list,
@@ -156,16 +157,16 @@ def _may_be_tls_symptom(step: Wait | Halt, observation: Observation) -> bool:
     return step.code in _TLS_SYMPTOMS
 
 
-def certificate_warnings(observation: Observation, code: str | None) -> Sequence[str]:
+def certificate_warnings(observation: Observation, code: str | None) -> list[Problem]:
     """
-    Warnings about this node's certificates, a line each, except those that are already
-    reported as its reason to wait.
+    Warnings about this node's certificates, except those that are already reported as
+    its reason to wait.
 
     :param code: the code of this node's current wait or halt, if any.
     """
     reported = code == Code.CERTIFICATE.value
     return [
-        str(finding)
+        finding.as_problem()
         for finding in observation.certificates
         if not (reported and finding.stops)
     ]

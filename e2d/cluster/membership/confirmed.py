@@ -21,6 +21,7 @@ from collections.abc import Iterable
 from attrs import define, evolve, field
 
 from e2d.advice import Advice, Command
+from e2d.advice.problem import Problem
 from e2d.cluster.etcd_keys import (
     PREFIX,
     SIZE,
@@ -160,28 +161,33 @@ def _without_surplus(size: SizeInForce, membership: Membership) -> SizeInForce:
     return SizeInForce(size=max(size.size, least), configured=size.configured)
 
 
-def unconfirmed_warnings(membership: Membership) -> list[str]:
+def unconfirmed_warnings(membership: Membership) -> list[Problem]:
     """A warning for each key that e2d ignores because no node has confirmed it."""
     keys = membership.observation.keys
     if keys is None:
         return []
-    warnings: list[str] = [
-        Advice(
+    warnings = [
+        Problem(
             f"a request to remove {title(view.member)} is ignored, because no node"
-            " confirms it: repeat the command if it was yours, or else run ",
-            Command("e2d member remove --cancel", format_id(view.member_id)),
+            " confirms it",
+            Advice(
+                "repeat the command if it was yours, or else run ",
+                Command("e2d member remove --cancel", format_id(view.member_id)),
+            ),
         )
         for view in membership.members
         if view.member_id in keys.unconfirmed_requests
     ]
     if keys.stored_size is not None:
         warnings.append(
-            Advice(
+            Problem(
                 f"the key {SIZE.decode()} (size {keys.stored_size.size}) is ignored,"
                 " because no node confirms it; a client or a mirror may have written"
-                f" it. The target size stays {membership.size}: to rewrite the key,"
-                " run ",
-                Command("e2d scale", str(membership.size)),
+                f" it. The target size stays {membership.size}",
+                Advice(
+                    "to rewrite the key, run ",
+                    Command("e2d scale", str(membership.size)),
+                ),
             )
         )
     return warnings

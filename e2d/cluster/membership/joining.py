@@ -35,6 +35,7 @@ from collections.abc import Mapping, Sequence
 from attrs import frozen
 
 from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.advice.problem import Problem
 from e2d.cluster.conditions import AwaitsNextSeat, Condition
 from e2d.cluster.guards import paused_anywhere, two_clusters
 from e2d.cluster.membership.admission import admission, why_not_added
@@ -347,7 +348,7 @@ def accepts_learners(peer: Peer, membership: Membership) -> bool:
     return len(membership.learners) < limit
 
 
-def spares_warning(membership: Membership) -> str | None:
+def spares_warning(membership: Membership) -> Problem | None:
     """
     A warning that etcd's learner limit allows fewer spare learners than are configured;
     None if it allows all.
@@ -360,10 +361,10 @@ def spares_warning(membership: Membership) -> str | None:
         for name, most in sorted(_max_learners_by_node(membership).items())
         if most == kept
     ]
-    return (
+    return Problem(
         f"membership.spares is {membership.policy.spares}, but only {kept} can be"
-        f" kept, because etcd on {list_names(names)} accepts no more learners; if that"
-        " etcd is 3.6 or newer, set membership.spares there too and restart e2d"
+        f" kept, because etcd on {list_names(names)} accepts no more learners",
+        "if that etcd is 3.6 or newer, set membership.spares there too and restart e2d",
     )
 
 

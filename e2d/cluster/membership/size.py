@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from e2d.advice import Advice, Command
 from e2d.advice.chart import is_chart_pod
+from e2d.advice.problem import Problem
 from e2d.cluster.etcd_keys import SizeInForce
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.ordinals import (
@@ -110,7 +111,7 @@ def agreed_size(membership: Membership, present: SizeInForce) -> SizeInForce | N
     return SizeInForce(size=wanted, configured=wanted)
 
 
-def size_warning(membership: Membership) -> str | None:
+def size_warning(membership: Membership) -> Problem | None:
     """
     A warning that the configured size is not the target size; None if it is.
 
@@ -126,18 +127,24 @@ def size_warning(membership: Membership) -> str | None:
         return None
     if is_chart_pod(membership.policy.peer_url):
         replicas = membership.policy.required_size
-        return Advice(
+        return Problem(
             f"the cluster's target size is {keys.size.size}, but the Helm value"
-            f" replicas is {replicas}: set replicas={keys.size.size}, or run ",
-            Command("e2d scale", str(replicas)),
+            f" replicas is {replicas}",
+            Advice(
+                f"set replicas={keys.size.size}, or run ",
+                Command("e2d scale", str(replicas)),
+            ),
         )
     listed = ", ".join(f"{name} {size}" for name, size in sorted(configured.items()))
-    return Advice(
+    return Problem(
         f"the cluster's target size is {keys.size.size}, but requiredClusterSize on its"
-        f" nodes is: {listed} (after a change of that setting, the cluster grows once a"
-        " majority has the new number and shrinks once all have it; ",
-        Command("e2d scale N"),
-        " sets the size at once)",
+        f" nodes is: {listed}",
+        Advice(
+            "after a change of that setting, the cluster grows once a majority has the"
+            " new number and shrinks once all have it; ",
+            Command("e2d scale N"),
+            " sets the size at once",
+        ),
     )
 
 

@@ -25,6 +25,7 @@ from collections.abc import Iterable
 from attrs import evolve, frozen
 
 from e2d.advice import Advice, Command, joined
+from e2d.advice.problem import retried
 from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
 from e2d.cluster.bootstrap.preconditions import restore_forbidden
 from e2d.cluster.bootstrap.rivals import cluster_exists, withdrawal_check
@@ -310,8 +311,8 @@ def _lacks_mount(view: RecoveryView) -> Halt | None:
 
 def _cannot_set_aside(situation: Situation) -> Halt | None:
     if problem := situation.observation.aside_problem:
-        reason = "a mount or link in the data directory is in the way"
-        return halt_for_operator(situation.recovery, reason, problem)
+        remedy = problem.remedy or retried(problem)
+        return halt_for_operator(situation.recovery, problem.text, remedy)
     return None
 
 

@@ -8,6 +8,7 @@ from hashlib import sha256
 from attrs import evolve, frozen
 
 from e2d.advice import Advice, Command, joined, on_nodes
+from e2d.advice.problem import printed
 from e2d.advice.recovery import KEEP_LATER_WRITES, gone_option, restore_command
 from e2d.cluster.backups.behind import is_superseded
 from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
@@ -246,7 +247,7 @@ def _would_open(
 def _cannot_set_aside(situation: Situation) -> RequestRefusal | None:
     """Refuse a restore to which a node could not agree."""
     if situation.observation.aside_problem is not None:
-        return RequestRefusal(situation.observation.aside_problem)
+        return RequestRefusal(str(situation.observation.aside_problem))
     names = [
         peer.name
         for peer in situation.peers
@@ -302,7 +303,7 @@ def _unusable_disk(situation: Situation) -> RequestRefusal | None:
         )
     # With ``recovery.onDamage``, a damaged log counts as lost data, which is usable.
     usable = situation.recovery.local.data in CAN_PROMISE and observation.node_id
-    problem = observation.recovery_problem
+    problem = printed(observation.recovery_problem)
     if isinstance(data, Unreadable) and not usable:
         problem = data.reason
     if problem is None and usable:

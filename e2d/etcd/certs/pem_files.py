@@ -14,6 +14,7 @@ from hashlib import sha256
 from cryptography import x509
 
 from e2d.advice import Advice, Command
+from e2d.advice.problem import Problem
 from e2d.model.trust import TrustedCAs
 from e2d.pki.certificate_checks import CertificateFile
 from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_of
@@ -36,7 +37,7 @@ class CertificateError(Exception):
     """
 
     def __init__(self, problem: str, remedy: str = "", path: str | None = None) -> None:
-        super().__init__(Advice(f"{problem}; ", remedy) if remedy else problem)
+        super().__init__(Problem(problem, remedy or None))
         self.problem = problem
         self.remedy = remedy
         self.path = path

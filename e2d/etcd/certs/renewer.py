@@ -9,7 +9,7 @@ from attrs import define, field
 
 from twisted.logger import Logger
 
-from e2d.advice import Advice
+from e2d.advice.problem import Problem
 from e2d.config.configuration import Configuration
 from e2d.etcd.certs.leaves import NEW_CA, Leaf, leaves_of
 from e2d.etcd.certs.pem_files import (
@@ -30,9 +30,9 @@ MAX_INTERVAL_SECONDS = 60.0
 _RETRY_SECONDS = 5.0
 """During a boot, a wrong clock or a missing mount does not last."""
 
-_RESTART = (
-    "caKey belongs to another CA now: once all nodes and clients trust that CA, restart"
-    " each e2d in turn"
+_RESTART = Problem(
+    "caKey belongs to another CA now",
+    "once all nodes and clients trust that CA, restart each e2d in turn",
 )
 
 
@@ -52,7 +52,7 @@ class CertificateRenewer(PeriodicService):
     _utc_now: Callable[[], datetime]
     _addresses: Callable[[], Sequence[str]]
     _log: Logger = field(factory=Logger)
-    warnings: tuple[str, ...] = field(default=(), init=False)
+    warnings: tuple[Problem, ...] = field(default=(), init=False)
     usage: tuple[Usage, ...] = field(default=(), init=False)
     _first_ca: str | None = field(default=None, init=False)
 
@@ -72,15 +72,14 @@ class CertificateRenewer(PeriodicService):
         try:
             problems = self._renew_all()
         except CertificateError as error:
-            problems = [
-                Advice("e2d cannot issue or renew this node's certificates: ", error)
-            ]
+            what = "e2d cannot issue or renew this node's certificates: "
+            problems = [Problem.of(error).after(what)]
         for problem in dict.fromkeys(problems):
             if problem not in self.warnings:
-                self._log.warn("{problem}", problem=problem)
+                self._log.warn("{problem}", problem=str(problem))
         self.warnings = tuple(dict.fromkeys(problems))
 
-    def _renew_all(self) -> list[str]:
+    def _renew_all(self) -> list[Problem]:
         ca_cert = self._configuration.ca_cert
         ca_key = self._configuration.ca_key
         assert ca_cert is not None
@@ -93,7 +92,7 @@ class CertificateRenewer(PeriodicService):
             self.usage = (Usage("certificate_addresses", count, MAX_DETECTED),)
             return list(filter(None, (self._renew(leaf, authority) for leaf in leaves)))
 
-    def _renew(self, leaf: Leaf, authority: Authority) -> str | None:
+    def _renew(self, leaf: Leaf, authority: Authority) -> Problem | None:
         now = self._utc_now()
         renewal = leaf.due(authority, now)
         if renewal is None:
@@ -107,10 +106,9 @@ class CertificateRenewer(PeriodicService):
         except CertificateError as error:
             if not renewal.urgent:
                 return None
-            return Advice(
+            return Problem.of(error).after(
                 f"a new certificate is needed ({renewal.reason}), but could not be"
-                " issued: ",
-                error,
+                " issued: "
             )
         self._log.info(
             "Issued a new {path}, valid until {end}, because {reason}{kept}",

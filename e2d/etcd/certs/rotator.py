@@ -132,19 +132,21 @@ class CARotator(PeriodicService):
         if isinstance(self._child(), Serving) and self._started_with() is None:
             remedy = Advice("run ", Command("e2d restart"), " once")
             yield StatusWarning(Code.CA_NOT_LOADED, _UNKNOWN_CAS, remedy=remedy)
-        code = Code.CA_ROTATION
-        problem = None if self._file is None else self._file.report.problem
-        if problem is None and report is not None and not report.finished:
-            problem = joined("; ", report.waits_for[:3])
-            if not problem:
-                code = Code.CA_STEP_DONE
-                problem = Advice(
-                    f"the step {report.step} is done; run ",
-                    Command("e2d certs rotate"),
-                    " to see the next step",
-                )
-        if problem is not None:
-            yield StatusWarning(code, Advice("the CA is being rotated: ", problem))
+        rotated = "the CA is being rotated: "
+        if self._file is not None and (problem := self._file.report.problem):
+            yield StatusWarning(Code.CA_ROTATION, Advice(rotated, problem))
+        elif report is None or report.finished:
+            return
+        elif waits := joined("; ", report.waits_for[:3]):
+            yield StatusWarning(Code.CA_ROTATION, rotated + waits)
+        else:
+            yield StatusWarning(
+                Code.CA_STEP_DONE,
+                f"{rotated}the step {report.step} is done",
+                remedy=Advice(
+                    "run ", Command("e2d certs rotate"), " to see the next step"
+                ),
+            )
 
     async def preview(self, goal: Stage) -> RotationReport:
         """

@@ -6,6 +6,7 @@ import os
 
 from attrs import evolve
 
+from e2d.advice.problem import Problem
 from e2d.config.configuration import Configuration
 from e2d.config.sections.etcd import ROOT
 from e2d.etcd.client.session import Login
@@ -65,7 +66,7 @@ def peer_tls(configuration: Configuration) -> ClientTLS | None:
     return ClientTLS(ca=configuration.ca_cert, cert=peer.cert, key=peer.key)
 
 
-def password_file_warnings(configuration: Configuration) -> tuple[str, ...]:
+def password_file_warnings(configuration: Configuration) -> tuple[Problem, ...]:
     """
     A warning if the file with e2d's password for etcd can't be read.
 
@@ -78,8 +79,11 @@ def password_file_warnings(configuration: Configuration) -> tuple[str, ...]:
         return ()
     key = "passwordFile" if auth and auth.password_file else "rootPasswordFile"
     return (
-        f"etcd.auth.{key}: {path} could not be read, so e2d cannot log in to etcd or"
-        " back it up; make the file readable by e2d's user, and reload e2d",
+        Problem(
+            f"etcd.auth.{key}: {path} could not be read, so e2d cannot log in to etcd"
+            " or back it up",
+            "make the file readable by e2d's user, and reload e2d",
+        ),
     )
 
 

@@ -27,6 +27,7 @@ from collections.abc import Iterator, Sequence
 
 from attrs import frozen
 
+from e2d.advice.problem import Problem
 from e2d.formats.fields import Fields, integer, string
 from e2d.model import ClusterID, MemberID, NodeID, NodeName
 from e2d.support.files import chown_to_data_owner, make_directory, read_file, write_file
@@ -51,7 +52,7 @@ class Breadcrumb:
 
 def write_breadcrumb(
     breadcrumb: Breadcrumb, state_directory: str | None, program: str = __file__
-) -> Sequence[str]:
+) -> Sequence[Problem]:
     """
     Write the breadcrumb file, which reveals an unmounted data volume, to each of its
     places outside that volume. Blocks. Idempotent.
@@ -80,12 +81,13 @@ def write_breadcrumb(
     return problems
 
 
-def _problem(error: OSError | ValueError, path: str) -> str:
+def _problem(error: OSError | ValueError, path: str) -> Problem:
     reason = error.strerror if isinstance(error, OSError) else str(error)
-    return (
+    return Problem(
         f"{path}: could not write this file, which lets e2d distinguish an unmounted"
-        f" data volume from an empty one: {reason}; give e2d write access there, or"
-        " set $STATE_DIRECTORY to a directory on the host's own disk"
+        f" data volume from an empty one: {reason}",
+        "give e2d write access there, or set $STATE_DIRECTORY to a directory on the"
+        " host's own disk",
     )
 
 

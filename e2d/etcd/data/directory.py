@@ -20,6 +20,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d.advice.problem import Problem
 from e2d.archive.names import ClusterFolder
 from e2d.etcd.data.breadcrumb import Breadcrumb, write_breadcrumb
 from e2d.etcd.data.disk import disk_errors
@@ -138,7 +139,7 @@ class DataDirectory:
     :param nonce: returns as many random bytes as asked for.
     :param utc_now: the wall clock, for naming the directories that are set aside.
     :param lock: the lock of the data directory, acquired already.
-    :ivar warnings: for the operator, one line for each breadcrumb that could not be
+    :ivar warnings: for the operator, one for each breadcrumb that could not be
         written.
     """
 
@@ -173,7 +174,7 @@ class DataDirectory:
         self._missing_since: float | None = None
         self._last_state: DataState | None = None
         self._state_if_lost: Lost | None = None
-        self.warnings: Sequence[str] = ()
+        self.warnings: Sequence[Problem] = ()
 
     @property
     def member_id(self) -> MemberID | None:

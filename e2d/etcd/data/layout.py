@@ -16,6 +16,7 @@ import os
 from glob import glob
 
 from e2d.advice import quoted
+from e2d.advice.problem import Problem
 from e2d.interfaces import DataDirectoryError
 from e2d.support.machine.mounts import fstab_path, listed_mounts, present_mounts
 
@@ -34,9 +35,12 @@ def require_plain_tree(data_directory: str, program: str = "e2d") -> None:
     for path in _within(root, present_mounts()):
         if path.startswith(f"{root}/e2d/aside/"):
             raise DataDirectoryError(
-                f"a mount has moved to {path} with the old data, and may hide the"
-                f" current data after the next boot: remove its line from"
-                f" {fstab_path()}, and run `{quoted('umount', path)}`"
+                Problem(
+                    f"a mount has moved to {path} with the old data, and may hide the"
+                    " current data after the next boot",
+                    f"remove its line from {fstab_path()}, and run"
+                    f" `{quoted('umount', path)}`",
+                )
             )
         # The files below a mount that e2d 1.3 has moved may be the current ones.
         move = "-T" if _was_moved(root, path) else "-bT"
@@ -65,8 +69,11 @@ def _in_the_way(
     unlist = "" if detach == "rm" else f"remove it from {fstab_path()}, "
     line = " && ".join(quoted(*command) for command in commands)
     return DataDirectoryError(
-        f"{path} is {kind}, so etcd's data cannot be set aside for a restore or a"
-        f" rejoin: {unlist}stop {program}, run `{line}`, and start {program} again"
+        Problem(
+            f"{path} is {kind}, so etcd's data cannot be set aside for a restore or a"
+            " rejoin",
+            f"{unlist}stop {program}, run `{line}`, and start {program} again",
+        )
     )
 
 
@@ -88,7 +95,7 @@ def require_listed_mounts(data_directory: str) -> None:
         if not os.path.exists(path) or _is_empty(path):
             remedy = "mount it or, if its data is no longer needed, remove that line"
         raise DataDirectoryError(
-            f"{path} is not mounted, although {fstab_path()} lists it: {remedy}"
+            Problem(f"{path} is not mounted, although {fstab_path()} lists it", remedy)
         )
 
 

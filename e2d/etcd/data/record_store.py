@@ -11,6 +11,7 @@ from contextlib import contextmanager
 
 from attrs import define, field
 
+from e2d.advice.problem import Problem
 from e2d.etcd.data.disk import disk_errors
 from e2d.formats.fields import Fields, InvalidDocument, parse_json
 from e2d.interfaces import DataDirectoryError
@@ -83,8 +84,10 @@ def fields_of(record: Mapping[str, object], path: str) -> Iterator[Fields]:
 
 def _invalid_record(path: str, error: ValueError) -> DataDirectoryError:
     return DataDirectoryError(
-        f"{path}: this file is not a valid e2d record ({error}); repair it or, if that "
-        "is impossible, move it out of the directory"
+        Problem(
+            f"{path}: this file is not a valid e2d record ({error})",
+            "repair it or, if that is impossible, move it out of the directory",
+        )
     )
 
 

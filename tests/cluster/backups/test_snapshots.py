@@ -6,6 +6,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice.problem import printed
 from e2d.cluster.backups.snapshots import (
     may_prune,
     should_take_snapshots,
@@ -136,7 +137,8 @@ class LateTests(SynchronousTestCase):
         self, age: float, revision: int = 5, interval: float = 60.0, seconds: int = 0
     ) -> str | None:
         """With a newest one so old; etcd is at revision 12."""
-        return snapshots_are_late(saved_before(WELL, age, revision, seconds), interval)
+        seen = saved_before(WELL, age, revision, seconds)
+        return printed(snapshots_are_late(seen, interval))
 
     def test_late(self) -> None:
         """After ten minutes with changes."""
@@ -162,18 +164,18 @@ class LateTests(SynchronousTestCase):
         young = evolve(WELL, child=Serving(pid=77, since=NOW - 600.0))
         self.assertEqual(snapshots_are_late(young, 60.0), None)
         old = evolve(WELL, child=Serving(pid=77, since=NOW - 601.0))
-        self.assertIn("no snapshot", snapshots_are_late(old, 60.0) or "")
+        self.assertIn("no snapshot", str(snapshots_are_late(old, 60.0)))
 
     def test_inherited(self) -> None:
         """The record that a restored cluster has inherited is not its snapshot."""
         seen = saved_before(evolve(WELL, child=Serving(pid=77, since=NOW - 601.0)), 5)
         restored = evolve(seen, keys=evolve(seen.keys, generation=2))
-        self.assertIn("no snapshot", snapshots_are_late(restored, 60.0) or "")
+        self.assertIn("no snapshot", str(snapshots_are_late(restored, 60.0)))
 
     def test_denied(self) -> None:
         """Where e2d is not let in there are none, however well etcd is."""
         seen = evolve(WELL, denied="permission denied", keys=None)
-        self.assertIn("E2D-W11", snapshots_are_late(seen, 60.0) or "")
+        self.assertIn("E2D-W11", str(snapshots_are_late(seen, 60.0)))
 
     def test_not_known(self) -> None:
         """Without a quorum nobody knows."""

@@ -6,6 +6,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice.problem import Problem
 from e2d.cluster.diagnosis.tls import certificate_warnings, differs_in_tls
 from e2d.cluster.observation import Observation
 from e2d.cluster.planning import plan
@@ -108,9 +109,9 @@ class CertificateTests(SynchronousTestCase):
     def test_warnings(self) -> None:
         """All that the plan does not say already."""
         seen = evolve(WELL, certificates=(EXPIRED, ENDS_SOON))
-        soon = "peer.crt expires soon; replace it"
+        soon = Problem("peer.crt expires soon", "replace it")
         self.assertEqual(certificate_warnings(seen, "E2D-W30"), [soon])
-        told = ["server.crt expired; replace it", soon]
+        told = [Problem("server.crt expired", "replace it"), soon]
         self.assertEqual(certificate_warnings(seen, None), told)
 
 

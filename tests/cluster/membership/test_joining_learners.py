@@ -80,7 +80,7 @@ class LearnersTests(SynchronousTestCase):
         self.assertIsNone(change(lasting(seen, 60.0, TWO), TWO))
         words = spares_warning(membership(seen, TWO))
         assert words is not None
-        self.assertRegex(words, "membership.spares is 2.* only 1 .* n3")
+        self.assertRegex(words.text, "membership.spares is 2.* only 1 .* n3")
 
     def test_one_takes_fewer_than_there_are(self) -> None:
         """Its etcd does not start before there are as few."""

@@ -258,7 +258,7 @@ class SizeWordsTests(SynchronousTestCase):
         assert seen.keys is not None
         size = SizeInForce(size=3, configured=5)
         seen = evolve(seen, keys=evolve(seen.keys, size=size))
-        self.assertIn("n1 5, n2 5, n3 5", size_warning(membership(seen, FIVE)) or "")
+        self.assertIn("n1 5, n2 5, n3 5", size_warning(membership(seen, FIVE)).text)
 
     def test_all_alike(self) -> None:
         """It does not warn if all agree."""
@@ -269,7 +269,9 @@ class SizeWordsTests(SynchronousTestCase):
         seen = said(said(cluster(3), 2, 5), 3, 5)
         words = size_warning(membership(seen, evolve(THREE, required_size=5)))
         assert words is not None
-        self.assertRegex(words, "size is 3.*requiredClusterSize.* n1 5, n2 5, n3 5")
+        self.assertRegex(
+            words.text, "size is 3.*requiredClusterSize.* n1 5, n2 5, n3 5"
+        )
 
     def test_nothing_known(self) -> None:
         """It does not warn if the size in force is not known."""

@@ -88,9 +88,11 @@ class PreviewTests(SynchronousTestCase):
 
     def test_mount_here(self):
         """It is refused, and no order of another node is accepted."""
-        refusal = typed(evolve(HEALTHY, aside_problem="a mount"), snapshot=SOURCE)
+        refusal = typed(
+            evolve(HEALTHY, aside_problem=Problem("a mount")), snapshot=SOURCE
+        )
         self.assertEqual(refusal.reason, "a mount")
-        for problem in (None, "a mount"):
+        for problem in (None, Problem("a mount")):
             seen = evolve(ordered(HEALTHY, snapshot=SOURCE), aside_problem=problem)
             state = Situation(seen, POLICY).recovery.local.state
             self.assertEqual(state.willing, problem is None)

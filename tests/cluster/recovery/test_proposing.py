@@ -6,6 +6,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice.problem import Problem
 from e2d.cluster.recovery.countdown import STORE_PATIENCE
 from e2d.cluster.recovery.documents import state_from_json, state_to_json
 from e2d.cluster.recovery.steps import (
@@ -323,8 +324,10 @@ class RefusalTests(SynchronousTestCase):
 
     def test_mount(self):
         """No backup is fetched for a restore to which this node could not agree."""
-        halt = step(evolve(lost(IN_PLACE), aside_problem="unmount it"), POLICY)
+        mount = Problem("wal is a mount point", "unmount it")
+        halt = step(evolve(lost(IN_PLACE), aside_problem=mount), POLICY)
         self.assertEqual(getattr(halt, "code", halt), Code.STORE_HOLDS)
+        self.assertIn(mount.text, halt.reason)
         self.assertIn("unmount it", halt.remedy)
 
     def test_store(self):
@@ -404,7 +407,7 @@ class OldMemberTests(SynchronousTestCase):
         promised = evolve(seen, recovery_record=RecoveryRecord(promises=(promise,)))
         self.assertEqual(code(promised, POLICY), Code.RESTORING)
         self.assertEqual(
-            code(evolve(seen, recovery_problem="EIO"), POLICY), Code.UNREADABLE
+            code(evolve(seen, recovery_problem=Problem("EIO")), POLICY), Code.UNREADABLE
         )
 
     def test_stopped(self):

@@ -6,6 +6,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice.problem import Problem
 from e2d.cluster.conditions import QuorumUnheard, SeemsLost
 from e2d.cluster.diagnosis.lost_majority import explain_lost_majority
 from e2d.cluster.recovery.orders import new_order, prefer_backup
@@ -125,5 +126,5 @@ class AdviceTests(SynchronousTestCase):
     def test_mount(self):
         """Nor is one promised while a mount keeps the data from being set aside."""
         seen = with_empty(with_empty(survivor(store(1, 2, 3)), 2), 3)
-        seen = evolve(seen, aside_problem="a mount")
+        seen = evolve(seen, aside_problem=Problem("a mount"))
         self.assertNotIn("automatically", self.remedy(seen))

@@ -122,7 +122,7 @@ class RenewerTests(SynchronousTestCase):
         self.make_ca()
         self.renewer.renew()
         (warning,) = self.renewer.warnings
-        self.assertIn("restart each e2d in turn", warning)
+        self.assertIn("restart each e2d in turn", warning.remedy)
         self.assertEqual((issued / "peer.crt").read_bytes(), first)
 
         self.configure(f"dataDir: {self.pki}/data")
@@ -281,7 +281,7 @@ class RenewerTests(SynchronousTestCase):
         """Certificates that end with it are not issued again and again."""
         self.assertEqual((self.written(990), self.written(9)), (CERTIFICATES, set()))
         self.written(2)
-        self.assertIn("e2d certs init --renew", self.renewer.warnings[0])
+        self.assertIn("e2d certs init --renew", self.renewer.warnings[0].remedy)
 
     def test_keeps_its_user(self) -> None:
         """Without a client certificate e2d was the user that the peer's names."""
@@ -307,4 +307,4 @@ class RenewerTests(SynchronousTestCase):
             f"certs: {{server: {{cert: {self.pki}/ca.crt/a, key: {self.pki}/b}}}}"
         )
         self.assertEqual(self.written(360), {"client.crt", "peer.crt"})
-        self.assertIn("ca.crt/a can't be written", self.renewer.warnings[0])
+        self.assertIn("ca.crt/a can't be written", self.renewer.warnings[0].text)

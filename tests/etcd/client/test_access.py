@@ -56,7 +56,7 @@ class LoginTests(SynchronousTestCase):
         """A password file that can't be read is a warning."""
         text = "etcd: {auth: {user: root, passwordFile: /nowhere/password}}"
         (warning,) = password_file_warnings(configured(text))
-        self.assertIn("etcd.auth.passwordFile: /nowhere/password", warning)
+        self.assertIn("etcd.auth.passwordFile: /nowhere/password", warning.text)
 
     def test_a_directory(self) -> None:
         """So is a directory in its place."""

@@ -122,7 +122,7 @@ class MissingTests(OnDisk):
         recording = directory.record_member(ORIGINAL)
         self.successResultOf(Deferred.fromCoroutine(recording))
         self.assertEqual(len(directory.warnings), 1)
-        self.assertIn("could not write this file", directory.warnings[0])
+        self.assertIn("could not write this file", directory.warnings[0].text)
 
 
 class VanishedTests(OnDisk):

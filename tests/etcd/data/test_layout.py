@@ -191,7 +191,7 @@ class MovedMountTests(LayoutCase):
         self.assertRegex(self.refusal(), f"has moved .*`umount .*/{OLD}/wal`")
         self.assertIsInstance(self.examine(), HoldsMember)
         self.table("mounts")
-        self.assertIn("lists it: remove that line", self.refusal())
+        self.assertIn("lists it; remove that line", self.refusal())
 
     def test_old_log(self) -> None:
         """After the boot, the log is not that of the recorded member."""

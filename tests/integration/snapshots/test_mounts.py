@@ -93,7 +93,7 @@ class MountTests(RestoreTestCase):
         (node.data / "member").mkdir(parents=True)
         self.mount("member")
         node.start()
-        halt = await_code(node, "E2D-H23", "in the way")
+        halt = await_code(node, "E2D-H23", "is a mount point")
         self.assertIn("is a mount point", command(node, "recover", "--yes", code=1).err)
         self.follow(halt["remedy"])
         node.wait_ready(FORMING)

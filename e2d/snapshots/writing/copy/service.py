@@ -20,7 +20,7 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.logger import Logger
 
 from e2d.advice import Command
-from e2d.advice.problem import Problem
+from e2d.advice.problem import Problem, printed
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.wording import duration_text
 from e2d.interfaces import ISnapshotStore, StoreError
@@ -120,9 +120,9 @@ class CopyService(InterruptibleService):
             await wait(left - BRIEF_SECONDS)
         work.cancel()
         await wait(_CLEANUP_SECONDS)
-        if problem := self._problem:
+        if problem := printed(self._problem):
             log = self._log.info if self._others_go_on() else self._log.warn
-            self._log_missing(log, str(problem))
+            self._log_missing(log, problem)
         else:
             self._log.info("The copy has the newest backups of the snapshot store")
 
