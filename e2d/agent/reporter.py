@@ -1,4 +1,4 @@
-"""Puts the status of an agent together, and says whether the backups are current."""
+"""Puts the status of an agent together."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.interfaces import IDaemonView
 from e2d.model import Alarm
 from e2d.model.codes import Code
-from e2d.status.health import backup_risk
+from e2d.status.document import status_of
+from e2d.status.findings import agent_risk
 from e2d.status.report import (
     AgentReport,
     ChildReport,
@@ -57,24 +58,8 @@ class AgentReporter(BaseReporter):
                 ),
             )
         report = self._complete(report, list(_warnings(agent, cluster)))
-        risk = next(filter(None, self._risks(report)), None)
+        risk = agent_risk(status_of(evolve(report, agent=agent)))
         return evolve(report, agent=evolve(agent, risk=risk))
-
-    def _risks(self, report: Report) -> Iterator[str | None]:
-        """
-        Yield the reasons why the backups may lack current data, root causes first.
-        """
-        backups = report.snapshots
-        assert backups is not None
-        yield report.loop.problem
-        yield None if report.plan.kind == "content" else report.plan.reason
-        if report.cluster.raised(Alarm.CORRUPT):
-            yield "etcd has the alarm CORRUPT, so backups may hold damaged data"
-        yield backup_risk(backups)
-        if backups.loss_seconds is None:
-            yield "the age of the newest backup is not known: check the clocks"
-        if backups.drill and backups.drill.record and backups.drill.record.problem:
-            yield "the last restore drill failed"
 
 
 def _warnings(agent: AgentReport, cluster: ClusterReport) -> Iterator[StatusWarning]:

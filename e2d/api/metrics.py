@@ -27,12 +27,11 @@ from e2d.cluster.membership.members import MemberReport
 from e2d.interfaces import IDaemonView
 from e2d.model import EtcdMember, EtcdRole, EtcdStatus, JobKind, RingTraffic
 from e2d.model.codes import Code, traits_of
-from e2d.status.document import Status, pause_in_force, status_of
-from e2d.status.faults import faults_of, members_down
+from e2d.status.document import pause_in_force, status_of
+from e2d.status.findings import Finding, findings_of, is_healthy
 from e2d.status.performance import STALE_SECONDS
 from e2d.status.report import Report, SpaceReport
 from e2d.status.ring_report import RingReport
-from e2d.status.verdict import verdict_of
 
 CHILD_STATES = (
     "absent",
@@ -87,15 +86,14 @@ class ReportCollector(Collector):
 
     def _metrics(self, report: Report) -> Iterator[Metric | None]:
         yield _build(report)
-        status = status_of(report)
-        yield _faults(status)
+        findings = findings_of(status_of(report))
+        yield _faults(findings)
         if report.agent is not None:
             text = "Whether this agent finds the backups current."
             yield _gauge("e2d_backups_current", text, report.ready)
         elif report.ready:
-            verdict = verdict_of(status)
-            is_healthy = verdict.state == "healthy" and verdict.code is None
-            yield _gauge("e2d_healthy", "Whether the status says healthy.", is_healthy)
+            text = "Whether the status says healthy."
+            yield _gauge("e2d_healthy", text, is_healthy(findings))
         yield from _loop(report)
         yield from _child(report)
         yield from _cluster(report)
@@ -170,16 +168,20 @@ def _build(report: Report) -> Metric:
     return InfoMetricFamily("e2d_build", "The versions of e2d and etcd.", value=labels)
 
 
-def _faults(status: Status) -> Metric:
+def _faults(findings: Sequence[Finding]) -> Metric:
     family = GaugeMetricFamily(
         "e2d_fault",
         "1 for the code of each fault that keeps the status from saying healthy.",
     )
-    for code in faults_of(status):
+    samples = {
+        (one.code, one.nodes if one.has_code(Code.NODE_DOWN) else ())
+        for one in findings
+        if one.is_fault
+    }
+    for code, members in sorted(samples):
         labels = {"code": code, "urgency": traits_of(code).severity.value}
-        down = members_down(status) if code == Code.NODE_DOWN.value else []
-        for each in [labels | {"member": name} for name in down] or [labels]:
-            family.add_sample(family.name, each, 1)
+        member = {"member": members[0]} if members else {}
+        family.add_sample(family.name, labels | member, 1)
     return family
 
 

@@ -26,10 +26,10 @@ from e2d.hooks.service import HookService
 from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.model.events import EventKind
 from e2d.status.document import status_of
-from e2d.status.events.facts import summarize
+from e2d.status.events.facts import backup_state, summarize
 from e2d.status.events.log import EventLog
+from e2d.status.findings import findings_of
 from e2d.status.report import PlanReport, Report
-from e2d.status.verdict import BackupVerdict, verdict_of
 from e2d.status.warnings import StatusWarning
 from e2d.support.files import RunInPool
 from e2d.support.machine.threads import DaemonThreadPool
@@ -48,7 +48,7 @@ class Hooks(Feature):
     _events: EventLog
     _hooks: HookService
     _target: Callable[[], Target]
-    _backups: Callable[[], BackupVerdict]
+    _report: Callable[[], Report]
     _slowness: Callable[[], Sequence[StatusWarning] | None]
     _marker: Path
     _failed_at: datetime | None
@@ -59,8 +59,13 @@ class Hooks(Feature):
         Record the cluster events found in one turn, and queue for the hooks those that
         this node must send.
         """
-        summary = summarize(situation, plan, self._backups())
-        summary = evolve(summary, slowness=self._slowness(), failed_at=self._failed_at)
+        status = status_of(self._report())
+        summary = evolve(
+            summarize(situation, plan, backup_state(status)),
+            findings=findings_of(status),
+            slowness=self._slowness(),
+            failed_at=self._failed_at,
+        )
         for event in self._events.record(summary):
             self._hooks.send(event.completed(self._target()))
             if event.event == EventKind.BACKUP_FAILED:
@@ -95,13 +100,9 @@ def make_hooks(
     """
     Create the feature that records events, and sends them to the hooks.
 
-    :param report: builds the daemon's status; called at most once in a turn.
+    :param report: builds the daemon's status; called once in a turn.
     :param slowness: returns the warnings about a slow etcd; None if not yet known.
     """
-
-    def backups() -> BackupVerdict:
-        return verdict_of(status_of(report())).backups
-
     # A separate pool: a file on a dead mount must hold up neither the loop nor a stop.
     pool = DaemonThreadPool(minthreads=0, maxthreads=MAX_HOOKS, name="hooks")
     sender = partial(sender_for, reactor, partial(deferToThreadPool, reactor, pool))
@@ -121,7 +122,7 @@ def make_hooks(
         events=EventLog(configuration.cluster_name, secrets.token_hex(6)),
         hooks=hooks,
         target=target,
-        backups=BackupVerdict if configuration.snapshot.file is None else backups,
+        report=report,
         slowness=slowness,
         marker=marker.absolute(),
         failed_at=failed_at,

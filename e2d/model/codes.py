@@ -54,7 +54,7 @@ class Traits:
     :param needs_gossip: whether an error of gossip can, even if nothing looks lost.
     :param spoils_health: whether the cluster is not called healthy while it stands.
     :param severity: the label ``urgency`` of the metric ``e2d_fault``.
-    :param in_headline: whether the first line of the status may quote it.
+    :param in_headline: whether the first line may quote it beside the word "healthy".
     :param is_gossiped: whether the node tells the other nodes of it.
     :param is_relayed: whether their ``e2d status`` prints it.
     :param about_backups: whether it puts the backups in doubt.
@@ -111,6 +111,11 @@ class Code(Enum):
 
     # -- risks, the most urgent first -----------------------------------------------
 
+    NO_SPACE = (
+        "E2D-W12",
+        _risk(is_plan=True, severity=Severity.CRITICAL, topic="the database is full"),
+    )
+    DENIED = "E2D-W11", _risk(is_plan=True, topic="etcd refuses e2d's requests")
     # Each node finds this itself.
     NO_CLIENT_SERVED = (
         "E2D-W87",
@@ -121,10 +126,7 @@ class Code(Enum):
             topic="no member can be reached at its client URL",
         ),
     )
-    NO_SPACE = (
-        "E2D-W12",
-        _risk(is_plan=True, severity=Severity.CRITICAL, topic="the database is full"),
-    )
+    NODE_DOWN = "E2D-W85", _risk()
     NEARLY_FULL = "E2D-W47", _risk(topic="the database may run out of room")
     STALLED = (
         "E2D-W72",
@@ -178,11 +180,10 @@ class Code(Enum):
         _failure(spoils_health=False, in_headline=False, is_gossiped=False),
     )
 
-    # -- faults that the status has no warning for; see `e2d.status.faults` ----------
+    # -- failures that no node reports; see `e2d.status.findings.finders` ------------
 
-    NODE_DOWN = "E2D-W85", _failure()
-    TOO_FEW_VOTERS = "E2D-W86", _failure()
-    NOT_KNOWN = "E2D-W88", _failure()
+    TOO_FEW_VOTERS = "E2D-W86", _failure(topic="it has too few voters")
+    NOT_KNOWN = "E2D-W88", _failure(topic="its health is not known")
     NOT_SERVING = "E2D-W89", _failure()
     NO_USABLE_BACKUPS = "E2D-W90", _failure(severity=Severity.CRITICAL_LATER)
 
@@ -209,7 +210,6 @@ class Code(Enum):
         _setting(
             spoils_health=True,
             severity=Severity.CRITICAL_LATER,
-            in_headline=True,
             is_gossiped=False,
             is_logged=True,
             topic="it is no longer backed up",
@@ -247,7 +247,7 @@ class Code(Enum):
     NOT_MOUNTED = "E2D-W06", _wait()
     """The data directory is empty although this host held a member."""
 
-    PAUSED = "E2D-W07", _wait(severity=Severity.NONE)
+    PAUSED = "E2D-W07", _wait(severity=Severity.NONE, topic="e2d is paused")
     """An operator has paused e2d, and the pause forbids the next step."""
 
     DATA_NOT_READ = "E2D-W08", _wait()
@@ -258,9 +258,6 @@ class Code(Enum):
 
     TURN_ABANDONED = "E2D-W10", _wait()
     """A bug in e2d aborted one turn of the control loop; the loop continues."""
-
-    DENIED = "E2D-W11", _wait()
-    """etcd serves, but denies e2d's requests."""
 
     LEARNER = "E2D-W13", _wait(usual_seconds=60)
     """This member is a learner, and serves no clients until it is promoted."""

@@ -8,10 +8,12 @@ from datetime import UTC, datetime
 from enum import Enum, auto
 from typing import TYPE_CHECKING, NamedTuple
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from e2d.advice import converted, cut
+from e2d.advice.drills import DRILL_FAILED, KEY_SAYS
 from e2d.advice.encoding import encode_commands, with_commands
+from e2d.model.codes import Code
 from e2d.model.identities import Address
 
 if TYPE_CHECKING:
@@ -34,7 +36,7 @@ With the other limits, a summary takes less than half of what a node's report ma
 STORE_MAY_BE_MOVING = (
     "this node's store gets no backups, because most members have another one"
 )
-"""A `LossCost.no_promise` that is no alarm, since a rolling change may be under way."""
+"""A `LossCost.no_promise` that version 1.6 recognizes by its words as no alarm."""
 
 ENDPOINT_UNCHECKED = (
     "it is not known yet whether this node's S3 endpoint leads to the cluster's store."
@@ -59,6 +61,8 @@ class NodeWarning:
     :param code: a string, because a newer e2d may have more codes.
     :param since: when its node first reported it; None if that is not known.
     :param is_plan: whether it is the reason why its node waits or halts.
+    :param drill: ``failed`` or ``skipped``, if it is about a drill.
+    :param is_quoted: whether its node has only read that drill's reason in etcd.
     """
 
     code: str
@@ -67,6 +71,19 @@ class NodeWarning:
     node: str | None = None
     since: datetime | None = None
     is_plan: bool = False
+    drill: str | None = field()
+    is_quoted: bool = field()
+
+    # Version 1.6 leaves both fields out, and says the same in words.
+    @drill.default
+    def _drill(self) -> str | None:
+        if self.code != Code.DRILL.value:
+            return None
+        return "failed" if self.text.startswith(DRILL_FAILED) else "skipped"
+
+    @is_quoted.default
+    def _is_quoted(self) -> bool:
+        return bool(self.drill) and KEY_SAYS.format("/.e2d/drill") in self.text
 
     @property
     def message(self) -> str:
@@ -238,6 +255,8 @@ def _fields(warning: NodeWarning) -> list[object]:
         encode_commands(_cut(text or "")) for text in (warning.text, warning.remedy)
     ]
     fields = [warning.code, len(warning.text), remedy_start, since, warning.is_plan]
+    if warning.drill:
+        return [*fields, *commands, warning.drill, warning.is_quoted]
     return [*fields, *commands] if any(commands) else fields
 
 
@@ -258,7 +277,11 @@ def _warning(line: str, fields: object) -> NodeWarning:
             text = with_commands(text, next(commands, None), is_foreign=True)
             if remedy is not None:
                 remedy = with_commands(remedy, next(commands, None), is_foreign=True)
-            return NodeWarning(code[:20], text, remedy, None, _time(since), is_plan)
+            read = NodeWarning(code[:20], text, remedy, None, _time(since), is_plan)
+            match list(commands):
+                case [str(drill), bool(is_quoted), *_]:
+                    return evolve(read, drill=drill[:20], is_quoted=is_quoted)
+            return read
         case _:
             return NodeWarning("", line)
 
@@ -361,6 +384,8 @@ class LossCost:
         other addresses.
     :param unrestorable: why the configured keys do not open the newest backup.
     :param no_promise: why there would be no automatic restore of the newest state.
+    :param store_may_be_moving: whether that is no alarm, since a rolling change of the
+        store may be under way.
     :param users_unknown: whether e2d cannot find out from etcd if users or roles have
         changed.
     """
@@ -371,7 +396,13 @@ class LossCost:
     restore_elsewhere_seconds: float | None = None
     unrestorable: str | None = None
     no_promise: str | None = None
+    store_may_be_moving: bool = field()
     users_unknown: bool = False
+
+    @store_may_be_moving.default
+    def _store_may_be_moving(self) -> bool:
+        """Version 1.6 leaves the field out, and says the same in words."""
+        return self.no_promise in {STORE_MAY_BE_MOVING, ENDPOINT_UNCHECKED}
 
 
 @frozen(kw_only=True)

@@ -331,7 +331,14 @@ class Backups(Feature):
             stop = "stop that job, or let it compact an older revision"
             yield StatusWarning(Code.RETENTION, _GAPS.format(gaps), remedy=stop)
         if self._drills is not None:
-            yield from coded(Code.DRILL, *drill_warnings(self._drills.report().record))
+            for one in drill_warnings(self._drills.report().record):
+                yield StatusWarning(
+                    Code.DRILL,
+                    one.text,
+                    remedy=one.remedy,
+                    drill=one.drill,
+                    is_quoted=one.is_quoted,
+                )
 
     def problem(self) -> str | None:
         """The reason why backups fail or are late; None if this node knows of none."""

@@ -1,5 +1,5 @@
 """
-The first line of ``e2d status``, which ``systemctl status`` shows too.
+The first line of ``e2d status``, which ``systemctl status`` shows too. Pure.
 
 Scripts match its first words: ``serving``, ``NOT serving`` or ``NOT KNOWN``. A backup
 agent says ``backups current`` instead of ``serving``, and ``backups AT RISK`` instead
@@ -8,60 +8,71 @@ of ``NOT serving``.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from e2d.advice import Advice, joined
+from e2d.model.codes import Code, Rank
 from e2d.status.document import Cluster, Status
+from e2d.status.findings import Finding, findings_of, is_healthy, listed
 from e2d.status.health import voters_text
 from e2d.status.text import format_count
-from e2d.status.verdict import printed_warnings, verdict_of
+
+_ABOUT_VOTERS = (Code.NODE_DOWN, Code.TOO_FEW_VOTERS)
+
+
+def leading(findings: Sequence[Finding]) -> Finding | None:
+    """The finding that the first line is about, in the words of its deepest cause."""
+    shown = (one for one in findings if one.spoils_health or one.traits.in_headline)
+    return next(shown, None)
 
 
 def headline(status: Status) -> str:
-    """The first line of ``e2d status``, which sums up the cluster's health."""
-    verdict = verdict_of(status)
-    if status.loop.problem is not None:
-        return Advice("NOT KNOWN: ", verdict.reason)
-    halted = " halted" if status.plan.kind == "halt" else ""
-    code = ""
-    if verdict.code:
-        code = f", halted ({verdict.code})" if halted else f" ({verdict.code})"
-    count = len(printed_warnings(status))
+    """The first line of ``e2d status``: the state, and the worst finding."""
+    findings = findings_of(status)
+    worst = leading(findings)
+    text = worst.root.text if worst else None
+    if worst and (worst.is_plan or not status.ready):
+        return Advice(_trouble(status, worst.root), ": ", text)
+    count = len(listed(findings))
     warnings = f", with {format_count(count, 'warning')}" if count else ""
-    if not status.ready:
-        word = "backups AT RISK" if status.agent else "NOT serving"
-        return Advice(f"{word}{code}: ", verdict.reason)
-    concern = verdict.concern
-    trouble = concern.text if concern else None
-    if status.agent is not None:
-        parts = [
-            Advice(f"backups {verdict.state}{warnings}{code}: ", status.plan.reason),
-            trouble,
-        ]
-    elif verdict.code is not None:
-        parts = [
-            Advice(f"serving, but{halted} ({verdict.code}): ", verdict.reason),
-            trouble,
-        ]
-    elif concern is None or concern.error is None:
-        state = "; ".join(filter(None, (verdict.state, trouble)))
-        parts = [f"serving: {state}{warnings}", *_members(status.cluster)]
+    parts: list[str | None]
+    if status.agent:
+        state = f"backups {agent_state(findings)}{warnings}: "
+        return joined("; ", filter(None, (state + status.plan.reason, text)))
+    if worst is None or is_healthy(findings):
+        backups = None if status.snapshots else "no backups"
+        parts = [f"healthy{warnings}", backups, text, *_members(status.cluster)]
     else:
-        state = f"{verdict.state}{warnings}; " if verdict.state else ""
-        parts = [Advice(f"serving: {state}", trouble), *_members(status.cluster)]
-    return joined("; ", filter(None, parts))
+        state = "degraded" if any(one.degrades for one in findings) else ""
+        voters = voters_text(status.cluster) if worst.has_code(*_ABOUT_VOTERS) else None
+        parts = [state, text, voters]
+    return Advice("serving: ", joined("; ", filter(None, parts)))
+
+
+def agent_state(findings: Sequence[Finding]) -> str:
+    """The words for the backups of an agent that is ready."""
+    codes = {finding.code for finding in findings}
+    if Code.BACKUPS_VANISHED.value in codes:
+        return "AT RISK"  # still ready, or a rolling update could not fix the cause
+    if Code.NOT_KNOWN.value in codes:
+        return "current, except perhaps for users and roles"
+    return "current"
+
+
+def _trouble(status: Status, reason: Finding) -> str:
+    """The first words of a node that is not ready, waits or has halted."""
+    if reason.has_code(Code.STANDS_STILL) and not reason.is_plan:
+        return "NOT KNOWN"
+    code = f" ({reason.code})" if reason.is_plan else ""
+    halted = " halted" if reason.is_plan and reason.traits.rank is Rank.HALT else ""
+    if status.ready:
+        return f"serving, but{halted}{code}"
+    words = "backups AT RISK" if status.agent else "NOT serving"
+    return f"{words},{halted}{code}" if halted else words + code
 
 
 def _members(cluster: Cluster) -> Iterator[str]:
-    yield from sorted({f"alarm {raised.alarm}" for raised in cluster.alarms or ()})
-    if cluster.member is not None:
-        yield _leader_text(cluster.member.leader, cluster)
-    if cluster.members is not None:
-        yield voters_text(cluster)
-
-
-def _leader_text(leader: str | None, cluster: Cluster) -> str:
-    if leader is None:
-        return "no leader"
     names = {member.member_id: member.name for member in cluster.members or ()}
-    return f"{names.get(leader) or f'member {leader}'} is the leader"
+    if cluster.member and (leader := cluster.member.leader):
+        yield f"{names.get(leader) or f'member {leader}'} is the leader"
+    yield voters_text(cluster)

@@ -1,10 +1,9 @@
-"""The facts about members and backups that `e2d.status.verdict` weighs. Pure."""
+"""The facts about members and backups that findings and outputs share. Pure."""
 
 from __future__ import annotations
 
 from e2d.advice.problem import printed
 from e2d.model.codes import Code
-from e2d.model.summary import ENDPOINT_UNCHECKED, STORE_MAY_BE_MOVING
 from e2d.status.document import Cluster, Member, Status
 from e2d.status.report import SnapshotReport
 from e2d.status.text import format_count
@@ -27,16 +26,6 @@ def lacks_address(status: Status) -> bool:
     if status.plan.code == Code.ADDRESS_TAKEN.value:
         return not status.etcd.client_url
     return status.plan.code == Code.NO_ADDRESS.value and status.etcd.pid is None
-
-
-def is_degraded(cluster: Cluster) -> bool:
-    """Whether the cluster has an alarm, or lacks its leader or a voter."""
-    leaderless = cluster.member is not None and cluster.member.leader is None
-    return (
-        leaderless
-        or lacks_voters(cluster)
-        or bool(cluster.alarms or voters_down(cluster))
-    )
 
 
 def is_known(cluster: Cluster) -> bool:
@@ -88,6 +77,6 @@ def is_up(member: Member, cluster: Cluster) -> bool:
 def backup_risk(backups: SnapshotReport) -> str | None:
     """The reason why the backups may be unreliable; a cause rather than its effect."""
     # If the time of a restore is known, the settings merely leave it to an operator.
-    doubt = backups.no_promise if backups.restore_seconds is None else None
-    doubt = None if doubt in {STORE_MAY_BE_MOVING, ENDPOINT_UNCHECKED} else doubt
+    is_doubt = backups.restore_seconds is None and not backups.store_may_be_moving
+    doubt = backups.no_promise if is_doubt else None
     return backups.failure or printed(backups.problem) or doubt or backups.late

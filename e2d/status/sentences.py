@@ -8,13 +8,12 @@ from math import ceil
 
 from e2d.advice import ELSEWHERE, HERE, Advice, Command, Place, on_nodes
 from e2d.cluster.leases import LONGEST_WAIT
-from e2d.cluster.wording import duration_text, list_names
+from e2d.cluster.wording import duration_text
 from e2d.model import Alarm
 from e2d.model.codes import Code
 from e2d.model.etcd import MAX_LONG_LOCKS, LongLock
 from e2d.model.summary import Paused
-from e2d.status.document import Cluster, Member, Snapshots, Status
-from e2d.status.health import lacks_voters, voters_down
+from e2d.status.document import Snapshots, Status
 from e2d.status.json_form import to_json
 from e2d.status.report import (
     AgentReport,
@@ -28,7 +27,8 @@ from e2d.status.text import format_size, format_time
 NO_END = "9999-12-31T23:59:59Z"
 """The end time that stands for a pause of e2d that lasts until ``e2d resume``."""
 
-LOOP_REMEDY = "check e2d's log and the disk; if neither shows the cause, restart e2d"
+CHECK_CLOCKS = "if this lasts and nothing else is wrong, check the clocks"
+"""The remedy if the age of the backups is not known."""
 
 TRANSIENT_STATES = frozenset({"starting", "stopping"})
 """The states of etcd's process that end by themselves, and are no reason for alarm."""
@@ -50,18 +50,6 @@ def pause_end(pause: Paused) -> str | None:
     return None if until == NO_END else until
 
 
-def remedies_of(status: Status) -> list[str]:
-    """
-    The advice for an operator about this node's problem, or else about the members.
-    """
-    if status.loop.problem is not None:
-        return [LOOP_REMEDY + ("" if status.agent else ", which restarts etcd too")]
-    remedy = status.plan.remedy or status.etcd.remedy
-    if remedy and (status.plan.code or not status.ready):
-        return [remedy]
-    return list(_member_remedies(status)) if status.ready else []
-
-
 def outlook(status: Status) -> Iterator[str]:
     """Yield a sentence on what happens next if etcd has failed or e2d has halted."""
     if status.loop.problem is not None:
@@ -70,35 +58,6 @@ def outlook(status: Status) -> Iterator[str]:
         yield f"e2d tries to start etcd again in {duration_text(wait)}"
     elif status.plan.kind == "halt":
         yield "nothing happens until the cause is removed"
-
-
-def without_e2d(cluster: Cluster) -> list[Member]:
-    """The members whose etcd answers, but whose e2d does not."""
-    return [one for one in cluster.members or () if one.standing == "unmanaged"]
-
-
-def _member_remedies(status: Status) -> Iterator[str]:
-    cluster = status.cluster
-    restart = status.restart
-    planned = restart.restarting if restart and restart.state == "running" else None
-    down = [voter for voter in voters_down(cluster) if voter.name != planned]
-    unmanaged = without_e2d(cluster)
-    yield from dict.fromkeys(one.remedy for one in (*down, *unmanaged) if one.remedy)
-    # A stalled member has a warning with advice of its own.
-    unexplained = [one for one in down if not one.remedy and one.standing != "stalled"]
-    if names := [voter.name or voter.member_id for voter in unexplained]:
-        yield Advice(
-            f"check {', '.join(names)}: run ",
-            Command("e2d status", where=on_nodes(names)),
-            " there, or start the machine if it is off",
-        )
-    if lacks_voters(cluster):
-        yield (
-            "the cluster is below its target size; unless a node is joining already,"
-            " start e2d on another machine"
-        )
-    if silent := list_names(one.name for one in unmanaged if not one.remedy):
-        yield f"start e2d on {silent}, or check that gossip reaches it"
 
 
 def agent_facts(status: Status, agent: AgentReport) -> Iterator[tuple[str, str]]:
@@ -256,28 +215,36 @@ def doubt_rows(status: Status) -> Iterator[str]:
     """
     if (backups := status.snapshots) is None:
         return
-    writer = backups.changes.writer if backups.changes else None
     if status.ready and backups.late and not backups.failure:
-        command = Command("e2d status", where=writer or ELSEWHERE)
-        yield Advice(f"{backups.late}: run ", command, f" on {writer or 'the leader'}")
+        yield Advice(f"{backups.late}: ", late_remedy(backups))
     codes = {warning.code for warning in status.warning_details}
     if Code.BACKUPS_VANISHED.value in codes and backups.store.startswith("file://"):
         yield "if the store is not mounted, new backups are lost with a node's disk"
     has_figure = backups.loss_seconds is not None or backups.no_promise
     if status.ready and backups.newest and not has_figure:
-        yield (
-            "the age of the backups is not known: if this lasts and nothing else is"
-            " wrong, check the clocks"
-        )
-    if backups.users_unknown:  # this node may not reach the store
-        other = None if writer == status.node.name else writer
+        yield f"the age of the backups is not known: {CHECK_CLOCKS}"
+    if backups.users_unknown:
         yield Advice(
             "e2d cannot find out whether users or roles have changed since the last"
-            " snapshot: run ",
-            Command("e2d snapshot save", where=other or HERE),
-            f" on {other}" if other else "",
-            " after you change them",
+            " snapshot: ",
+            users_remedy(backups, status.node.name),
         )
+
+
+def late_remedy(backups: Snapshots) -> str:
+    """Where to find out why the change log is far behind."""
+    writer = backups.changes and backups.changes.writer
+    command = Command("e2d status", where=writer or ELSEWHERE)
+    return Advice("run ", command, f" on {writer or 'the leader'}")
+
+
+def users_remedy(backups: Snapshots, node: str | None) -> str:
+    """How to back up changes of users. This node may not reach the store."""
+    writer = backups.changes and backups.changes.writer
+    other = None if writer == node else writer
+    save = Command("e2d snapshot save", where=other or HERE)
+    where = f" on {other}" if other else ""
+    return Advice("run ", save, where, " after you change users or roles")
 
 
 RESTART_CACHES = (

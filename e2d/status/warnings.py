@@ -24,6 +24,8 @@ class StatusWarning:
     :param private_text: replaces the text on the control socket. It may name keys.
     :param since: when it first appeared, which the reporter fills in.
     :param is_choice: whether an operator may have chosen this, and can acknowledge it.
+    :param drill: as in `NodeWarning`.
+    :param is_quoted: likewise.
     """
 
     code: Code
@@ -32,10 +34,20 @@ class StatusWarning:
     remedy: str | None = None
     since: datetime | None = None
     is_choice: bool = False
+    drill: str | None = None
+    is_quoted: bool = False
 
     def published(self, node: str | None = None) -> NodeWarning:
         """The public form of this warning, without the text that may name etcd keys."""
-        return NodeWarning(self.code.value, self.text, self.remedy, node, self.since)
+        return NodeWarning(
+            self.code.value,
+            self.text,
+            self.remedy,
+            node,
+            self.since,
+            drill=self.drill,
+            is_quoted=self.is_quoted,
+        )
 
     def __str__(self) -> str:
         """The warning as one line, as it appears in ``/status``."""

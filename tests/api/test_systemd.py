@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.api.systemd import NotifySocket, SystemdNotifier
 from simulation.fake_daemon import FakeDaemon, serving_report, starting_report
 
-SERVING = "serving: healthy; n1 is the leader; 1 of 1 voter up"
+SERVING = "serving: healthy; no backups; n1 is the leader; 1 of 1 voter up"
 
 
 class SystemdNotifierTests(SynchronousTestCase):

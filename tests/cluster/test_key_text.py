@@ -80,7 +80,7 @@ class DecoderTests(SynchronousTestCase):
         """Even a command in e2d's own encoding is left out."""
         record = DrillRecord(generation=1, problem=ADVICE, skipped=ADVICE)
         drill = read(DRILL, encode_drill(record), verified=ADVICE).drill
-        failed, skipped = map(str, drill_warnings(drill))
+        failed, skipped = (one.message for one in drill_warnings(drill))
         self.assertEqual((commands_of(failed), drill.verified), ([], None))
         self.assertIn(QUOTED, failed)
         self.assertIn(QUOTED, skipped)

@@ -11,7 +11,7 @@ from e2d.interfaces import IFeature
 from e2d.model import GossipMember
 from e2d.model.codes import Code
 from e2d.status.document import status_of
-from e2d.status.faults import faults_of
+from e2d.status.findings import findings_of
 from e2d.status.report import DiscoveryReport
 from e2d.status.warnings import StatusWarning, coded
 from e2d.support.tree import Feature
@@ -131,7 +131,8 @@ class OldReleaseTests(NodesCase):
             self.ring.changed()
             self.run_for(10)
             status = status_of(self.nodes[first].view.report())
-            return Code.OLD_RELEASE.value in faults_of(status)
+            faults = (one for one in findings_of(status) if one.is_fault)
+            return any(one.has_code(Code.OLD_RELEASE) for one in faults)
 
         self.patch(MemoryMembership, "claim", with_version)
         self.assertTrue(has_fault())

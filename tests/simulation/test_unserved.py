@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.status.document import status_of
-from e2d.status.verdict import verdict_of
+from e2d.status.headline import headline
 from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.swim.simulation import PropertyViolated
 from tests.options import examples, slow, thorough
@@ -74,7 +74,7 @@ class UnservedTests(SynchronousTestCase):
             self.assertNotIn("E2D-W72", str(view.report().warnings))
             cluster.run(90.0)
             self.assertRegex(str(view.report().warnings), "W72.*no entries.*MTU")
-            self.assertEqual(verdict_of(status_of(view.report())).state, "degraded")
+            self.assertRegex(headline(status_of(view.report())), "^serving: degraded")
             self.assertIn("MTU", daemon(cluster.bad).view.report().plan.remedy)
             for decision in daemon(cluster.bad).view.decisions():
                 self.assertNotIn("e2d recover", decision.plan.remedy or "")

@@ -22,13 +22,13 @@ from e2d.model.maintenance import DefragRequest
 from e2d.model.summary import GivenUp, NodeSummary, NodeWarning
 from e2d.status.document import status_of
 from e2d.status.events import Event, event_document
-from e2d.status.events.facts import summarize
+from e2d.status.events.facts import BackupState, backup_state, summarize
 from e2d.status.events.log import EventLog
+from e2d.status.findings import findings_of
 from e2d.status.order_status import patroni_notes
 from e2d.status.report import PlanReport
 from e2d.status.sentences import RESTART_CACHES
 from e2d.status.summary import other_nodes
-from e2d.status.verdict import BackupVerdict, verdict_of
 from e2d.status.warnings import coded
 from simulation.fake_daemon import serving_report
 from tests.cluster.builders import (
@@ -94,14 +94,15 @@ class EventCase(SynchronousTestCase):
     said = NodeSummary(ready=True)
     policy = THREE
     failed_at = None
+    findings = ()
 
     def setUp(self) -> None:
         """Its e2d has just started."""
         self.log, self.now = EventLog("prod", "r"), 0
 
-    def verdict(self, _seen, problem):
-        """The verdict about the backups."""
-        return BackupVerdict(problem)
+    def judged(self, _seen, problem):
+        """The state of the backups, and the findings."""
+        return BackupState(problem), self.findings
 
     def turn(self, seen=WELL, decided=CONTENT, backups=None, seconds=5) -> list[str]:
         """Take a turn after some seconds; the kinds that its hooks get."""
@@ -114,10 +115,10 @@ class EventCase(SynchronousTestCase):
             for each in seen.reports
         )
         seen = evolve(seen, now=self.now, now_at=at, reports=reports)
-        summary = summarize(
-            Situation(seen, self.policy), decided, self.verdict(seen, backups)
-        )
-        self.sent = self.log.record(evolve(summary, failed_at=self.failed_at))
+        state, findings = self.judged(seen, backups)
+        summary = summarize(Situation(seen, self.policy), decided, state)
+        summary = evolve(summary, failed_at=self.failed_at, findings=findings)
+        self.sent = self.log.record(summary)
         return [each.event for each in self.sent]
 
 
@@ -126,7 +127,7 @@ class SlownessTests(EventCase):
 
     def texts(self, slowness):
         """Those of the events of a turn."""
-        summary = summarize(Situation(BLIND, THREE), CONTENT, BackupVerdict())
+        summary = summarize(Situation(BLIND, THREE), CONTENT, BackupState())
         return [e.text for e in self.log.record(evolve(summary, slowness=slowness))]
 
     def test_restart_is_no_end(self) -> None:
@@ -533,15 +534,15 @@ class BackupTests(EventCase):
         ready=True, details=(NodeWarning(Code.BACKUP.value, FAILING),)
     )
 
-    def verdict(self, seen, problem):
-        """The real one, of a status with what was seen."""
+    def judged(self, seen, problem):
+        """The real ones, of a status with what was seen."""
         situation = Situation(seen, self.policy)
         others = other_nodes(situation.peers, seen.gossip)
         report = evolve(serving_report(), at=seen.now_at, other_nodes=others)
         if self.policy.store:
             failed = problem and Problem(problem)
             report = parts(situation=situation, problem=failed).report(report)
-        return verdict_of(status_of(report)).backups
+        return backup_state(status_of(report)), findings_of(status_of(report))
 
     def lasts(self, problem=None, *, taken_at=NOON, changes=0, store=policy.store):
         """

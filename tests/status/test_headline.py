@@ -28,14 +28,14 @@ class HealthTests(SynchronousTestCase):
         self.assertRegex(line(three("well", "unmanaged")), "e2d .* n3;.* 3 of 3 ")
         self.assertEqual(
             line(three("well", "well")),
-            "serving: healthy; n2 is the leader; 3 of 3 voters up",
+            "serving: healthy; no backups; n2 is the leader; 3 of 3 voters up",
         )
 
     def test_member_down(self) -> None:
         """One voter that does not answer is enough."""
         self.assertEqual(
             line(three("well", "unanswering")),
-            "serving: degraded; n2 is the leader; 2 of 3 voters up",
+            "serving: degraded; n3 does not answer; 2 of 3 voters up",
         )
 
     def test_learner(self) -> None:
@@ -46,7 +46,7 @@ class HealthTests(SynchronousTestCase):
     def test_alarm(self) -> None:
         """An alarm is named, also before the plan has it."""
         report = three("well", "well", alarms=(("2", "NOSPACE"),))
-        self.assertIn("degraded; alarm NOSPACE", line(report))
+        self.assertIn("degraded; etcd has the alarm NOSPACE", line(report))
 
     def test_no_leader(self) -> None:
         """An election is under way."""
@@ -57,7 +57,7 @@ class HealthTests(SynchronousTestCase):
     def test_not_known(self) -> None:
         """Missing answers are not taken for good ones."""
         denied = three(members=None, list_denied=True)
-        self.assertIn("not known; member 2 is the leader", line(denied))
+        self.assertEqual(line(denied), "serving: health not known")
         self.assertIn("not known", line(three("well", "well", alarms=None)))
         self.assertIn("not known", line(three("well", "well", member_reports=())))
 

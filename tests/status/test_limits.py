@@ -12,9 +12,9 @@ from e2d.model import CertificateExpiry
 from e2d.model.codes import Code
 from e2d.model.limits import Usage
 from e2d.status.document import status_of
+from e2d.status.findings import findings_of, listed
 from e2d.status.limits import RESOURCES, LimitRule, certificate_usage
 from e2d.status.report import SpaceReport
-from e2d.status.verdict import notices_of
 from e2d.status.warnings import coded
 from tests.api.page.samples import HEALTHY
 from tests.api.page.shown import beside
@@ -77,7 +77,7 @@ class RuleTests(SynchronousTestCase):
     def test_other_node(self) -> None:
         """The status shows the warning of another node."""
         status = status_of(beside(HEALTHY, n2={"warnings": ("E2D-W75: x",)}))
-        self.assertEqual([notice.code for notice in notices_of(status)], ["E2D-W75"])
+        self.assertEqual([one.code for one in listed(findings_of(status))], ["E2D-W75"])
 
     def test_documented(self) -> None:
         """The manual has the same rows."""

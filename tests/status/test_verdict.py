@@ -17,11 +17,12 @@ from e2d.cluster.backups.drills import drill_warnings
 from e2d.cluster.etcd_keys import DrillRecord
 from e2d.model.codes import Code
 from e2d.status.document import Status, status_of
+from e2d.status.findings import findings_of, listed
 from e2d.status.json_form import from_json, to_json
 from e2d.status.report import AgentReport, ChangeLogReport, RecoveryReport
 from e2d.status.summary import summary_of
 from e2d.status.timeline import Timeline
-from e2d.status.verdict import printed_warnings, verdict_of
+from e2d.status.verdict import heading
 from e2d.status.warnings import StatusWarning, coded
 from simulation.fake_daemon import FakeDaemon
 from tests.api.page.samples import HEALTHY, three
@@ -68,20 +69,24 @@ class VerdictTests(SynchronousTestCase):
         """They are shown, but change no verdict, here or on an older node."""
         report = evolve(HEALTHY, warnings=coded(Code.REFUSED_CLIENTS, "x"))
         self.assertIn("E2D-W64: x", printed(report))
-        self.assertEqual(verdict_of(status_of(report)), verdict_of(status_of(HEALTHY)))
+        status = status_of(report)
+        well = heading(status_of(HEALTHY), [])
+        self.assertEqual(heading(status, findings_of(status)), well)
+        self.assertRegex(status_line(report), "^serving: healthy")
         self.assertEqual(summary_of(report), summary_of(HEALTHY))
 
     def test_drill_is_told_once(self) -> None:
         """The words of the node that ran it replace the quotations of the others."""
 
         def told(own: DrillRecord, other: DrillRecord) -> str:
-            report = evolve(HEALTHY, warnings=coded(code, *drill_warnings(own)))
-            lines = tuple(f"{code.value}: {text}" for text in drill_warnings(other))
-            return " ".join(
-                printed_warnings(status_of(beside(report, n2={"warnings": lines})))
+            details = (
+                evolve(warning, node=node)
+                for node, record in (("n1", own), ("n2", other))
+                for warning in drill_warnings(record)
             )
+            status = evolve(status_of(HEALTHY), warning_details=tuple(details))
+            return " ".join(str(one.problem) for one in listed(findings_of(status)))
 
-        code = Code.DRILL
         read = DrillRecord(generation=1, problem="run `e2d why`")
         ran = read.with_own(Problem(Advice("run ", Command("e2d why"))))
         for text in (told(ran, read), told(read, ran)):
@@ -101,7 +106,7 @@ class VerdictTests(SynchronousTestCase):
     def test_hook_elsewhere(self) -> None:
         """The node is named, and its warning is printed."""
         report = beside(HEALTHY, n3={"warnings": ("E2D-W48: hook 1 fails",)})
-        self.assertIn("serving: on n3: hook 1 fails;", self.agreed(report))
+        self.assertEqual(self.agreed(report), "serving: on n3: hook 1 fails")
         self.assertIn("E2D-W48: on n3: hook 1 fails", printed(report))
 
     def test_own_words(self) -> None:
@@ -111,14 +116,14 @@ class VerdictTests(SynchronousTestCase):
             StatusWarning(Code.BACKUP, "cannot write", remedy="mount it"),
         )
         report = evolve(HEALTHY, warnings=warnings)
-        self.assertRegex(self.agreed(report), "^serving: cannot write; n2 is the")
-        self.assertIn("voters up do: mount it warning", printed(report))
+        self.assertEqual(self.agreed(report), "serving: cannot write")
+        self.assertIn("cannot write do: mount it", printed(report))
 
     def test_restore_is_not_advised_for_another_node(self) -> None:
         """A node without quorum cannot see that the cluster serves."""
         line = "E2D-W05: no quorum. What to do: run `e2d recover`"
         report = beside(three("well", "unanswering"), n3={"warnings": (line,)})
-        (advice,) = verdict_of(status_of(report)).advice
+        advice = findings_of(status_of(report))[0].advice
         self.assertIn("on n3: no quorum", self.agreed(report))
         self.assertNotIn("recover", advice)
 
@@ -128,7 +133,8 @@ class VerdictTests(SynchronousTestCase):
         small = evolve(report, cluster=evolve(report.cluster, size=5))
         waits = evolve(report, plan=evolve(report.plan, kind="wait", code="E2D-W12"))
         self.assertRegex(self.agreed(small), "^serving: degraded; .*backups")
-        self.assertRegex(self.agreed(waits), "^serving, but .*backups")
+        self.assertNotIn("backups", self.agreed(waits))
+        self.assertRegex(printed(waits), "^serving, but .*W38: backups")
 
     def test_public_keys(self) -> None:
         """They are a choice, and no failure."""

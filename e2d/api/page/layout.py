@@ -24,11 +24,13 @@ from e2d.api.runbook import Block, blocks_of, title_of
 from e2d.cluster.wording import list_names
 from e2d.model.codes import is_setting
 from e2d.status.document import Status, status_of, target_of
+from e2d.status.findings import Finding, findings_of
+from e2d.status.headline import leading
 from e2d.status.report import Report
 from e2d.status.sentences import outlook, pause_rows, restored_rows
 from e2d.status.text import format_count, format_time
 from e2d.status.timeline import Timeline
-from e2d.status.verdict import Notice, Tone, Verdict, notices_of, verdict_of
+from e2d.status.verdict import Tone, doubts_backups, heading
 
 MAX_UNFOLDED = 3
 """The maximum number of warning codes that the status page shows expanded."""
@@ -49,21 +51,21 @@ def page_of(
     :param runbook: the source text of the runbook's pages, by code.
     """
     status = status_of(report)
-    notices = notices_of(status)
-    verdict = verdict_of(status)
+    findings = findings_of(status)
+    _, sentence = heading(status, findings)
     head = element(
         "head",
         element("meta", charset="utf-8"),
         element("meta", name="viewport", content="width=device-width, initial-scale=1"),
-        element("title", f"{status.node.cluster_name}: {verdict.sentence}"),
+        element("title", f"{status.node.cluster_name}: {sentence}"),
         element("link", rel="icon", href="data:,"),  # else browsers ask for one
         element("style", id="sheet"),
     )
     main = element(
         "main",
-        _verdict(status, verdict, notices, runbook),
+        _verdict(status, findings, runbook),
         activity.agent_section(status) or members_section(status),
-        backups_section(status, timeline, warned=verdict.backups.in_doubt),
+        backups_section(status, timeline, warned=doubts_backups(findings)),
         None if status.agent else graphs_section(report.samples, status.at),
         element(
             "div",
@@ -131,38 +133,45 @@ def _footer(status: Status) -> Tag:
 
 
 def _verdict(
-    status: Status,
-    verdict: Verdict,
-    notices: Sequence[Notice],
-    runbook: Mapping[str, str],
+    status: Status, findings: Sequence[Finding], runbook: Mapping[str, str]
 ) -> Tag:
-    remedies = joined("; ", [*verdict.remedies, *outlook(status)])
+    tone, sentence = heading(status, findings)
+    worst = leading(findings)
+    if worst and worst.root.warning:  # it is the first of the notices
+        worst = None
+    code = worst and worst.root.code
+    by_code: dict[str, list[Finding]] = {}
+    for finding in findings:
+        if not finding.cause and not (worst and finding == worst.root):
+            by_code.setdefault(finding.code, []).append(finding)
+    notices = list(by_code.values())
+    remedies = joined("; ", filter(None, [worst and worst.advice, *outlook(status)]))
     pauses = [_labelled("Paused", row) for row in pause_rows(status)]
-    is_explained = bool(verdict.reason or remedies or pauses)
+    is_explained = bool(worst or remedies or pauses)
     # Some warnings last for months, and would push the members off the screen.
-    failing = sum(not is_setting(notice.code) for notice in notices[:MAX_UNFOLDED])
+    failing = sum(not is_setting(notice[0].code) for notice in notices[:MAX_UNFOLDED])
     minimum_shown = 0 if is_explained else 1
     shown = max(failing, minimum_shown)
     return element(
         "section",
         element(
             "div",
-            element("h1", icon(verdict.tone), element("span", verdict.sentence)),
+            element("h1", icon(tone), element("span", sentence)),
             aria_live="polite",
         ),
         element(
             "div",
-            verdict.reason and _labelled("Why", verdict.reason),
+            worst and _labelled("Why", worst.root.text),
             pauses,
             remedies and _labelled("What to do", remedies),
-            _runbook_page(verdict.code, runbook, "this node"),
+            _runbook_page(code, runbook, "this node"),
             id="remedy",
             hidden=None if is_explained else "hidden",
         ),
         element(
             "div",
             (
-                _notice(notice, None if notice.code == verdict.code else runbook)
+                _notice(notice, None if notice[0].code == code else runbook)
                 for notice in notices[:shown]
             ),
             _folded(notices[shown:], "more warning" if shown else "warning", runbook),
@@ -171,7 +180,7 @@ def _verdict(
         ),
         (_labelled("Data", row) for row in restored_rows(status)),
         id="verdict",
-        class_=verdict.tone.value,
+        class_=tone.value,
         aria_label="Verdict",
     )
 
@@ -183,7 +192,7 @@ def _labelled(label: str, message: str) -> Tag:
 
 
 def _folded(
-    notices: Sequence[Notice], noun: str, runbook: Mapping[str, str]
+    notices: Sequence[Sequence[Finding]], noun: str, runbook: Mapping[str, str]
 ) -> Content:
     if not notices:
         return None
@@ -196,12 +205,12 @@ def _folded(
             )
         )
     summary = element(
-        "summary", format_count(sum(len(notice.texts) for notice in notices), noun)
+        "summary", format_count(sum(len(notice) for notice in notices), noun)
     )
     return element("details", summary, element("div", items), id="more-warnings")
 
 
-def _notice(notice: Notice, runbook: Mapping[str, str] | None) -> Tag:
+def _notice(notice: Sequence[Finding], runbook: Mapping[str, str] | None) -> Tag:
     """
     Render the warnings that share one problem code, with the runbook's page for that
     code.
@@ -209,17 +218,17 @@ def _notice(notice: Notice, runbook: Mapping[str, str] | None) -> Tag:
     :param runbook: None if that page is already shown elsewhere.
     """
     first, *others = (
-        _labelled(f"On {list_names(sorted(nodes))}", text)
-        for text, nodes in list(notice.texts.items())[:MAX_TEXTS]
+        _labelled(f"On {list_names(one.nodes) or 'the cluster'}", str(one.problem))
+        for one in notice[:MAX_TEXTS]
     )
-    node = next(iter(notice.texts.values()))[0]
+    code, node = notice[0].code, next(iter(notice[0].nodes), "this node")
     more = element("summary", format_count(len(others), "similar warning"))
     return element(
         "div",
         first,
-        None if runbook is None else _runbook_page(notice.code, runbook, node),
+        None if runbook is None else _runbook_page(code, runbook, node),
         element("details", more, element("div", others)) if others else None,
-        id=notice.code,
+        id=code,
         class_="notice",
     )
 

@@ -9,12 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from attrs import evolve
+
 from e2d.advice import Advice
 from e2d.cli.status.ring import ring_lines
 from e2d.cli.text import Line, Tone, aligned, section, truncated
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Cluster, Drill, Member, Snapshots, Status, turn_of
-from e2d.status.headline import headline
+from e2d.status.findings import findings_of, listed
+from e2d.status.headline import headline, leading
 from e2d.status.health import CHILD_WORDS, lacks_address, voters_text
 from e2d.status.report import (
     EMPTY_DATA,
@@ -46,7 +49,7 @@ from e2d.status.text import (
     format_size,
     printable,
 )
-from e2d.status.verdict import printed_warnings, verdict_of
+from e2d.status.verdict import heading
 
 STALE_SECONDS = 30.0
 """Seconds after which the status mentions when the control loop last succeeded."""
@@ -71,7 +74,7 @@ def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
         *_verdict(status),
         *[
             line
-            for warning in printed_warnings(status)
+            for warning in _warnings(status)
             for line in section("warning", [warning], Tone.CAUTION)
         ],
         *section("paused", pause_rows(status), Tone.CAUTION),
@@ -138,12 +141,14 @@ def steps_of(plan: PlanReport) -> tuple[str, ...]:
 
 
 def _verdict(status: Status) -> Iterator[Line]:
-    verdict = verdict_of(status)
+    findings = findings_of(status)
+    tone, _ = heading(status, findings)
+    worst = leading(findings)
     unknown = Tone.CAUTION if status.ready else Tone.BAD
     text = headline(status)
-    yield from section("", [text], _TONES.get(verdict.tone.value, unknown), indent=0)
-    code = verdict.code
-    remedies = verdict.advice
+    yield from section("", [text], _TONES.get(tone.value, unknown), indent=0)
+    code = worst.code if worst and worst.is_plan else None
+    remedies = [worst.advice] if worst and worst.advice else []
     is_well = status.ready and code is None
     yield from section("do:", remedies, Tone.CAUTION if is_well else Tone.BAD)
     if is_well or status.loop.problem is not None:
@@ -152,6 +157,14 @@ def _verdict(status: Status) -> Iterator[Line]:
     ends_soon = status.etcd.state in TRANSIENT_STATES and not remedies
     if code is not None and not ends_soon:
         yield from section("see:", [f"e2d explain {code}"])
+
+
+def _warnings(status: Status) -> Iterator[str]:
+    findings = findings_of(status)
+    worst = leading(findings)
+    for one in listed(findings):
+        if one.warning or not (worst and one == worst.root):
+            yield Advice(f"{one.code}: ", evolve(one.problem, text=one.text))
 
 
 # -- the sections -----------------------------------------------------------------

@@ -202,9 +202,13 @@ def total_loss(
         unrestorable=unrestorable,
         users_unknown=unknown,
     )
-    no_promise = _no_promise(situation, unrestorable)
+    no_promise, may_be_moving = (
+        other_store_problem(situation)
+        if has_minority_store(situation)
+        else (_no_promise(situation, unrestorable), False)
+    )
     if no_promise or own_snapshot(observation) is None:
-        return evolve(cost, no_promise=no_promise)
+        return evolve(cost, no_promise=no_promise, store_may_be_moving=may_be_moving)
     bounds = [lag + tick for lag in lags if lag is not None]
     if (unsaved := unsaved_for(observation)) >= 0:  # else this node's clock is behind
         bounds.append(unsaved + delay)
@@ -323,8 +327,6 @@ def _no_promise(situation: Situation, unrestorable: str | None) -> str | None:
 
     :param unrestorable: the reason that a writer of the change log gives, if any.
     """
-    if has_minority_store(situation):
-        return other_store_problem(situation)
     observation = situation.observation
     keys = observation.keys
     is_unrecognized = observation.agents is not None and keys is None

@@ -6,12 +6,14 @@ from datetime import datetime
 
 from attrs import frozen
 
-from e2d.advice.drills import DRILL_FAILED
+from e2d.advice.drills import DRILL_FAILED, DRILLS_SKIPPED
 from e2d.advice.problem import Problem
 from e2d.cluster.etcd_keys import DRILL, ClusterKeys, DrillRecord, LastSnapshot
 from e2d.cluster.key_text import cited, has_omissions
 from e2d.cluster.observation import Observation
 from e2d.model import EtcdRole
+from e2d.model.codes import Code
+from e2d.model.summary import NodeWarning
 
 _FIRST_RETRY_SECONDS = 60.0
 _MAX_RETRY_SECONDS = 3600.0
@@ -107,7 +109,7 @@ class DrillSchedule:
         return age >= self.interval or (self.every is not None and taken >= self.every)
 
 
-def drill_warnings(record: DrillRecord | None) -> list[Problem]:
+def drill_warnings(record: DrillRecord | None) -> list[NodeWarning]:
     """
     The warnings about failed or skipped restore drills.
 
@@ -115,16 +117,19 @@ def drill_warnings(record: DrillRecord | None) -> list[Problem]:
     """
     if record is None:
         return []
-    reasons = {
-        DRILL_FAILED: record.problem,
-        "restore drills are skipped": record.skipped,
-    }
     own = {str(problem): problem for problem in record.own}
-    return [
-        (own.get(why) or Problem(cited_reason(why))).after(f"{headline}: ")
-        for headline, why in reasons.items()
-        if why is not None
-    ]
+    warnings = []
+    for drill, headline, why in (
+        ("failed", DRILL_FAILED, record.problem),
+        ("skipped", DRILLS_SKIPPED, record.skipped),
+    ):
+        if why is not None:
+            problem = (own.get(why) or Problem(cited_reason(why))).after(
+                f"{headline}: "
+            )
+            words = Code.DRILL.value, problem.text, problem.remedy
+            warnings.append(NodeWarning(*words, drill=drill, is_quoted=why not in own))
+    return warnings
 
 
 def cited_reason(why: str) -> str:

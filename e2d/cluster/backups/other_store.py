@@ -36,20 +36,21 @@ def other_writer_conditions(situation: Situation) -> Sequence[Condition]:
     return () if any(map(membership.can_coordinate, others)) else (NoOtherWriter(),)
 
 
-def other_store_problem(situation: Situation) -> str:
-    """Why a node with a minority's store cannot say what a total loss would cost."""
+def other_store_problem(situation: Situation) -> tuple[str, bool]:
+    """
+    Why a node with a minority's store cannot say what a total loss would cost, and
+    whether a rolling change of the store may explain that.
+    """
     if problem := situation.membership and _no_writer(situation.membership):
-        return problem
+        return problem, False
     found = [one for one in differences(situation) if one.key in STORE_KEYS]
     if any(is_lasting(difference, situation) for difference in found):
         return (
             "the other members' store gets the backups, so nodes with this"
             " node's configuration could not restore them"
-        )
-    only_endpoints = [difference.key for difference in found] == [
-        "snapshot.s3.endpoint"
-    ]
-    return ENDPOINT_UNCHECKED if only_endpoints else STORE_MAY_BE_MOVING
+        ), False
+    only_endpoints = [one.key for one in found] == ["snapshot.s3.endpoint"]
+    return ENDPOINT_UNCHECKED if only_endpoints else STORE_MAY_BE_MOVING, True
 
 
 def _others_with_store(membership: Membership) -> list[MemberView]:

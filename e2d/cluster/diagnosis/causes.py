@@ -251,15 +251,6 @@ def _gossip_error(name: str, observation: Observation) -> Failure | None:
     return error and evolve(error, target=f"{name} at {address}")
 
 
-def why_silent(view: MemberView, membership: Membership) -> str | None:
-    """Why a member does not serve, by this node's error or in its own node's words."""
-    report = member_report(view, membership)
-    summary = view.state.summary if view.state else None
-    warnings = summary.details if summary else ()
-    said = (warning.text for warning in warnings if warning.is_plan)
-    return report.problem if report.remedy else next(said, report.problem)
-
-
 def own_problems(membership: Membership) -> Iterator[Problem]:
     """Yield why others cannot reach this node although it serves, with the remedy."""
     observation = membership.observation

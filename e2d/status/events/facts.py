@@ -5,11 +5,11 @@ Summarizes the node's and cluster's state in each turn; changes become events. P
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 
-from attrs import evolve, field, frozen
+from attrs import evolve, frozen
 
-from e2d.cluster.diagnosis.causes import error_for, why_silent
+from e2d.cluster.diagnosis.causes import error_for
 from e2d.cluster.etcd_keys import ClusterKeys
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import is_closed_for_auth, is_quarantined
@@ -29,13 +29,15 @@ from e2d.model import (
 from e2d.model.codes import Code
 from e2d.model.etcd import endpoints_of
 from e2d.model.maintenance import DefragRequest
+from e2d.status.document import Status
+from e2d.status.findings import Finding
+from e2d.status.health import backup_risk
 from e2d.status.order_status import (
     damaged_written_at,
     kubernetes_restored,
     patroni_notes,
 )
 from e2d.status.report import PlanReport
-from e2d.status.verdict import BackupVerdict
 from e2d.status.warnings import StatusWarning
 
 _RESTORING = {Code.RESTORE_DUE.value, Code.RESTORING.value, Code.QUARANTINED.value}
@@ -54,7 +56,6 @@ class ClusterSummary:
     :param silent: the voters that did not answer in this turn, or serve no clients.
     :param down: the voters that have been silent for a while; filled in by the event
         log.
-    :param causes: why a voter is silent, as far as that is known.
     :param restored_here: whether this node restored the cluster from a backup or from a
         survivor's data.
     :param kubernetes_restored: as in `e2d.status.report.RecoveryReport`.
@@ -74,7 +75,6 @@ class ClusterSummary:
     leader: MemberID | None
     silent: frozenset[MemberID]
     down: frozenset[MemberID] = frozenset()
-    causes: Mapping[MemberID, str | None] = field(factory=dict)
     restored_here: bool = False
     kubernetes_restored: bool = False
     damaged_written_at: datetime | None = None
@@ -83,6 +83,20 @@ class ClusterSummary:
     keys: ClusterKeys | None = None
     restart: RestartRecord | None = None
     restart_advice: str | None = None
+
+
+@frozen
+class BackupState:
+    """
+    What triggers the events about backups.
+
+    :param failure: why they fail on this node.
+    :param saved_until: up to when the store is known to have all writes; None if that
+        is not known, or while backups fail on any node.
+    """
+
+    failure: str | None = None
+    saved_until: datetime | None = None
 
 
 @frozen(kw_only=True)
@@ -106,6 +120,7 @@ class Summary:
     :param defrag: the last defragmentation of this member that no operator ordered.
     :param agent: what a backup agent has seen. It never has a ``cluster``.
     :param slowness: the warnings of a slow etcd; None: not known.
+    :param findings: give the events their words, but trigger none.
     """
 
     now: float
@@ -118,12 +133,13 @@ class Summary:
     without_quorum: ClusterID | None = None
     cause: str | None = None
     to_replace: frozenset[ClusterID] | None = None
-    backups: BackupVerdict = BackupVerdict()
+    backups: BackupState = BackupState()
     failed_at: datetime | None = None
     pause: Pause | None = None
     defrag: Job | None = None
     agent: Observation | None = None
     slowness: Sequence[StatusWarning] | None = None
+    findings: Sequence[Finding] = ()
 
     @property
     def keys(self) -> ClusterKeys | None:
@@ -132,9 +148,24 @@ class Summary:
         return None if source is None else source.keys
 
 
-def summarize(
-    situation: Situation, plan: PlanReport, backups: BackupVerdict
-) -> Summary:
+def backup_state(status: Status) -> BackupState:
+    """Whether the backups fail, or else what they are known to hold."""
+    backups = status.snapshots
+    if backups is None or status.loop.problem:
+        return BackupState()
+    if status.agent and status.plan.kind == "wait":
+        return BackupState(status.plan.reason)
+    # The next agent takes over from one that fails, and an agent's risk covers that.
+    is_warned = any(one.code == Code.BACKUP.value for one in status.warning_details)
+    if backup_risk(backups) or (is_warned and not status.agent):
+        return BackupState(backups.failure)
+    all_would_warn = all(node.summary for node in status.other_nodes)
+    if backups.loss_seconds is not None and all_would_warn:
+        return BackupState(None, status.at - timedelta(seconds=backups.loss_seconds))
+    return BackupState(None, backups.newest.taken_at if backups.newest else None)
+
+
+def summarize(situation: Situation, plan: PlanReport, backups: BackupState) -> Summary:
     """
     Summarize the node's and cluster's state in one turn. Events are derived from
     changes between summaries.
@@ -192,11 +223,11 @@ def _cluster(situation: Situation) -> ClusterSummary | None:
         and restore.cluster_id == status.cluster_id
         and restore.restorer.node_id == observation.node_id
     )
-    causes = {
-        voter.member_id: why_silent(voter, membership)
+    silent = frozenset(
+        voter.member_id
         for voter in membership.voters
         if (voter.asked and not voter.answer) or (voter.fault and not voter.local)
-    }
+    )
     return ClusterSummary(
         cluster_id=status.cluster_id,
         local=status.member_id,
@@ -208,8 +239,7 @@ def _cluster(situation: Situation) -> ClusterSummary | None:
         ),
         endpoints=endpoints_of(members),
         leader=status.leader,
-        silent=frozenset(causes),
-        causes=causes,
+        silent=silent,
         restored_here=restored_here,
         damaged_written_at=damaged_written_at(situation),
         kubernetes_restored=kubernetes_restored(situation),

@@ -12,9 +12,9 @@ from collections.abc import Callable
 from enum import Enum, auto
 from math import inf
 
-from attrs import frozen
+from attrs import evolve, frozen
 
-from e2d.advice import Advice, Command
+from e2d.advice import Advice, Command, parts_of
 from e2d.cluster.backups.drills import cited_reason
 from e2d.cluster.key_text import ADVICE_SECONDS, cited, is_abridged
 from e2d.cluster.restarts.record import RESTART, RestartRecord
@@ -110,11 +110,20 @@ def _event(
     return Event(
         at=now.at,
         event=kind.value,
-        text=text if text.endswith(".") else text + ".",
+        text=_sentence(text),
         problem=problem,
         node=now.node,
         details=more,
     )
+
+
+def _sentence(text: str) -> str:
+    return text if text.endswith(".") else text + "."
+
+
+def _capitalized(text: str) -> str:
+    first, *rest = parts_of(text)
+    return Advice(str(first)[:1].upper() + str(first)[1:], *rest)
 
 
 def _failure(now: Summary, kind: EventKind, text: str, code: str | None) -> Event:
@@ -133,7 +142,7 @@ def _earlier(before: Summary | None, now: ClusterSummary) -> ClusterSummary | No
 
 
 def _because(symptom: str, cause: str | None) -> str:
-    return f"{symptom}; {cause}" if cause else symptom
+    return Advice(symptom, "; ", cause) if cause else symptom
 
 
 def _name(cluster: ClusterSummary, member_id: MemberID) -> str:
@@ -147,9 +156,19 @@ def _member_event(
     now: Summary, kind: EventKind, cluster: ClusterSummary, member: MemberID, words: str
 ) -> Event:
     name = _name(cluster, member)
-    problem = kind is EventKind.MEMBER_DOWN
     details = {"member": name, "member_id": format_id(member)}
-    return _event(now, kind, f"{name} {words}", problem=problem, **details)
+    return _event(now, kind, f"{name} {words}", problem=False, **details)
+
+
+def _down_event(now: Summary, cluster: ClusterSummary, member: MemberID) -> Event:
+    event = _member_event(
+        now, EventKind.MEMBER_DOWN, cluster, member, "does not answer"
+    )
+    for finding in now.findings:
+        if finding.has_code(Code.NODE_DOWN) and _name(cluster, member) in finding.nodes:
+            text = _because(finding.text, finding.cause and finding.root.text)
+            event = evolve(event, text=_sentence(text))
+    return evolve(event, problem=True)
 
 
 def _endpoints(before: Summary | None, now: Summary) -> Change | None:
@@ -200,13 +219,7 @@ def _down(before: Summary | None, now: Summary) -> Change | None:
         return None
     voters = cluster.voters.keys()
     events = [
-        _member_event(
-            now,
-            EventKind.MEMBER_DOWN,
-            cluster,
-            voter,
-            _because("does not answer", cluster.causes.get(voter)),
-        )
+        _down_event(now, cluster, voter)
         for voter in sorted((cluster.down - was_down) & voters)
     ]
     events += [
@@ -269,7 +282,7 @@ def _slowness(before: Summary | None, now: Summary) -> Change | None:
         return None
     events = []
     for code in sorted(new.keys() - old):
-        text = new[code][0].upper() + new[code][1:]
+        text = _capitalized(new[code])
         events.append(_failure(now, EventKind.SLOWNESS_BEGAN, text, code))
     for code in sorted(old - new.keys()):
         text = f"The warning that {traits_of(code).topic} has cleared on {now.node}"
@@ -377,10 +390,10 @@ def _drill(before: Summary | None, now: Summary) -> Change | None:
         return None
     old = before and before.keys
     had_failed = bool(old and old.drill and old.drill.problem is not None)
-    advice = now.backups.drill_advice
+    advice = _first_hand_drill_failure(now)
     if record.problem is not None and not had_failed:
-        reason = advice or cited_reason(record.problem)
-        text: str = Advice("A restore drill failed: ", reason)
+        quoted = Advice("A restore drill failed: ", cited_reason(record.problem))
+        text: str = _capitalized(advice) if advice else quoted
         event = _failure(now, EventKind.DRILL_FAILED, text, Code.DRILL.value)
     elif record.problem is None and record.verified is not None and had_failed:
         text = f"A restore drill passed again, with the backup {record.verified}"
@@ -393,6 +406,13 @@ def _drill(before: Summary | None, now: Summary) -> Change | None:
     if now.agent:  # agents do not gossip
         return Change((event,))
     return Change((event,), Sender.ONE_VOTER, _wait_for_advice(record.problem, advice))
+
+
+def _first_hand_drill_failure(now: Summary) -> str | None:
+    """Why the last drill failed, in the words of the node that ran it."""
+    warnings = filter(None, (finding.warning for finding in now.findings))
+    failed = (one for one in warnings if one.drill == "failed" and not one.is_quoted)
+    return next((one.message for one in failed), None)
 
 
 # -- maintenance ------------------------------------------------------------------

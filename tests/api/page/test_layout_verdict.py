@@ -226,7 +226,7 @@ class WarningTests(SynchronousTestCase):
         """Its node's halt is shown beside the verdict."""
         halt = "E2D-H01: etcd failed 9 times. What to do: read its log"
         page = Shown(beside(three("well", "unanswering"), n3={"warnings": (halt,)}))
-        self.assertTrue(page["warnings"].startswith("On n3: etcd failed 9 times."))
+        self.assertTrue(page["warnings"].startswith("On n3: etcd failed 9 times;"))
         self.assertEqual(page["remedy"], "")
 
     def test_newer_node(self):

@@ -50,7 +50,7 @@ class StatusTests(SynchronousTestCase):
         self.assert_shown(
             serving_report(),
             """\
-            serving: healthy; n1 is the leader; 1 of 1 voter up
+            serving: healthy; no backups; n1 is the leader; 1 of 1 voter up
 
             snapshots this node takes none: snapshot.file is not set
             members   1 of 1 voter up
@@ -200,7 +200,7 @@ class StatusTests(SynchronousTestCase):
 
     def test_too_few(self) -> None:
         """A cluster below its target size is advised to get another node."""
-        self.assertRegex(shown(three("well")), "\ndo: .* target size")
+        self.assertRegex(shown(three("well")), "target size.*\ndo: .* another machine")
 
     def test_paused(self) -> None:
         """A pause is shown with what is left of it, who asked and why."""

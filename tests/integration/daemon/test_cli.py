@@ -43,7 +43,7 @@ from simulation.fake_daemon import (
 from tests.harness.cases import TestCase
 
 ROOT = os.path.dirname(os.path.dirname(e2d.__file__))
-FIRST_LINE = "serving: healthy; n1 is the leader; 1 of 1 voter up"
+FIRST_LINE = "serving: healthy; no backups; n1 is the leader; 1 of 1 voter up"
 
 QUESTION_PACKAGES = {"e2d", "attr", "attrs", "click", "yaml", "ifaddr"}
 """All that a question to the daemon may load beyond the standard library."""

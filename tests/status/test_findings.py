@@ -1,4 +1,4 @@
-"""Tests of `e2d.status.faults`: what is not healthy has a code."""
+"""Tests of `e2d.status.findings`: what is not healthy has a code, and is said once."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.api.metrics import ReportCollector
+from e2d.cluster.etcd_keys import DrillRecord
 from e2d.model.codes import Code
 from e2d.status.document import status_of
-from e2d.status.faults import faults_of
-from e2d.status.report import AgentReport, RecoveryReport, RestartReport
+from e2d.status.findings import findings_of, is_healthy
+from e2d.status.report import AgentReport, DrillReport, RecoveryReport, RestartReport
 from e2d.status.summary import summary_of
-from e2d.status.verdict import verdict_of
 from e2d.status.warnings import coded
 from simulation.fake_daemon import FakeDaemon
 from tests.api.page.samples import HEALTHY, three, waiting
@@ -21,6 +21,11 @@ from tests.docs.pages import DOCS
 
 WELL = {"warnings": ()}
 FAILS = {"warnings": ("E2D-W38: cannot write",)}
+
+
+def faults_of(status) -> list[str]:
+    """The codes that raise alerts."""
+    return sorted({one.code for one in findings_of(status) if one.is_fault})
 
 
 def faults(report) -> str:
@@ -47,8 +52,8 @@ class FaultTests(SynchronousTestCase):
             there = beside(HEALTHY, n2={"warnings": (f"{code.value}: x",)})
             here = beside(warned(code), n2=WELL)
             for status in map(status_of, (here, there)):
-                is_healthy = verdict_of(status).state == "healthy"
-                self.assertEqual(faults_of(status), [] if is_healthy else [code.value])
+                expected = [] if is_healthy(findings_of(status)) else [code.value]
+                self.assertEqual(faults_of(status), expected)
 
     def test_every_plan(self) -> None:
         """Each wait and halt is a fault, ready or not, but for a spare and a pause."""
@@ -156,7 +161,10 @@ class FaultTests(SynchronousTestCase):
         self.assertEqual(faults(warned(Code.BACKUPS_VANISHED, agent)), "W58")
         self.assertEqual(faults(changed("snapshots", agent, users_unknown=True)), "W88")
         at_risk = changed("agent", agent, risk="a reason")
-        self.assertEqual(faults(warned(Code.DRILL, at_risk)), "W40")
+        self.assertEqual(faults(at_risk), "W88")  # a newer agent's reason
+        drill = DrillReport(record=DrillRecord(generation=1, problem="x"))
+        failed = changed("snapshots", at_risk, drill=drill)
+        self.assertEqual(faults(warned(Code.DRILL, failed)), "W40")
         self.assertEqual(faults(changed("plan", at_risk, code="E2D-W49")), "W49 W90")
 
     def test_metric(self) -> None:
