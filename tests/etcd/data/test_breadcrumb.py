@@ -103,8 +103,8 @@ class BreadcrumbTests(SynchronousTestCase):
         """A breadcrumb that can't be written is a warning of one line."""
         self.state.write_text("")
         (problem,) = write_breadcrumb(self.breadcrumb, str(self.state))
-        self.assertIn(f"{self.state}/breadcrumb-", problem)
-        self.assertEqual(problem.count("\n"), 0)
+        self.assertIn(f"{self.state}/breadcrumb-", problem.text)
+        self.assertEqual(str(problem).count("\n"), 0)
 
     def test_nowhere(self) -> None:
         """On the root volume, without a state directory, none is written."""
