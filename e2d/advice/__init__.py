@@ -18,7 +18,7 @@ for good. Only an output joins them: the terminal, the log, the page, the API, a
 gossip, or a string field of a public class. Code that needs a part of a message takes a
 field, so any message can be reworded. There are three exceptions:
 
-- `e2d.advice.drills` reads the warnings of other nodes about drills.
+- `e2d.model.summary` reads some sentences of version 1.6, which lacks their fields.
 - `e2d.advice.chart` and `e2d.snapshots.opening` look for the names of settings.
 - `e2d.cluster.wording` and `e2d.support.repeats` drop the numbers from a message, to
   recognize a repetition.

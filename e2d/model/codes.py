@@ -185,7 +185,10 @@ class Code(Enum):
     TOO_FEW_VOTERS = "E2D-W86", _failure(topic="it has too few voters")
     NOT_KNOWN = "E2D-W88", _failure(topic="its health is not known")
     NOT_SERVING = "E2D-W89", _failure()
-    NO_USABLE_BACKUPS = "E2D-W90", _failure(severity=Severity.CRITICAL_LATER)
+    NO_USABLE_BACKUPS = (
+        "E2D-W90",
+        _failure(severity=Severity.CRITICAL_LATER, topic="the backups need attention"),
+    )
 
     # -- settings -------------------------------------------------------------------
 

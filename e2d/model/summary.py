@@ -141,7 +141,7 @@ class GivenUp:
 @frozen(kw_only=True)
 class NodeSummary:
     """
-    The part of a node's status that only that node knows. No decision depends on it.
+    The part of a node's status that only that node knows. No plan depends on it.
 
     :param ready: whether etcd serves there with quorum.
     :param details: its warnings, the most urgent first.
@@ -278,7 +278,7 @@ def _warning(line: str, fields: object) -> NodeWarning:
             if remedy is not None:
                 remedy = with_commands(remedy, next(commands, None), is_foreign=True)
             read = NodeWarning(code[:20], text, remedy, None, _time(since), is_plan)
-            match list(commands):
+            match later[2:]:
                 case [str(drill), bool(is_quoted), *_]:
                     return evolve(read, drill=drill[:20], is_quoted=is_quoted)
             return read

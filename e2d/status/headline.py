@@ -31,7 +31,7 @@ def headline(status: Status) -> str:
     findings = findings_of(status)
     worst = leading(findings)
     text = worst.root.text if worst else None
-    if worst and (worst.is_plan or not status.ready):
+    if worst and (worst.root.is_plan or not status.ready):
         return Advice(_trouble(status, worst.root), ": ", text)
     count = len(listed(findings))
     warnings = f", with {format_count(count, 'warning')}" if count else ""

@@ -45,6 +45,11 @@ def voters_down(cluster: Cluster) -> list[Member]:
     ]
 
 
+def without_e2d(cluster: Cluster) -> list[Member]:
+    """The members whose etcd answers, but whose e2d does not."""
+    return [one for one in cluster.members or () if one.standing == "unmanaged"]
+
+
 def lacks_voters(cluster: Cluster) -> bool:
     """Whether the cluster is known to have fewer voters than its target size."""
     return cluster.members is not None and len(_voters(cluster)) < (cluster.size or 0)

@@ -24,7 +24,7 @@ from e2d.status.document import status_of
 from e2d.status.events import Event, event_document
 from e2d.status.events.facts import BackupState, backup_state, summarize
 from e2d.status.events.log import EventLog
-from e2d.status.findings import findings_of
+from e2d.status.findings import Finding, findings_of
 from e2d.status.order_status import patroni_notes
 from e2d.status.report import PlanReport
 from e2d.status.sentences import RESTART_CACHES
@@ -240,6 +240,15 @@ class DownTests(EventCase):
         )
         self.assertEqual(self.turn(BLIND) + self.turn(dead(WELL, 3)), [])
         self.assertEqual(self.turn() + self.turn(), ["member-up"])
+
+    def test_words(self) -> None:
+        """They are those of the member's finding, and of its cause."""
+        cause = Finding(Code.GAVE_UP, Problem("no memory"), ("n3",), is_relayed=True)
+        self.findings = [
+            Finding(Code.NODE_DOWN, Problem("n3 is off"), ("n3",), cause=cause)
+        ]
+        self.turn(dead(WELL, 3), seconds=15)
+        self.assertEqual(self.sent[0].text, "n3 is off; on n3: no memory.")
 
     def test_restarts(self) -> None:
         """Short silences do not add up, neither of one member nor of several."""

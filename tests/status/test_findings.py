@@ -9,15 +9,19 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.api.metrics import ReportCollector
 from e2d.cluster.etcd_keys import DrillRecord
 from e2d.model.codes import Code
-from e2d.status.document import status_of
-from e2d.status.findings import findings_of, is_healthy
+from e2d.model.summary import STORE_MAY_BE_MOVING, NodeSummary, NodeWarning
+from e2d.status.document import Status, status_of
+from e2d.status.findings import findings_of, is_healthy, listed
+from e2d.status.headline import headline
+from e2d.status.json_form import from_json
 from e2d.status.report import AgentReport, DrillReport, RecoveryReport, RestartReport
 from e2d.status.summary import summary_of
-from e2d.status.warnings import coded
+from e2d.status.warnings import StatusWarning, coded
 from simulation.fake_daemon import FakeDaemon
 from tests.api.page.samples import HEALTHY, three, waiting
 from tests.api.page.shown import beside
 from tests.docs.pages import DOCS
+from tests.status.samples import sent
 
 WELL = {"warnings": ()}
 FAILS = {"warnings": ("E2D-W38: cannot write",)}
@@ -171,3 +175,96 @@ class FaultTests(SynchronousTestCase):
         """It has the urgency of the code's row, also if the node is not ready."""
         _, text = ReportCollector(FakeDaemon(waiting("E2D-H01"))).exposition("")
         self.assertIn(b'\ne2d_fault{code="E2D-H01",urgency="critical"} 1', text)
+
+
+class ListTests(SynchronousTestCase):
+    """The order of the findings, and their causes."""
+
+    down = three("well", "silent")
+
+    def test_nothing_unrelated(self) -> None:
+        """On every node the member leads, before its removal and another warning."""
+        follower = warned(Code.HOOK, self.down)
+        leader = changed("plan", follower, kind="wait", code=Code.CHANGING.value)
+        for report, rest in ((follower, []), (leader, ["E2D-W20"])):
+            status = status_of(report)
+            codes = [one.code for one in findings_of(status)]
+            self.assertEqual(codes, ["E2D-W85", *rest, "E2D-W48"])
+            self.assertEqual(
+                headline(status),
+                "serving: degraded; n3 does not answer; 2 of 3 voters up",
+            )
+
+    def test_cause(self) -> None:
+        """Its remedy replaces that of its effect, and only the cause is listed."""
+        halt = "E2D-H01: no memory. What to do: free some"
+        found = findings_of(status_of(beside(self.down, n3={"warnings": (halt,)})))
+        effect, cause = found
+        self.assertEqual((effect.code, effect.cause), ("E2D-W85", cause))
+        self.assertEqual((effect.remedy, effect.advice), (None, "on n3: free some"))
+        self.assertEqual(listed(found), [cause])
+
+    def test_cause_on_another_node(self) -> None:
+        """The trouble of n2 does not explain why n3 is down."""
+        halt = "E2D-H01: no memory. What to do: free some"
+        found = findings_of(status_of(beside(self.down, n2={"warnings": (halt,)})))
+        self.assertEqual([one.cause for one in found], [None, None])
+
+    def test_reason_comes_first(self) -> None:
+        """A node that is not ready says why, even if another node has halted."""
+        halt = {"warnings": ("E2D-H01: x. What to do: y",)}
+        first, _ = findings_of(status_of(beside(waiting("E2D-W05"), n2=halt)))
+        self.assertEqual((first.code, first.is_plan), ("E2D-W05", True))
+
+    def test_same_wait_elsewhere(self) -> None:
+        """It does not take the place of this node's own."""
+        report = waiting("E2D-W05")
+        same = {"warnings": (f"E2D-W05: {report.plan.reason}. What to do: y",)}
+        (only,) = findings_of(status_of(beside(report, n2=same)))
+        self.assertEqual((only.nodes, only.is_plan), (("n1",), True))
+
+    def test_equal_warnings(self) -> None:
+        """They are one finding, which names the nodes."""
+        (only,) = findings_of(status_of(beside(HEALTHY, n3=FAILS, n2=FAILS)))
+        self.assertEqual(only.text, "on n2, n3: cannot write")
+
+    def test_agents_own_risk(self) -> None:
+        """It leads, whatever the agent says of other agents."""
+        report = changed("snapshots", failure="cannot write; mount it")
+        warnings = (
+            StatusWarning(Code.BACKUP, "the agent b cannot write backups"),
+            StatusWarning(Code.BACKUP, "cannot write", remedy="mount it"),
+        )
+        report = evolve(report, agent=AgentReport(risk="x"), warnings=warnings)
+        first, _other = listed(findings_of(status_of(report)))
+        self.assertEqual((first.text, first.remedy), ("cannot write", "mount it"))
+
+
+class FactTests(SynchronousTestCase):
+    """Fields decide. The sentences of version 1.6 are read where they arrive."""
+
+    def test_drill_in_gossip(self) -> None:
+        """The fields arrive, whatever the words are."""
+        warning = NodeWarning("E2D-W40", "new words", drill="failed", is_quoted=True)
+        values = NodeSummary(ready=True, details=(warning,)).values()
+        self.assertEqual(NodeSummary.from_values(values).details, (warning,))
+
+    def test_drill_of_1_6(self) -> None:
+        """Its gossip ends before these fields."""
+        for text, expected in (
+            ('a restore drill failed: the key /.e2d/drill says "x"', ("failed", True)),
+            ("restore drills are skipped: no room", ("skipped", False)),
+        ):
+            fields = ["E2D-W40", len(text), len(text) + 9, None, False]
+            values = [True, [f"E2D-W40: {text}"], [], None, [fields]]
+            (warning,) = NodeSummary.from_values(values).details
+            self.assertEqual((warning.drill, warning.is_quoted), expected)
+
+    def test_store_may_be_moving(self) -> None:
+        """That is no fault, in any words or in those of version 1.6."""
+        moving = changed("snapshots", no_promise="new words", store_may_be_moving=True)
+        self.assertEqual(faults(moving), "")
+        for words, expected in ((STORE_MAY_BE_MOVING, []), ("a hole", ["E2D-W38"])):
+            document = sent(changed("snapshots", no_promise=words))
+            del document["snapshots"]["store_may_be_moving"]
+            self.assertEqual(faults_of(from_json(Status, document)), expected)

@@ -18,7 +18,7 @@ from collections.abc import Iterable, Sequence
 
 from attrs import evolve
 
-from e2d.model.codes import Code, Severity, urgency
+from e2d.model.codes import Code, Rank, Severity, urgency
 from e2d.status.document import Status
 from e2d.status.findings.finders import AGENT_RISKS, OF_AGENTS, OF_NODES
 from e2d.status.findings.finding import Finding
@@ -27,6 +27,7 @@ __all__ = ["Finding", "agent_risk", "findings_of", "is_healthy", "listed"]
 
 _CAUSES = {
     Code.NOT_SERVING.value: (Code.STANDS_STILL, Code.CORRUPT),
+    Code.TOO_FEW_VOTERS.value: (Code.NOT_ADDED, Code.CHANGING),
     Code.NO_USABLE_BACKUPS.value: (Code.AGENT_WAITS, Code.BACKUP),
 }
 """For the code of an effect, the codes of its possible causes, the deepest first."""
@@ -105,8 +106,14 @@ def _expected(status: Status, found: Sequence[Finding]) -> list[Finding]:
     return [one for one in found if one.has_code(*codes)]
 
 
-def _badness(finding: Finding) -> tuple[object, ...]:
+def _badness(finding: Finding) -> tuple[bool, bool, tuple[Rank, int], bool]:
     """The sort key. An effect is as bad as its cause, and equals keep their order."""
-    is_asked_for = finding.traits.severity is Severity.NONE
-    own = not finding.spoils_health, is_asked_for, urgency(finding.code)
-    return min(own, _badness(finding.cause)) if finding.cause else own
+    return min(
+        (
+            not one.spoils_health,
+            one.traits.severity is Severity.NONE,
+            urgency(one.code),
+            one is finding,  # an effect comes before its cause
+        )
+        for one in (finding, finding.root)
+    )

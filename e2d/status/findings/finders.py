@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from attrs import evolve
-
 from e2d.advice import Advice, Command
 from e2d.advice.problem import Problem
 from e2d.cluster.wording import list_names
@@ -24,6 +22,7 @@ from e2d.status.health import (
     is_known,
     lacks_voters,
     voters_down,
+    without_e2d,
 )
 from e2d.status.sentences import (
     CHECK_CLOCKS,
@@ -38,10 +37,6 @@ _STOPPED_SECONDS = 300.0
 _ALARMS: dict[str, Code] = {Alarm.NO_SPACE: Code.NO_SPACE, Alarm.CORRUPT: Code.CORRUPT}
 
 
-def _found(code: Code, text: str, remedy: str | None = None) -> Finding:
-    return Finding(code.value, Problem(text, remedy))
-
-
 def _own_name(status: Status) -> str:
     return status.node.name or "this node"
 
@@ -54,7 +49,7 @@ def _stuck(status: Status) -> Iterator[Finding]:
         remedy = "check e2d's log and the disk; if neither shows the cause, restart e2d"
         remedy += "" if status.agent else ", which restarts etcd too"
         problem = Problem(status.loop.problem, remedy)
-        yield Finding(Code.STANDS_STILL.value, problem, (_own_name(status),))
+        yield Finding(Code.STANDS_STILL, problem, (_own_name(status),))
 
 
 def _plan(status: Status) -> Iterator[Finding]:
@@ -66,9 +61,13 @@ def _plan(status: Status) -> Iterator[Finding]:
             Problem(plan.reason, plan.remedy or status.etcd.remedy),
             (_own_name(status),),
             is_plan=True,
-            # A learner that has no advice on how to become a voter is a spare.
-            is_expected=plan.code == Code.LEARNER.value and plan.remedy is None,
+            is_expected=_is_spare_learner(status),
         )
+
+
+def _is_spare_learner(status: Status) -> bool:
+    """A learner that has no advice on how to become a voter is a spare."""
+    return status.plan.code == Code.LEARNER.value and status.plan.remedy is None
 
 
 def _not_serving(status: Status) -> Iterator[Finding]:
@@ -86,7 +85,7 @@ def _not_serving(status: Status) -> Iterator[Finding]:
     else:
         text = "etcd answers, but has not confirmed a quorum yet"
     problem = Problem(text, status.plan.remedy or etcd.remedy)
-    yield Finding(Code.NOT_SERVING.value, problem, (_own_name(status),))
+    yield Finding(Code.NOT_SERVING, problem, (_own_name(status),))
 
 
 # -- what the nodes report --------------------------------------------------------
@@ -111,16 +110,16 @@ def _warnings(status: Status) -> Iterator[Finding]:
 def _is_said_better(warning: NodeWarning, status: Status) -> bool:
     """Whether this node's plan says the same, or a node says it first-hand."""
     if warning.is_plan:
-        return warning.code == status.plan.code and status.plan.remedy is not None
+        return warning.code == status.plan.code and not _is_spare_learner(status)
     return warning.is_quoted and any(
         other.drill == warning.drill and not other.is_quoted
         for other in status.warning_details
     )
 
 
-def _warning_of(status: Status, node: str | None, code: Code) -> Finding | None:
-    found = (one for one in _warnings(status) if node in one.nodes)
-    return next((one for one in found if one.has_code(code)), None)
+def _own_warning(status: Status, code: Code) -> Finding | None:
+    own = (one for one in _warnings(status) if not one.is_relayed)
+    return next((one for one in own if one.has_code(code)), None)
 
 
 # -- the cluster ------------------------------------------------------------------
@@ -140,7 +139,7 @@ def _voters_down(status: Status) -> Iterator[Finding]:
         )
         remedy = None if name == planned else voter.remedy or check
         yield Finding(
-            Code.NODE_DOWN.value,
+            Code.NODE_DOWN,
             Problem(_with_error(f"{name} does not answer", voter), remedy),
             (name,),
             cause=None if voter.remedy else _why_down(voter, status),
@@ -158,25 +157,22 @@ def _why_down(voter: Member, status: Status) -> Finding | None:
         if (one.warning and one.warning.is_plan) or one.has_code(Code.SLOW_DISK)
         if one.remedy or not voter.problem
     )
-    if voter.standing == "stalled":
-        stalled = _warning_of(status, status.node.name, Code.STALLED)
-        return next(causes, stalled)
-    return next(causes, None)
+    is_stalled = voter.standing == "stalled"
+    return next(causes, _own_warning(status, Code.STALLED) if is_stalled else None)
 
 
 def _without_e2d(status: Status) -> Iterator[Finding]:
+    members = without_e2d(status.cluster) if status.ready else []
+    topic = f"e2d does not answer on {list_names(one.name for one in members)}"
     # A node that cannot gossip hears nobody, and has a warning that says why.
     is_deaf = status.gossip and status.gossip.problem
-    cause = _warning_of(status, status.node.name, Code.GOSSIP) if is_deaf else None
-    for member in (status.cluster.members or ()) if status.ready else ():
-        if member.standing == "unmanaged":
-            name = member.name or member.member_id
-            topic = f"e2d does not answer on {name}"
-            start = f"start e2d on {name}, or check that gossip reaches it"
-            problem = Problem(_with_error(topic, member), member.remedy or start)
-            yield Finding(
-                Code.NODE_DOWN.value, problem, (name,), cause=cause, topic=topic
-            )
+    cause = _own_warning(status, Code.GOSSIP) if is_deaf else None
+    for member in members:
+        name = member.name or member.member_id
+        text = _with_error(f"e2d does not answer on {name}", member)
+        start = f"start e2d on {name}, or check that gossip reaches it"
+        problem = Problem(text, member.remedy or start)
+        yield Finding(Code.NODE_DOWN, problem, (name,), cause=cause, topic=topic)
 
 
 def _with_error(symptom: str, member: Member) -> str:
@@ -187,37 +183,32 @@ def _too_few_voters(status: Status) -> Iterator[Finding]:
     if status.ready and lacks_voters(status.cluster):
         text = "the cluster is below its target size"
         remedy = "unless a node is joining already, start e2d on another machine"
-        yield evolve(_found(Code.TOO_FEW_VOTERS, text, remedy), degrades=True)
-
-
-def _no_leader(status: Status) -> Iterator[Finding]:
-    member = status.cluster.member
-    if status.ready and member and member.leader is None:
-        finding = _found(Code.NOT_KNOWN, "no leader")
-        yield evolve(finding, topic="it has no leader", degrades=True)
+        yield Finding(Code.TOO_FEW_VOTERS, Problem(text, remedy), degrades=True)
 
 
 def _alarms(status: Status) -> Iterator[Finding]:
     for raised in status.cluster.alarms or ():
         code = _ALARMS.get(raised.alarm, Code.NOT_KNOWN)
         text = f"etcd has the alarm {raised.alarm}"
-        yield evolve(_found(code, text), topic=text, degrades=True)
+        yield Finding(code, Problem(text), topic=text, degrades=True)
 
 
 def _two_clusters(status: Status) -> Iterator[Finding]:
     if status.recovery.two_clusters:
-        yield _found(Code.TWO_LINEAGES, "there are two clusters with this name")
+        yield Finding(
+            Code.TWO_LINEAGES, Problem("there are two clusters with this name")
+        )
 
 
 def _denied(status: Status) -> Iterator[Finding]:
     if (error := status.cluster.denied) is not None:
-        yield _found(Code.DENIED, Advice(f"{Code.DENIED.traits.topic}: ", error))
+        yield Finding(Code.DENIED, Problem(f"{Code.DENIED.traits.topic}: {error}"))
 
 
 def _paused(status: Status) -> Iterator[Finding]:
     own = (_own_name(status),) if status.pause else ()
     if nodes := (*own, *status.cluster.paused_nodes):
-        yield Finding(Code.PAUSED.value, Problem(Code.PAUSED.traits.topic), nodes)
+        yield Finding(Code.PAUSED, Problem(Code.PAUSED.traits.topic), nodes)
 
 
 # -- the backups ------------------------------------------------------------------
@@ -231,10 +222,11 @@ def _backups_in_doubt(status: Status) -> Iterator[Finding]:
         return
     if lacks_first_snapshot(status) and is_known(status.cluster):
         text = "backups have not begun yet"
-        yield evolve(_found(Code.BACKUP, text), topic=text)
+        yield Finding(Code.BACKUP, Problem(text), topic=text)
     else:
         text = Advice("the backups may be unreliable: ", risk)
-        yield _found(Code.BACKUP, text, late_remedy(backups) if backups.late else None)
+        remedy = late_remedy(backups) if backups.late else None
+        yield Finding(Code.BACKUP, Problem(text, remedy))
 
 
 def _no_usable_backups(status: Status) -> Iterator[Finding]:
@@ -251,7 +243,7 @@ def _no_usable_backups(status: Status) -> Iterator[Finding]:
     all_fail = status.ready and (is_behind or {status.node.name, *serving} <= warned)
     if (status.plan.code or backup_risk(backups)) if status.agent else all_fail:
         text = "the backups have stopped, or cannot be restored"
-        yield _found(Code.NO_USABLE_BACKUPS, text)
+        yield Finding(Code.NO_USABLE_BACKUPS, Problem(text))
 
 
 def _risks_of_agent(status: Status) -> Iterator[Finding]:
@@ -260,41 +252,53 @@ def _risks_of_agent(status: Status) -> Iterator[Finding]:
     if (backups := status.snapshots) is None:
         return
     if plan.kind != "content" and not plan.code:
-        yield _found(Code.NOT_KNOWN, plan.reason)
+        yield Finding(Code.NOT_KNOWN, Problem(plan.reason))
     if any(raised.alarm == Alarm.CORRUPT for raised in status.cluster.alarms or ()):
         text = "etcd has the alarm CORRUPT, so backups may hold damaged data"
-        yield _found(Code.CORRUPT, text)
+        yield Finding(Code.CORRUPT, Problem(text))
     if risk := backup_risk(backups):
-        yield _found(Code.BACKUP, risk)
+        yield Finding(Code.BACKUP, Problem(risk))
     elif backups.loss_seconds is None and plan.kind == "content":
         text = "the age of the newest backup is not known: check the clocks"
-        yield _found(Code.NOT_KNOWN, text)
+        yield Finding(Code.NOT_KNOWN, Problem(text))
     if backups.drill and backups.drill.problem:
-        yield _found(Code.DRILL, "the last restore drill failed")
+        yield Finding(Code.DRILL, Problem("the last restore drill failed"))
 
 
 def _unknown_risk(status: Status) -> Iterator[Finding]:
     """A newer agent may have a reason for not being ready that this e2d cannot find."""
     is_found = any(one for finder in AGENT_RISKS for one in finder(status))
     if status.agent and status.agent.risk and not is_found:
-        yield _found(Code.NOT_KNOWN, status.agent.risk)
+        yield Finding(Code.NOT_KNOWN, Problem(status.agent.risk))
 
 
 # -- checks that could not be made ------------------------------------------------
 
 
+def _health_unknown(status: Status) -> Iterator[Finding]:
+    cluster = status.cluster
+    is_explained = voters_down(cluster) or without_e2d(cluster) or cluster.denied
+    if not status.ready or is_explained:
+        return
+    if cluster.member and cluster.member.leader is None:
+        problem = Problem("no leader")
+        yield Finding(Code.NOT_KNOWN, problem, topic="it has no leader", degrades=True)
+    elif not is_known(cluster):
+        yield Finding(Code.NOT_KNOWN, Problem("health not known"))
+
+
 def _unchecked(status: Status) -> Iterator[Finding]:
-    """A check that could not be made, unless another trouble explains that."""
+    """Other checks that could not be made, unless a trouble explains that."""
     cluster = status.cluster
     backups = status.snapshots
-    members = (*_voters_down(status), *_without_e2d(status))
-    if not status.ready or members or cluster.denied:
+    is_explained = status.plan.code or cluster.alarms or cluster.denied
+    if is_explained or not (status.ready and is_known(cluster)):
         return
-    if not is_known(cluster):
-        yield _found(Code.NOT_KNOWN, "health not known")
-        return
-    has_risk = backups and backup_risk(backups)
-    if status.plan.code or cluster.alarms or lacks_voters(cluster) or has_risk:
+    if (
+        lacks_voters(cluster)
+        or without_e2d(cluster)
+        or (backups and backup_risk(backups))
+    ):
         return
     if backups and backups.loss_seconds is None:
         yield _not_known("the age of the backups is not known", CHECK_CLOCKS)
@@ -310,7 +314,7 @@ def _users_unknown(status: Status) -> Iterator[Finding]:
 
 
 def _not_known(text: str, remedy: str | None = None) -> Finding:
-    return evolve(_found(Code.NOT_KNOWN, text, remedy), topic=text)
+    return Finding(Code.NOT_KNOWN, Problem(text, remedy), topic=text)
 
 
 Finder = Callable[[Status], Iterator[Finding]]
@@ -328,7 +332,7 @@ OF_NODES: tuple[Finder, ...] = (
     _backups_in_doubt,
     _no_usable_backups,
     _too_few_voters,
-    _no_leader,
+    _health_unknown,
     _unchecked,
     _paused,
 )

@@ -11,6 +11,10 @@ from e2d.model.codes import Code, Severity, Traits, traits_of
 from e2d.model.summary import NodeWarning
 
 
+def _text_of(code: Code | str) -> str:
+    return code.value if isinstance(code, Code) else code
+
+
 @frozen
 class Finding:
     """
@@ -27,7 +31,7 @@ class Finding:
     :param is_expected: whether it raises no alert, as a stopped member in a pause.
     """
 
-    code: str
+    code: str = field(converter=_text_of)
     problem: Problem
     nodes: tuple[str, ...] = ()
     cause: Finding | None = field(default=None, kw_only=True)
