@@ -116,6 +116,8 @@ class Code(Enum):
         _risk(is_plan=True, severity=Severity.CRITICAL, topic="the database is full"),
     )
     DENIED = "E2D-W11", _risk(is_plan=True, topic="etcd refuses e2d's requests")
+    # It has this node's error, which a warning about the same members only guesses at.
+    NODE_DOWN = "E2D-W85", _risk()
     # Each node finds this itself.
     NO_CLIENT_SERVED = (
         "E2D-W87",
@@ -126,7 +128,6 @@ class Code(Enum):
             topic="no member can be reached at its client URL",
         ),
     )
-    NODE_DOWN = "E2D-W85", _risk()
     NEARLY_FULL = "E2D-W47", _risk(topic="the database may run out of room")
     STALLED = (
         "E2D-W72",

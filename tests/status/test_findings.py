@@ -195,6 +195,11 @@ class ListTests(SynchronousTestCase):
                 "serving: degraded; n3 does not answer; 2 of 3 voters up",
             )
 
+    def test_error_before_guess(self) -> None:
+        """A member's error leads, even if no client is served."""
+        found = findings_of(status_of(warned(Code.NO_CLIENT_SERVED, self.down)))
+        self.assertEqual([one.code for one in listed(found)], ["E2D-W85", "E2D-W87"])
+
     def test_cause(self) -> None:
         """Its remedy replaces that of its effect, and only the cause is listed."""
         halt = "E2D-H01: no memory. What to do: free some"
