@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
+from attrs import evolve
+
 from e2d.advice import Advice, Command
 from e2d.cluster.diagnosis.causes import explain_by_failure
 from e2d.cluster.diagnosis.cut_off import explain_cut_off, serves_elsewhere
@@ -38,7 +40,6 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
     :param restores: how often this e2d has restored the cluster.
     """
     view = situation.recovery
-    keys = situation.observation.keys
     order = view.order
     awaits = explain_twin(what_recovery_awaits(situation), situation)
     if awaits is not None:
@@ -47,15 +48,8 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
         awaits = explain_by_failure(
             Wait(code=awaits.code, reason=explained.reason, remedy=remedy), situation
         )
-    return RecoveryReport(
-        generation=None if keys is None else keys.generation,
-        moved_from=None if keys is None else keys.moved_from,
-        as_of=None if keys is None else keys.restored_as_of,
-        damaged_written_at=damaged_written_at(situation),
-        kubernetes_restored=kubernetes_restored(situation),
-        patroni=patroni_notes(situation),
-        long_locks=situation.observation.long_locks,
-        restored_recently=keys is not None and _is_recent(situation, keys.restored_at),
+    return evolve(
+        last_restore(situation),
         committed=view.committed_generation or None,
         restores=restores,
         two_clusters=two_clusters(situation) is not None
@@ -69,13 +63,27 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
     )
 
 
-def kubernetes_restored(situation: Situation) -> bool:
-    """Whether the data of Kubernetes was restored in the last day."""
+def last_restore(situation: Situation) -> RecoveryReport:
+    """Report only the last restore, with the facts that its notes are made from."""
+    report = RecoveryReport(
+        damaged_written_at=_damaged_written_at(situation),
+        long_locks=situation.observation.long_locks,
+    )
     keys = situation.observation.keys
-    return keys is not None and _is_recent(situation, keys.kubernetes_restored_at)
+    if keys is None:
+        return report
+    return evolve(
+        report,
+        generation=keys.generation,
+        moved_from=keys.moved_from,
+        as_of=keys.restored_as_of,
+        restored_recently=_is_recent(situation, keys.restored_at),
+        kubernetes_restored=_is_recent(situation, keys.kubernetes_restored_at),
+        patroni=_patroni_notes(situation),
+    )
 
 
-def damaged_written_at(situation: Situation) -> datetime | None:
+def _damaged_written_at(situation: Situation) -> datetime | None:
     """The last write to the damaged data that this cluster has replaced, if any."""
     view = situation.recovery
     last = view.committed
@@ -88,7 +96,7 @@ def _is_recent(situation: Situation, at: datetime | None) -> bool:
     return at is not None and situation.observation.now_at - at < timedelta(days=1)
 
 
-def patroni_notes(situation: Situation) -> tuple[str, ...]:
+def _patroni_notes(situation: Situation) -> tuple[str, ...]:
     """The names of the notes for Patroni's owner from a restore in the last day."""
     keys = situation.observation.keys
     status = situation.observation.status

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from datetime import datetime
+from collections.abc import Iterator
 from math import ceil
 
 from e2d.advice import ELSEWHERE, HERE, Advice, Command, Place, on_nodes
@@ -11,7 +10,6 @@ from e2d.cluster.leases import LONGEST_WAIT
 from e2d.cluster.wording import duration_text
 from e2d.model import Alarm
 from e2d.model.codes import Code
-from e2d.model.etcd import MAX_LONG_LOCKS, LongLock
 from e2d.model.summary import Paused
 from e2d.status.document import Snapshots, Status
 from e2d.status.json_form import to_json
@@ -22,7 +20,8 @@ from e2d.status.report import (
     RestartReport,
     SpaceReport,
 )
-from e2d.status.text import format_size, format_time
+from e2d.status.restore_notes import restore_loss, restore_notes
+from e2d.status.text import format_size
 
 NO_END = "9999-12-31T23:59:59Z"
 """The end time that stands for a pause of e2d that lasts until ``e2d resume``."""
@@ -247,47 +246,6 @@ def users_remedy(backups: Snapshots, node: str | None) -> str:
     return Advice("run ", save, where, " after you change users or roles")
 
 
-RESTART_CACHES = (
-    "Restart the clients that cache keys or hold locks: some do not notice that the"
-    " data has gone back"
-)
-"""The advice after every restore. e2d can only end the sessions that it recognizes."""
-
-CHECK_PODS = (
-    "Kubernetes may have gone back, but its volumes have not. Unless you stopped it for"
-    " the restore, check for pods and Jobs that run twice, and restart its API servers,"
-    " controllers and kubelets"
-)
-"""See Note [Pods twice] in ``e2d/cli/backups/applications.py``."""
-
-_PATRONI = {
-    "switchover": "The restore cancelled a switchover or failover that was pending in"
-    " Patroni. If you still want it, order it again",
-}
-"""See Note [Patroni's keys] in ``e2d/snapshots/restoring/patroni.py``."""
-
-
-def patroni_advice(notes: tuple[str, ...]) -> list[str]:
-    """What Patroni's owner has to do after a restore that left these notes."""
-    return [text for name, text in _PATRONI.items() if name in notes]
-
-
-def lock_advice(locks: Sequence[LongLock], etcdctl: str = "e2d etcdctl") -> list[str]:
-    """Name the locks that stay blocked after a restore, and say how to free each."""
-    lines: list[str] = [
-        Advice(
-            f"The lock {lock.key or 'on this lease'} stays blocked for up to"
-            f" {duration_text(lock.ttl_seconds)}. Once its former holder has stopped,"
-            " free it with ",
-            Command(f"{etcdctl} lease revoke", lock.lease),
-        )
-        for lock in locks
-    ]
-    if len(locks) >= MAX_LONG_LOCKS:
-        lines.append("More locks may be blocked: only the longest are named")
-    return lines
-
-
 def restored_rows(status: Status) -> Iterator[str]:
     """
     Yield status lines on what the last restore, if any, means for clients.
@@ -296,35 +254,7 @@ def restored_rows(status: Status) -> Iterator[str]:
     if (recovery.restored_generation or 1) > 1:
         restored = f"the cluster was restored; this is generation {recovery.generation}"
         yield f"{restored}. {restore_loss(recovery.as_of)}"
-    yield from damage_loss(recovery.damaged_written_at)
-    if recovery.restored_recently:
-        yield RESTART_CACHES
-    if recovery.kubernetes_restored:
-        yield CHECK_PODS
-    yield from patroni_advice(recovery.patroni)
-    yield from lock_advice(recovery.long_locks)
-
-
-def damage_loss(written_at: datetime | None) -> list[str]:
-    """What a restore by ``recovery.onDamage`` lost, given the last write before it."""
-    if written_at is None:
-        return []
-    return [
-        "e2d restored because the data was damaged. Acknowledged writes of up to a"
-        f" minute before its last write, at {format_time(written_at)}, may be lost,"
-        " even if the backup is of the same second. Check the disk; the old files are"
-        " in e2d/aside/ in the data directory"
-    ]
-
-
-def restore_loss(as_of: datetime | None) -> str:
-    """A sentence that says which writes a restored cluster may lack."""
-    if as_of is None:
-        return "Writes after the backup, or that no surviving member had, may be lost"
-    return (
-        f"It began with the data as of {format_time(as_of)}; later writes to the"
-        " cluster that it replaced may be lost"
-    )
+    yield from (note.text for note in restore_notes(recovery))
 
 
 def order_rows(status: Status) -> list[str]:

@@ -31,7 +31,8 @@ from e2d.model import (
 from e2d.model.codes import Code
 from e2d.model.recovery import DamageRestore
 from e2d.model.store import ClusterFolder
-from e2d.status.sentences import damage_loss
+from e2d.status.report import RecoveryReport
+from e2d.status.restore_notes import restore_notes
 from tests.cluster.builders import (
     ALONE,
     CLUSTER_ID,
@@ -217,7 +218,8 @@ class RestoreTests(SynchronousTestCase):
 
     def test_loss(self):
         """The status does not let equal times suggest that nothing was lost."""
-        self.assertRegex(damage_loss(CRASH)[0], "Acknowledged writes.*same second")
+        (note,) = restore_notes(RecoveryReport(damaged_written_at=CRASH))
+        self.assertRegex(note.text, "Acknowledged writes.*same second")
 
     def test_stored_format(self):
         """The times are read from a record, and written back."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from datetime import timedelta
-from types import SimpleNamespace
 
 from attrs import evolve
 
@@ -17,6 +16,7 @@ from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.cluster.situation import Situation
 from e2d.model import ClusterID, EtcdRole, Job, JobKind, JobProgress
 from e2d.model.codes import Code
+from e2d.model.etcd import LongLock
 from e2d.model.events import EventKind
 from e2d.model.maintenance import DefragRequest
 from e2d.model.summary import GivenUp, NodeSummary, NodeWarning
@@ -25,9 +25,9 @@ from e2d.status.events import Event, event_document
 from e2d.status.events.facts import BackupState, backup_state, summarize
 from e2d.status.events.log import EventLog
 from e2d.status.findings import Finding, findings_of
-from e2d.status.order_status import patroni_notes
+from e2d.status.order_status import last_restore
 from e2d.status.report import PlanReport
-from e2d.status.sentences import RESTART_CACHES
+from e2d.status.restore_notes import RESTART_CACHES
 from e2d.status.summary import other_nodes
 from e2d.status.warnings import coded
 from simulation.fake_daemon import serving_report
@@ -465,13 +465,13 @@ class TroubleTests(EventCase):
         )
         self.assertIn("may be lost", self.log.events[2].text)
 
-    def restored(self, **keys) -> str:
+    def restored(self, locks=(), **keys) -> str:
         """The text of the event for a cluster that was restored."""
         self.turn()
         self.turn(BLIND, DUE)
         new = keyed(restored=ClusterID(9), generation=2, **keys)
         status = evolve(new.status, cluster_id=ClusterID(9))
-        self.turn(evolve(new, status=status))
+        self.turn(evolve(new, status=status, long_locks=locks))
         return self.log.events[2].text
 
     def test_kubernetes_restored(self) -> None:
@@ -503,7 +503,12 @@ class TroubleTests(EventCase):
         notes = {"switchover": WELL.now_at}
         for named, told in ((WELL.status.cluster_id, ("switchover",)), (9, ())):
             seen = keyed(restored=ClusterID(named), patroni=notes)
-            self.assertEqual(patroni_notes(SimpleNamespace(observation=seen)), told)
+            self.assertEqual(last_restore(Situation(seen, THREE)).patroni, told)
+
+    def test_locks_are_not_named(self) -> None:
+        """Events need no login and go to hooks, so they name no key."""
+        lock = LongLock(lease="1f", ttl_seconds=600, key="/secret/1f")
+        self.assertNotIn("secret", self.restored(locks=(lock,)))
 
     def test_restored_above_old_tokens(self) -> None:
         """No client needs a restart because of its password."""

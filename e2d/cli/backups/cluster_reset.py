@@ -13,7 +13,7 @@ from e2d.advice import quoted
 from e2d.cli.backups.applications import KUBERNETES_WARNING, wait_lines
 from e2d.cli.init.distributions import KUBERNETES, Distribution
 from e2d.cli.init.instructions import wrapped
-from e2d.status.sentences import RESTART_CACHES
+from e2d.status.restore_notes import RESTART_CACHES
 
 # ``pkg/cli/server/server.go`` refuses a reset with ``server``, or without a token.
 # With ``etcd-s3`` in the configuration, the path would be looked up in the bucket.

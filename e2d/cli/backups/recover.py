@@ -32,11 +32,9 @@ from e2d.cli.terminal import (
     print_json,
     require_terminal,
 )
+from e2d.status.restore_notes import new_restore_notes
 from e2d.status.sentences import (
-    RESTART_CACHES,
     job_row,
-    lock_advice,
-    patroni_advice,
 )
 
 if TYPE_CHECKING:
@@ -409,18 +407,18 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
         )
         raise Failed("nothing was restored: " + reason)
     done = f"restored as generation {generation}"
-    advice = [*patroni_advice(recovery.patroni), *lock_advice(recovery.long_locks)]
+    notes = [note.text for note in new_restore_notes(recovery)]
     if status.ready and recovery.generation == generation:
         alarms = {alarm.alarm for alarm in status.cluster.alarms or ()}
         message = f"{done}: {_READS_ONLY if 'NOSPACE' in alarms else 'etcd serves'}"
-        message = joined(". ", [message, RESTART_CACHES, *advice])
+        message = joined(". ", [message, *notes])
         return {"generation": generation, "ready": True, "message": message}
     alone = plan.code == "E2D-W25" and plan.remedy is not None
     if not (alone or plan.kind == "halt" or plan.code in _LASTING_CODES):
         return None
     reason = joined("; ", filter(None, (plan.reason, plan.remedy)))
     message = Advice(f"{done}, but etcd does not serve here yet: ", reason)
-    message = joined(". ", [message, RESTART_CACHES, *advice])
+    message = joined(". ", [message, *notes])
     return {"generation": generation, "ready": False, "message": message}
 
 

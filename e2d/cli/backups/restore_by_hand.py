@@ -37,7 +37,7 @@ from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.status.document import Status
 from e2d.status.json_form import Document
 from e2d.status.node_status import describe_data
-from e2d.status.sentences import RESTART_CACHES
+from e2d.status.restore_notes import RESTART_CACHES
 from e2d.status.text import printable
 from e2d.support.files import explain_error
 from e2d.tap.offline import OfflineNode, offline_node

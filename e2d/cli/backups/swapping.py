@@ -31,7 +31,7 @@ from e2d.cli.init.instructions import in_image, wrapped
 from e2d.cli.terminal import Failed, print_note
 from e2d.etcd.certs.pem_files import read_pem
 from e2d.model.etcd import MinorVersion, line_text, parse_line
-from e2d.status.sentences import RESTART_CACHES
+from e2d.status.restore_notes import RESTART_CACHES
 from e2d.support.files import database_in
 
 _PARKED = KUBEADM.root

@@ -65,7 +65,7 @@ from e2d.snapshots.restoring.fetching import SnapshotFetcher, append_checksum
 from e2d.snapshots.restoring.restorer import Restorer
 from e2d.snapshots.restoring.work_directory import WorkDirectory
 from e2d.status.json_form import Document
-from e2d.status.sentences import lock_advice
+from e2d.status.restore_notes import lock_notes
 from e2d.status.text import format_size, printable
 from e2d.support.files import (
     RunInPool,
@@ -389,7 +389,8 @@ def _summary(path: str, line: MinorVersion, data: RestoredData) -> list[str]:
             "The leases of locks, and those without a key, are revoked:"
             f" {data.revoked_leases:,}. Each lock's key stays for one more TTL."
         )
-    return lines + lock_advice(data.long_locks, "env NO_PROXY=* etcdctl")
+    locks = lock_notes(data.long_locks, "env NO_PROXY=* etcdctl")
+    return [*lines, *(note.text for note in locks)]
 
 
 def may_use_v2(setup: EtcdSetup) -> bool:

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from e2d.cluster.diagnosis.causes import error_for
 from e2d.cluster.etcd_keys import ClusterKeys
@@ -32,12 +32,8 @@ from e2d.model.maintenance import DefragRequest
 from e2d.status.document import Status
 from e2d.status.findings import Finding
 from e2d.status.health import backup_risk
-from e2d.status.order_status import (
-    damaged_written_at,
-    kubernetes_restored,
-    patroni_notes,
-)
-from e2d.status.report import PlanReport
+from e2d.status.order_status import last_restore
+from e2d.status.report import PlanReport, RecoveryReport
 from e2d.status.warnings import StatusWarning
 
 _RESTORING = {Code.RESTORE_DUE.value, Code.RESTORING.value, Code.QUARANTINED.value}
@@ -58,9 +54,7 @@ class ClusterSummary:
         log.
     :param restored_here: whether this node restored the cluster from a backup or from a
         survivor's data.
-    :param kubernetes_restored: as in `e2d.status.report.RecoveryReport`.
-    :param damaged_written_at: likewise.
-    :param patroni: likewise.
+    :param last_restore: what is known of the last restore.
     :param full: whether the alarm NOSPACE is raised; None if that is not known.
     :param keys: e2d's own keys in etcd; None if they are not known.
     :param restart: the record of rolling restarts; None if it is not known.
@@ -76,9 +70,7 @@ class ClusterSummary:
     silent: frozenset[MemberID]
     down: frozenset[MemberID] = frozenset()
     restored_here: bool = False
-    kubernetes_restored: bool = False
-    damaged_written_at: datetime | None = None
-    patroni: tuple[str, ...] = ()
+    last_restore: RecoveryReport = field(factory=RecoveryReport)
     full: bool | None = None
     keys: ClusterKeys | None = None
     restart: RestartRecord | None = None
@@ -241,9 +233,7 @@ def _cluster(situation: Situation) -> ClusterSummary | None:
         leader=status.leader,
         silent=silent,
         restored_here=restored_here,
-        damaged_written_at=damaged_written_at(situation),
-        kubernetes_restored=kubernetes_restored(situation),
-        patroni=patroni_notes(situation),
+        last_restore=last_restore(situation),
         full=None
         if observation.alarms is None
         else bool(observation.alarmed(Alarm.NO_SPACE)),

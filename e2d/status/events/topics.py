@@ -25,13 +25,7 @@ from e2d.model.events import EventKind
 from e2d.status.events import Event
 from e2d.status.events.facts import ClusterSummary, Summary
 from e2d.status.json_form import to_json
-from e2d.status.sentences import (
-    CHECK_PODS,
-    RESTART_CACHES,
-    damage_loss,
-    patroni_advice,
-    restore_loss,
-)
+from e2d.status.restore_notes import new_restore_notes, restore_loss
 from e2d.status.text import format_count
 
 FORMING_SECONDS = 10.0
@@ -326,14 +320,14 @@ def _restore(before: Summary | None, now: Summary) -> Change | None:
     is_new = before and cluster.cluster_id not in {*(old or ()), before.elsewhere}
     if is_new and cluster.keys.restored == cluster.cluster_id:
         generation = cluster.keys.generation
-        text = (
-            f"The cluster was restored, and serves as generation {generation}."
-            f" {restore_loss(cluster.keys.restored_as_of)}. {RESTART_CACHES}"
+        notes = new_restore_notes(cluster.last_restore)
+        text = ". ".join(
+            [
+                f"The cluster was restored, and serves as generation {generation}",
+                restore_loss(cluster.last_restore.as_of),
+                *(note.text for note in notes if not note.is_private),
+            ]
         )
-        if cluster.kubernetes_restored:
-            text += f". {CHECK_PODS}"
-        damage = damage_loss(cluster.damaged_written_at)
-        text = ". ".join([text, *damage, *patroni_advice(cluster.patroni)])
         event = _event(now, EventKind.RESTORE_DONE, text, generation=generation)
         sender = Sender.THIS_NODE if cluster.restored_here else Sender.ANOTHER_NODE
         return Change((event,), sender, may_flap=False)

@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cli.backups.recover import order_recovery
 from e2d.cli.daemon.answers import RecoveryAnswer
 from e2d.cli.terminal import Failed
+from e2d.model.etcd import LongLock
 from e2d.status.document import status_of
 from e2d.status.report import RecoveryReport
 from simulation.fake_daemon import serving_report
@@ -87,3 +88,12 @@ class FollowTests(SynchronousTestCase):
         self.daemon.reactor.advance(0.25)
         message = self.successResultOf(self.command)["message"]
         self.assertRegex(message, "does not serve.*cancelled a switchover")
+
+    def test_all_notes(self) -> None:
+        """It prints each note. The one on caches does not need the restore's time."""
+        lock = LongLock(lease="1f", ttl_seconds=600, key="/jobs/1f")
+        self.show(
+            "", committed=2, generation=2, kubernetes_restored=True, long_locks=(lock,)
+        )
+        message = self.successResultOf(self.command)["message"]
+        self.assertRegex(message, "cache keys.*pods.*/jobs/1f.*lease revoke 1f")

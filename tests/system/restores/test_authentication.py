@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import signal
 
-from e2d.status.sentences import RESTART_CACHES
+from e2d.status.restore_notes import RESTART_CACHES
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each_line
 from tests.harness.etcd.tokens import assert_refused, log_in

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from e2d.status.sentences import RESTART_CACHES
+from e2d.status.restore_notes import RESTART_CACHES
 from tests.harness.manual.advice import follow
 from tests.harness.ports import free_ports
 from tests.harness.snapshots.restores import (
