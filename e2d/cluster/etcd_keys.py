@@ -16,11 +16,12 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
-from attrs import asdict, evolve, field, frozen
+from attrs import asdict, field, frozen
 
 from e2d.advice.problem import Problem
 from e2d.cluster.key_text import cited, count, operator, word
 from e2d.cluster.restarts.record import RESTART, RestartRecord, read_restart
+from e2d.cluster.wording import without_numbers
 from e2d.formats import fields as check
 from e2d.formats.fields import Fields, InvalidDocument
 from e2d.model import (
@@ -195,6 +196,30 @@ class LastSnapshot:
         return self.name.rpartition("-")[2]
 
 
+@frozen
+class DrillReason:
+    """
+    Why a drill failed or was skipped.
+
+    :param line: the reason as it is recorded, which begins with ``on NODE:``.
+    :param own: the problem, if this node ran the drill. It is not recorded, since text
+        from etcd is never taken for advice.
+    :ivar kind: equal for reasons of one node that differ only in their numbers.
+    """
+
+    line: str
+    own: Problem | None = field(default=None, eq=False)
+    kind: tuple[str, str] = field(init=False, eq=False, repr=False)
+
+    @kind.default
+    def _kind(self) -> tuple[str, str]:
+        node, _, reason = self.line.partition(": ")
+        return node, without_numbers(reason)
+
+    def __str__(self) -> str:
+        return self.line
+
+
 @frozen(kw_only=True)
 class DrillRecord:
     """
@@ -209,15 +234,14 @@ class DrillRecord:
     :param verified: the version of the last backup that passed.
     :param keys_compared: whether its keys were compared with the cluster's; None if
         an older e2d ran the drill.
-    :param problem: why a drill failed; None once another has passed.
+    :param store_problem: why a drill of the main store failed; None once another has
+        passed.
     :param copy_problem: why the drill of ``snapshot.copy`` failed; None once that has
-        passed. It is also the ``problem``, unless the main store has one.
+        passed.
     :param skipped: why the last drill was skipped; None if it was not.
     :param failed_without_etcd: whether the last failure was of a check without etcd.
     :param time_percent: how long the last restore that passed took, in percent of
         `e2d.cluster.backups.change_log.expected_restore_seconds`.
-    :param own: the fields of those reasons that this node has given itself. They are
-        not stored.
     """
 
     generation: int
@@ -227,18 +251,16 @@ class DrillRecord:
     verified: str | None = None
     verified_at: datetime | None = None
     keys_compared: bool | None = None
-    problem: str | None = None
-    skipped: str | None = None
+    store_problem: DrillReason | None = None
+    skipped: DrillReason | None = None
     time_percent: int | None = None
-    copy_problem: str | None = None
+    copy_problem: DrillReason | None = None
     failed_without_etcd: bool = False
-    own: tuple[Problem, ...] = field(default=(), eq=False)
 
-    def with_own(self, reason: Problem | None) -> DrillRecord:
-        """This record after this node has put ``reason`` into one of its fields."""
-        lines = {self.problem, self.skipped, self.copy_problem}
-        known = filter(None, {reason, *self.own})
-        return evolve(self, own=tuple(one for one in known if str(one) in lines))
+    @property
+    def problem(self) -> DrillReason | None:
+        """Why a drill failed, of the main store or else of the copy."""
+        return self.store_problem or self.copy_problem
 
 
 @frozen(kw_only=True)
@@ -441,11 +463,13 @@ def encode_snapshot(snapshot: LastSnapshot) -> bytes:
 
 def encode_drill(drill: DrillRecord) -> bytes:
     """Encode the results of drills for the key `DRILL`."""
-    record = {
-        key: value.isoformat() if isinstance(value, datetime) else value
-        for key, value in asdict(drill).items()
-        if key != "own"
-    }
+    record = asdict(drill, recurse=False) | {"problem": drill.problem}
+    del record["store_problem"]
+    for key, value in record.items():
+        if isinstance(value, datetime):
+            record[key] = value.isoformat()
+        elif isinstance(value, DrillReason):
+            record[key] = value.line
     return _encode(record)
 
 
@@ -645,10 +669,11 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
     record = fields_in(value)
     if record.if_valid("generation", check.integer) != generation:
         return None
-    problem = record.if_valid("problem", printable_text)
+    problem = record.if_valid("problem", _drill_reason)
+    copy_problem = record.if_valid("copy_problem", _drill_reason)
     if (without_etcd := record.if_valid("failed_without_etcd", check.boolean)) is None:
         # The records of earlier releases say it only in words.
-        without_etcd = "verifying the backup without etcd" in (problem or "")
+        without_etcd = "verifying the backup without etcd" in str(problem)
     return DrillRecord(
         generation=generation,
         ended_at=record.if_valid("ended_at", _time),
@@ -657,12 +682,16 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
         verified=record.if_valid("verified", word),
         verified_at=record.if_valid("verified_at", _time),
         keys_compared=record.if_valid("keys_compared", check.boolean),
-        problem=problem,
+        store_problem=None if problem == copy_problem else problem,
         failed_without_etcd=without_etcd,
-        copy_problem=record.if_valid("copy_problem", printable_text),
-        skipped=record.if_valid("skipped", printable_text),
+        copy_problem=copy_problem,
+        skipped=record.if_valid("skipped", _drill_reason),
         time_percent=record.if_valid("time_percent", check.number(1_000_000)),
     )
+
+
+def _drill_reason(value: object) -> DrillReason:
+    return DrillReason(printable_text(value))
 
 
 def _removal_request(value: bytes) -> RemovalRequest:

@@ -73,6 +73,11 @@ def without_changing_numbers(message: str) -> str:
     return _CHANGING.sub("", message)
 
 
+def without_numbers(message: str) -> str:
+    """Remove all words with digits, such as a snapshot's name in a library's error."""
+    return " ".join(word for word in message.split() if not re.search(r"\d", word))
+
+
 def without_progress(message: str) -> str:
     """Remove durations and sizes, but keep the tens of seconds of a `countdown`."""
     words = re.sub(r"[\d.]+ (?:[dhms]|[kMGT]?B)\b ?", "", message)

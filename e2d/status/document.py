@@ -469,8 +469,8 @@ def _drill(drill: DrillReport, now: datetime) -> Drill:
         )
     return Drill(
         verified=verified,
-        problem=None if record is None else record.problem,
-        skipped=None if record is None else record.skipped,
+        problem=record.problem.line if record and record.problem else None,
+        skipped=record.skipped.line if record and record.skipped else None,
         passed=drill.passed,
         failures=drill.failures,
         ended_at=None if record is None else record.ended_at,

@@ -2,21 +2,13 @@
 
 from __future__ import annotations
 
-import re
-
 from attrs import define, field
 
 from twisted.internet.interfaces import IReactorTime
 
+from e2d.cluster.wording import without_numbers
+
 _REMINDER_SECONDS = 3600.0
-
-
-def problem_kind(problem: str) -> str:
-    """
-    Remove the words with digits, such as names of snapshots, from a message, so that
-    repetitions of a problem compare equal.
-    """
-    return " ".join(word for word in problem.split() if not re.search(r"\d", word))
 
 
 @define(eq=False, repr=False)
@@ -31,7 +23,7 @@ class RepeatFilter:
         Whether to log a problem now, because none like it was logged in the last hour.
         """
         now = self._clock.seconds()
-        kind = problem_kind(problem)
+        kind = without_numbers(problem)
         self._passed_at = {
             passed_kind: at
             for passed_kind, at in self._passed_at.items()

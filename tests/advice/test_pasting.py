@@ -16,7 +16,13 @@ from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.recover import recover
 from e2d.cli.terminal import Failed
 from e2d.cli.text import section
-from e2d.cluster.etcd_keys import DRILL, DrillRecord, encode_drill, read_keys
+from e2d.cluster.etcd_keys import (
+    DRILL,
+    DrillReason,
+    DrillRecord,
+    encode_drill,
+    read_keys,
+)
 from e2d.cluster.recovery.choosing import failure_advice
 from e2d.cluster.recovery.documents import (
     MAX_TEXT,
@@ -220,13 +226,13 @@ class OutputTests(SynchronousTestCase):
         """A summary keeps its commands. Etcd's keys do not."""
         text = Advice("run ", Command("e2d resume"))
         restart = encode_restart(RestartRecord(generation=1, ended=text))
-        drill = encode_drill(DrillRecord(generation=1, problem=text))
+        drill = encode_drill(DrillRecord(generation=1, store_problem=DrillReason(text)))
         summary = NodeSummary(ready=True, outlooks=(("a1", text),)).values()
         read = NodeSummary.from_values(json.loads(json.dumps(summary))).outlooks[0][1]
         self.assertEqual(advised(read)["config"], ODD_PATH)
         for read in (
             read_restart(restart, 1).ended,
-            read_keys([(DRILL, drill)]).drill.problem,
+            read_keys([(DRILL, drill)]).drill.problem.line,
         ):
             self.assertEqual((read, commands_of(read)), (text, []))
 

@@ -13,6 +13,7 @@ from e2d.cluster.etcd_keys import (
     DRILL,
     SNAPSHOT,
     ClusterKeys,
+    DrillReason,
     DrillRecord,
     LastSnapshot,
     encode_drill,
@@ -78,7 +79,9 @@ class DecoderTests(SynchronousTestCase):
 
     def test_drill(self) -> None:
         """Even a command in e2d's own encoding is left out."""
-        record = DrillRecord(generation=1, problem=ADVICE, skipped=ADVICE)
+        record = DrillRecord(
+            generation=1, store_problem=DrillReason(ADVICE), skipped=DrillReason(ADVICE)
+        )
         drill = read(DRILL, encode_drill(record), verified=ADVICE).drill
         failed, skipped = (one.message for one in drill_warnings(drill))
         self.assertEqual((commands_of(failed), drill.verified), ([], None))
@@ -88,7 +91,9 @@ class DecoderTests(SynchronousTestCase):
     def test_drill_names_the_log(self) -> None:
         """If something is left out, the warning says where to find it."""
         for problem, is_told in (("run `e2d why`", True), ("no room", False)):
-            (warning,) = drill_warnings(DrillRecord(generation=1, problem=problem))
+            (warning,) = drill_warnings(
+                DrillRecord(generation=1, store_problem=DrillReason(problem))
+            )
             self.assertEqual("in its log" in warning.text, is_told)
 
     def test_restart(self) -> None:

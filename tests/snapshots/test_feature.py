@@ -11,6 +11,7 @@ from e2d.advice.problem import Problem
 from e2d.api.metrics import _snapshots
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.cluster.backups.drills import DrillRecord
+from e2d.cluster.etcd_keys import DrillReason
 from e2d.cluster.situation import Situation
 from e2d.model import (
     ChangeLogState,
@@ -302,6 +303,8 @@ class RemedyTests(SynchronousTestCase):
 
     def test_drill(self) -> None:
         """It holds for this node's own drill."""
-        record = DrillRecord(generation=1, skipped=str(self.ERROR)).with_own(self.ERROR)
+        record = DrillRecord(
+            generation=1, skipped=DrillReason(str(self.ERROR), self.ERROR)
+        )
         drills = SimpleNamespace(report=lambda: SimpleNamespace(record=record))
         self.check(evolve(parts(), drills=drills))

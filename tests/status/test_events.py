@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice import Advice, Command
 from e2d.advice.problem import Problem
-from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
+from e2d.cluster.etcd_keys import DrillReason, DrillRecord, LastSnapshot
 from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.cluster.situation import Situation
 from e2d.model import ClusterID, EtcdRole, Job, JobKind, JobProgress
@@ -524,18 +524,29 @@ class TroubleTests(EventCase):
         passed = DrillRecord(generation=1, verified="0badf00d")
         self.assertEqual(self.turn(keyed(drill=passed)), ["endpoints-changed"])
         sent = [
-            self.turn(keyed(drill=evolve(passed, problem=problem)))
-            for problem in ("a", "b", None, None)
+            self.turn(keyed(drill=evolve(passed, store_problem=reason)))
+            for reason in (DrillReason("a"), DrillReason("b"), None, None)
         ]
         self.assertEqual(sent, [["drill-failed"], [], ["drill-recovered"], []])
 
     def test_drill_is_quoted(self) -> None:
         """A hook gets the text of etcd's key as a quotation, without its command."""
         self.turn(keyed(drill=DrillRecord(generation=1)))
-        self.turn(keyed(drill=DrillRecord(generation=1, problem="run `rm -r x`")))
+        self.turn(
+            keyed(
+                drill=DrillRecord(
+                    generation=1, store_problem=DrillReason("run `rm -r x`")
+                )
+            )
+        )
         self.assertEqual(self.sent, [])  # the node that ran it may yet say more
         self.turn(
-            keyed(drill=DrillRecord(generation=1, problem="run `rm -r x`")), seconds=20
+            keyed(
+                drill=DrillRecord(
+                    generation=1, store_problem=DrillReason("run `rm -r x`")
+                )
+            ),
+            seconds=20,
         )
         self.assertIn('drill says "run [command left out]"', self.sent[0].text)
 
@@ -591,7 +602,13 @@ class BackupTests(EventCase):
         text = Advice("a restore drill failed: see ", Command("e2d snapshot list"))
         warning = NodeWarning(Code.DRILL.value, text)
         self.said = NodeSummary(ready=True, details=(warning,))
-        self.turn(keyed(drill=DrillRecord(generation=1, problem="see `rm -r x`")))
+        self.turn(
+            keyed(
+                drill=DrillRecord(
+                    generation=1, store_problem=DrillReason("see `rm -r x`")
+                )
+            )
+        )
         self.assertIn("drill failed: see `e2d snapshot list`", self.sent[0].text)
 
     def test_passed_on(self) -> None:

@@ -7,7 +7,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.api.metrics import ReportCollector
-from e2d.cluster.etcd_keys import DrillRecord
+from e2d.cluster.etcd_keys import DrillReason, DrillRecord
 from e2d.model.codes import Code
 from e2d.model.summary import STORE_MAY_BE_MOVING, NodeSummary, NodeWarning
 from e2d.status.document import Status, status_of
@@ -166,7 +166,9 @@ class FaultTests(SynchronousTestCase):
         self.assertEqual(faults(changed("snapshots", agent, users_unknown=True)), "W88")
         at_risk = changed("agent", agent, risk="a reason")
         self.assertEqual(faults(at_risk), "W88")  # a newer agent's reason
-        drill = DrillReport(record=DrillRecord(generation=1, problem="x"))
+        drill = DrillReport(
+            record=DrillRecord(generation=1, store_problem=DrillReason("x"))
+        )
         failed = changed("snapshots", at_risk, drill=drill)
         self.assertEqual(faults(warned(Code.DRILL, failed)), "W40")
         self.assertEqual(faults(changed("plan", at_risk, code="E2D-W49")), "W49 W90")

@@ -14,7 +14,7 @@ from e2d.api.metrics import ReportCollector
 from e2d.api.systemd import status_line
 from e2d.cli.status.rendering import status_lines
 from e2d.cluster.backups.drills import drill_warnings
-from e2d.cluster.etcd_keys import DrillRecord
+from e2d.cluster.etcd_keys import DrillReason, DrillRecord
 from e2d.model.codes import Code
 from e2d.status.document import Status, status_of
 from e2d.status.findings import findings_of, listed
@@ -87,14 +87,15 @@ class VerdictTests(SynchronousTestCase):
             status = evolve(status_of(HEALTHY), warning_details=tuple(details))
             return " ".join(str(one.problem) for one in listed(findings_of(status)))
 
-        read = DrillRecord(generation=1, problem="run `e2d why`")
-        ran = read.with_own(Problem(Advice("run ", Command("e2d why"))))
+        read = DrillRecord(generation=1, store_problem=DrillReason("run `e2d why`"))
+        own = Problem(Advice("run ", Command("e2d why")))
+        ran = DrillRecord(generation=1, store_problem=DrillReason(str(own), own))
         for text in (told(ran, read), told(read, ran)):
             self.assertEqual(text.count("drill failed"), 1)
             self.assertIn("e2d why", text)
         self.assertEqual(told(read, read).count("drill failed"), 1)
-        skipped = DrillRecord(generation=1, skipped="no room").with_own(
-            Problem("no room")
+        skipped = DrillRecord(
+            generation=1, skipped=DrillReason("no room", Problem("no room"))
         )
         self.assertRegex(told(read, skipped), "drill failed.*are skipped")
 

@@ -8,7 +8,13 @@ from attrs import frozen
 
 from e2d.advice.drills import DRILL_FAILED, DRILLS_SKIPPED
 from e2d.advice.problem import Problem
-from e2d.cluster.etcd_keys import DRILL, ClusterKeys, DrillRecord, LastSnapshot
+from e2d.cluster.etcd_keys import (
+    DRILL,
+    ClusterKeys,
+    DrillReason,
+    DrillRecord,
+    LastSnapshot,
+)
 from e2d.cluster.key_text import cited, has_omissions
 from e2d.cluster.observation import Observation
 from e2d.model import EtcdRole
@@ -100,7 +106,7 @@ class DrillSchedule:
         """
         if record is None or record.ended_at is None:
             return True
-        if record.problem not in {None, record.copy_problem} or record.skipped:
+        if record.store_problem or record.skipped:
             return abs(now_at - record.ended_at).total_seconds() >= self.retry_seconds()
         passed_at = record.verified_at or record.ended_at
         # A time far in the future comes from a wrong clock, and must not delay drills.
@@ -117,24 +123,21 @@ def drill_warnings(record: DrillRecord | None) -> list[NodeWarning]:
     """
     if record is None:
         return []
-    own = {str(problem): problem for problem in record.own}
     warnings = []
     for drill, headline, why in (
         ("failed", DRILL_FAILED, record.problem),
         ("skipped", DRILLS_SKIPPED, record.skipped),
     ):
         if why is not None:
-            problem = (own.get(why) or Problem(cited_reason(why))).after(
-                f"{headline}: "
-            )
+            problem = (why.own or Problem(cited_reason(why))).after(f"{headline}: ")
             words = Code.DRILL.value, problem.text, problem.remedy
-            warnings.append(NodeWarning(*words, drill=drill, is_quoted=why not in own))
+            warnings.append(NodeWarning(*words, drill=drill, is_quoted=not why.own))
     return warnings
 
 
-def cited_reason(why: str) -> str:
+def cited_reason(why: DrillReason) -> str:
     """Quote a drill's reason from etcd, and say where to find what is left out."""
-    quotation = cited(DRILL, why)
-    if has_omissions(why):
+    quotation = cited(DRILL, why.line)
+    if has_omissions(why.line):
         quotation += "; the node that ran the drill has the whole text in its log"
     return quotation

@@ -399,7 +399,8 @@ def _drill(before: Summary | None, now: Summary) -> Change | None:
         return Change((event,), Sender.ANOTHER_NODE, settle=QUORUM_SECONDS)
     if now.agent:  # agents do not gossip
         return Change((event,))
-    return Change((event,), Sender.ONE_VOTER, _wait_for_advice(record.problem, advice))
+    stored = record.problem.line if record.problem else None
+    return Change((event,), Sender.ONE_VOTER, _wait_for_advice(stored, advice))
 
 
 def _first_hand_drill_failure(now: Summary) -> str | None:

@@ -4,7 +4,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.etcd_keys import DrillRecord
+from e2d.cluster.etcd_keys import DrillReason, DrillRecord
 from e2d.model.codes import Code
 from e2d.status.report import ChangeLogReport, DrillReport
 from e2d.status.timeline import RestorableSpan, StoredPoint, Timeline
@@ -217,7 +217,7 @@ class BackupTests(SynchronousTestCase):
             generation=1,
             ended_at=before(5),
             verified_at=before(500),
-            problem="keys differ",
+            store_problem=DrillReason("keys differ"),
         )
         page = Shown(backed_up(drill=DrillReport(record=record)), listed())
         self.assertIn("Drill the last trial restore failed", page["backups"])

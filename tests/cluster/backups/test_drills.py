@@ -8,7 +8,13 @@ from datetime import UTC, datetime
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.backups.drills import drill_view
-from e2d.cluster.etcd_keys import DRILL, encode_drill, read_keys
+from e2d.cluster.etcd_keys import (
+    DRILL,
+    DrillReason,
+    DrillRecord,
+    encode_drill,
+    read_keys,
+)
 from tests.cluster.builders import WELL, cluster
 
 STORED = (
@@ -36,6 +42,23 @@ class DrillTests(SynchronousTestCase):
         added |= {"failed_without_etcd": False}
         self.assertEqual(again, json.loads(STORED) | added)
         self.assertEqual(read_keys([(DRILL, encode_drill(record))]).drill, record)
+
+    def test_problem_of_the_copy(self) -> None:
+        """It is recorded as the problem too, unless the main store has its own."""
+        copy, store = DrillReason("on n1: the copy"), DrillReason("on n1: the store")
+        for store_problem, line in ((None, copy.line), (store, store.line)):
+            record = DrillRecord(
+                generation=1, store_problem=store_problem, copy_problem=copy
+            )
+            stored = encode_drill(record)
+            self.assertEqual(json.loads(stored)["problem"], line)
+            self.assertEqual(read_keys([(DRILL, stored)]).drill, record)
+
+    def test_kind_of_reason(self) -> None:
+        """Numbers do not make another kind of reason, but another node does."""
+        kind = DrillReason("on n1: only 3 MiB are free").kind
+        self.assertEqual(DrillReason("on n1: only 2 MiB are free").kind, kind)
+        self.assertNotEqual(DrillReason("on n2: only 3 MiB are free").kind, kind)
 
     def test_older_reasons(self) -> None:
         """The words of a reason count only if the record lacks the field."""

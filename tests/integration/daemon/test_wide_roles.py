@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from e2d.advice import Advice, Command
-from e2d.cluster.etcd_keys import DrillRecord, encode_drill
+from e2d.cluster.etcd_keys import DrillReason, DrillRecord, encode_drill
 from e2d.cluster.restarts.record import RestartRecord, encode_restart
 from tests.harness.etcd.etcds import EtcdLine
 from tests.harness.etcd.lines import on_each_line, on_newest_line
@@ -67,7 +67,9 @@ class WideRoleTests(WideRoleCase):
         self.assertEqual(node.e2d("wait", "--for", "backed-up").code, 0)
 
         advice = Advice("run ", Command("e2d member remove victim"))
-        drill = json.loads(encode_drill(DrillRecord(generation=1, problem=advice)))
+        drill = json.loads(
+            encode_drill(DrillRecord(generation=1, store_problem=DrillReason(advice)))
+        )
         drill |= {"ended_at": "2030-01-01T00:00:00+00:00", "skipped": advice}
         restart = encode_restart(RestartRecord(order=1, by=advice, ended=advice))
         for key, value in (("restart", restart.decode()), ("drill", json.dumps(drill))):

@@ -20,7 +20,7 @@ from attrs import evolve
 from cryptography.x509 import load_pem_x509_certificate
 
 from e2d.archive.names import PERMIT
-from e2d.cluster.etcd_keys import DrillRecord
+from e2d.cluster.etcd_keys import DrillReason, DrillRecord
 from e2d.config import HostFacts, load
 from e2d.model.codes import Code
 from e2d.status.warnings import coded
@@ -475,7 +475,9 @@ class HealthTests(ReadsCase, SynchronousTestCase):
 
     def test_failed_drill(self):
         """Nor does it hide a failed drill."""
-        record = DrillRecord(generation=1, ended_at=now(), problem="keys differ")
+        record = DrillRecord(
+            generation=1, ended_at=now(), store_problem=DrillReason("keys differ")
+        )
         drill = evolve(backed_up().snapshots.drill, record=record)
         self.daemon.current = backed_up(drill=drill)
         self.assertEqual(self.reported()["BackedUp"], "0")

@@ -2,7 +2,7 @@
 
 import contextlib
 
-from e2d.cluster.etcd_keys import DrillRecord, encode_drill
+from e2d.cluster.etcd_keys import DrillReason, DrillRecord, encode_drill
 from e2d.support.machine.clock import wall_clock
 from tests.harness.clients.load import Gateway
 from tests.harness.monitoring.hooks import appending_to, events_in
@@ -104,7 +104,7 @@ class SeveralTests(Case):
         second = self.agent(members[1], hooks=self.hooks())
         second.start()
         self.says(second, "stands by", current=True)
-        self.drilled(problem="damaged")
+        self.drilled(store_problem=DrillReason("damaged"))
         self.says(second, "drill failed", current=False)
         until("both have it", lambda: "drill-" in second.get("/events")[1], SECONDS)
         self.hears("drill-failed")

@@ -30,7 +30,7 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.logger import Logger
 
 from e2d.advice import cut
-from e2d.advice.problem import Problem, printed
+from e2d.advice.problem import Problem
 from e2d.archive.names import SnapshotName
 from e2d.cluster.backups.change_log import (
     RESTORE_START_SECONDS,
@@ -38,7 +38,13 @@ from e2d.cluster.backups.change_log import (
 )
 from e2d.cluster.backups.drills import DrillSchedule, DrillView, drill_warnings
 from e2d.cluster.backups.scheduling import Reason
-from e2d.cluster.etcd_keys import DRILL, DrillRecord, LastSnapshot, encode_drill
+from e2d.cluster.etcd_keys import (
+    DRILL,
+    DrillReason,
+    DrillRecord,
+    LastSnapshot,
+    encode_drill,
+)
 from e2d.cluster.key_text import MAX_QUOTED
 from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import (
@@ -56,7 +62,6 @@ from e2d.snapshots.restoring.drill.room import DrillRunning, DrillSkipped, NoEtc
 from e2d.status.report import DrillReport
 from e2d.support.deadlines import finishes_within
 from e2d.support.jobs import STOP_SECONDS, JobRunner
-from e2d.support.repeats import problem_kind
 from e2d.support.services import PeriodicService
 
 if TYPE_CHECKING:
@@ -233,21 +238,21 @@ class DrillService(PeriodicService):
                 hung = self._snapshots.stalled_seconds - stalled
                 work = self._clock.seconds() - began - hung
                 self._wait(max(schedule.retry_seconds(), work))
-                await self._skipped(view, before, _reason(view, error))
+                await self._skipped(before, _reason(view, error))
             except DrillSkipped as error:
                 # What was skipped before any work is cheap to try again.
                 worked = self._attempts > attempts
                 self._wait(schedule.retry_seconds(self._attempts if worked else 1))
                 overlaps = isinstance(error, DrillRunning)
                 if not overlaps or self._attempts >= _OVERLAP_ATTEMPTS:
-                    await self._skipped(view, before, _reason(view, error))
+                    await self._skipped(before, _reason(view, error))
             except JobFailed as error:
                 self._wait(schedule.retry_seconds(self._attempts))
                 store = "" if self._copy is None else "snapshot.file: "
                 reason = _reason(view, error, store)
                 is_unread = isinstance(error.__cause__, StoreError)
                 if is_unread and self._attempts < _FETCH_ATTEMPTS:
-                    await self._skipped(view, before, reason)
+                    await self._skipped(before, reason)
                     return
                 no_etcd = isinstance(error, _NotVerified)
                 await self._failed(evolve(before, failed_without_etcd=no_etcd), reason)
@@ -261,7 +266,7 @@ class DrillService(PeriodicService):
         record = self._record
         return (
             record is not None
-            and record.problem == record.copy_problem  # the store has none
+            and record.store_problem is None
             and (self._copy_is_owed or record.copy_problem is not None)
             and self._clock.seconds() >= self._copy_not_before
             and not view.leads_others
@@ -296,11 +301,10 @@ class DrillService(PeriodicService):
                 wait = schedule.retry_seconds(self._copy_attempts or _FETCH_ATTEMPTS)
                 self._copy_not_before = self._clock.seconds() + wait + POLL_SECONDS
 
-    async def _record_copy(self, problem: Problem | None) -> None:
-        record, line = self._record, printed(problem)
-        if record and record.problem == record.copy_problem != line:
-            record = evolve(record, problem=line, copy_problem=line)
-            self._record = record.with_own(problem)
+    async def _record_copy(self, reason: DrillReason | None) -> None:
+        record = self._record
+        if record and not record.store_problem and record.copy_problem != reason:
+            self._record = evolve(record, copy_problem=reason)
             await self._write_record()
 
     def _wait(self, seconds: float) -> None:
@@ -314,7 +318,7 @@ class DrillService(PeriodicService):
             await drill.check_possible(view.database_bytes, view.etcd_version)
         except NoEtcdToDrill as error:
             reason = _reason(view, error)
-            if self._is_recent_skip(view, before, reason):
+            if self._is_recent_skip(before, reason):
                 raise
             return await self._verify(drill, before, reason)
         self._attempts += 1
@@ -352,13 +356,11 @@ class DrillService(PeriodicService):
             verified_at=passed_at,
             keys_compared=view.may_hash,
             time_percent=_time_percent(view, result),
-            problem=before.copy_problem,
             copy_problem=before.copy_problem,
-            own=before.own,
         )
 
     async def _verify(
-        self, drill: Drill, before: DrillRecord, reason: Problem
+        self, drill: Drill, before: DrillRecord, reason: DrillReason
     ) -> DrillRecord:
         """
         Verify the newest backup without etcd, and return the updated record.
@@ -373,9 +375,8 @@ class DrillService(PeriodicService):
         except JobFailed as error:
             raise _NotVerified(Problem.of(error)) from error.__cause__
         self._log.warn("The newest backup is intact, but {reason}", reason=str(reason))
-        problem = None if before.failed_without_etcd else before.problem
-        problem = problem or before.copy_problem
-        return evolve(before, problem=problem, skipped=str(reason)).with_own(reason)
+        problem = None if before.failed_without_etcd else before.store_problem
+        return evolve(before, store_problem=problem, skipped=reason)
 
     async def _prove_the_log(
         self, drill: Drill, report: ReportProgress
@@ -427,32 +428,26 @@ class DrillService(PeriodicService):
         assert name is not None, "no rate limit applies to drills"
         return name
 
-    def _is_recent_skip(
-        self, view: DrillView, before: DrillRecord, reason: Problem
-    ) -> bool:
-        last = before.skipped or ""
-        is_same = problem_kind(last) == problem_kind(str(reason))
-        if before.ended_at is None or not (is_same and last.startswith(_origin(view))):
+    def _is_recent_skip(self, before: DrillRecord, reason: DrillReason) -> bool:
+        last = before.skipped
+        if before.ended_at is None or last is None or last.kind != reason.kind:
             return False
         age = (self._wall_clock() - before.ended_at).total_seconds()
         return abs(age) < self._schedule.interval
 
-    async def _skipped(
-        self, view: DrillView, before: DrillRecord, reason: Problem
-    ) -> None:
-        if self._is_recent_skip(view, before, reason):
+    async def _skipped(self, before: DrillRecord, reason: DrillReason) -> None:
+        if self._is_recent_skip(before, reason):
             return  # a write at each attempt would make an idle cluster change
         self._log.warn("A restore drill was skipped: {reason}", reason=str(reason))
-        await self._conclude(evolve(before, skipped=str(reason)).with_own(reason))
+        await self._conclude(evolve(before, skipped=reason))
 
-    def _log_failure(self, problem: Problem) -> None:
+    def _log_failure(self, problem: DrillReason) -> None:
         self._failures += 1
         self._log.error("A restore drill failed: {problem}", problem=str(problem))
 
-    async def _failed(self, before: DrillRecord, problem: Problem) -> None:
+    async def _failed(self, before: DrillRecord, problem: DrillReason) -> None:
         self._log_failure(problem)
-        record = evolve(before, problem=str(problem), skipped=None)
-        await self._conclude(record.with_own(problem))
+        await self._conclude(evolve(before, store_problem=problem, skipped=None))
         try:
             # A restore takes the newest backup.
             await self._snapshots.request(Reason.FAILED_DRILL)
@@ -491,15 +486,11 @@ def _escaped(text: str) -> str:
     return text.encode("unicode_escape").decode()
 
 
-def _origin(view: DrillView) -> str:
-    """The words with which all of this node's reasons begin."""
-    return _escaped(f"on {view.member}: ")
-
-
-def _reason(view: DrillView, error: Exception, store: str = "") -> Problem:
+def _reason(view: DrillView, error: Exception, store: str = "") -> DrillReason:
     """A drill's error with the node's name, printable and short enough for etcd."""
-    problem = Problem.of(error).converted(_escaped).after(_origin(view), store)
+    problem = Problem.of(error).after(f"on {view.member}: ", store).converted(_escaped)
     room = max(0, MAX_QUOTED - len(problem.text) - len("; "))
-    return Problem(
+    own = Problem(
         cut(problem.text, MAX_QUOTED), cut(problem.remedy or "", room) or None
     )
+    return DrillReason(str(own), own)

@@ -217,15 +217,13 @@ class Drill:
             self._log.info("The copy is not drilled, since {why}", why=why)
         return why is None
 
-    def _with_repair(self, error: ArchiveError, copy: ISnapshotStore) -> str:
+    def _with_repair(self, error: ArchiveError, copy: ISnapshotStore) -> Problem:
         """Describe a fault of the copy, without the advice that is for a restore."""
         if error.failure.cause.lacks_key:
-            return error.failure.reason
-        return Advice(
-            error.fault or error.failure.reason,
-            "; to repair the copy, run ",
-            Command("e2d snapshot copy --from", self._store.url, "--to", copy.url),
-        )
+            return Problem(error.failure.reason)
+        repair = Command("e2d snapshot copy --from", self._store.url, "--to", copy.url)
+        remedy = Advice("to repair the copy, run ", repair)
+        return Problem(error.fault or error.failure.reason, remedy)
 
     async def run_newest(
         self, wall_clock: Callable[[], datetime], report: ReportProgress

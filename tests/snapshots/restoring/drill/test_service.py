@@ -149,7 +149,9 @@ class FailureTests(DrillCase):
         """A backup that would take no writes here does not pass."""
         self.tools.too_large = "it is over the quota"
         self.run_for(20)
-        self.assertRegex(self.record().problem, "[0-9a-f]{8}: it is over the quota")
+        self.assertRegex(
+            self.record().problem.line, "[0-9a-f]{8}: it is over the quota"
+        )
         self.assertEqual({each.verified for each in self.manifests()}, {"uploaded"})
 
     def test_skip_hides_no_failure(self) -> None:
@@ -158,16 +160,16 @@ class FailureTests(DrillCase):
         self.run_for(200)
         self.tools.installed = False
         self.saving.pass_seconds(PERIOD)
-        self.assertIn("denied", self.record().problem)
+        self.assertIn("denied", self.record().problem.line)
         self.assertEqual(
-            self.record().skipped, "on n1: there is no etcdutl: install it"
+            self.record().skipped.line, "on n1: there is no etcdutl: install it"
         )
 
     def test_timeout(self) -> None:
         """A drill that takes too long fails."""
         self.tools.lasts = 1000
         self.run_for(320)
-        self.assertIn("snapshot.drill.timeout", self.record().problem)
+        self.assertIn("snapshot.drill.timeout", self.record().problem.line)
         self.assertFalse(self.directory.exists())
 
     def test_compacted(self) -> None:
@@ -323,7 +325,7 @@ class CopyTests(DrillCase):
         self.assertIn("snapshot.copy.file", self.after(15))
         self.copy.content[self.name.snapshot] = self.whole
         self.assertNotIn("snapshot.copy.file", self.after(65))
-        self.assertIn("(there is no etcdutl)", self.record().skipped)
+        self.assertIn("(there is no etcdutl)", self.record().skipped.line)
 
 
 class SkipTests(DrillCase):
@@ -331,7 +333,7 @@ class SkipTests(DrillCase):
 
     def skipped(self, words: str) -> None:
         """The drill was skipped visibly, and did not fail."""
-        self.assertIn(words, self.record().skipped)
+        self.assertIn(words, self.record().skipped.line)
         self.assertEqual((self.record().problem, self.record().verified), (None, None))
         self.assertEqual(len(self.said(LogLevel.warn)), 1)
 
@@ -368,7 +370,7 @@ class SkipTests(DrillCase):
         """That says nothing about the backup, and a drill passes a minute later."""
         self.store.refused = {"read": StoreError("connection reset")}
         self.run_for(20)
-        self.assertIn("connection reset", self.record().skipped)
+        self.assertIn("connection reset", self.record().skipped.line)
         self.store.refused = {}
         self.saving.pass_seconds(61)
         report = self.drills.report()
@@ -380,7 +382,7 @@ class SkipTests(DrillCase):
         self.run_for(20)
         self.room, self.tools.installed = PLENTY, False
         self.saving.pass_seconds(61)
-        self.assertIn("no etcdutl", self.record().skipped)
+        self.assertIn("no etcdutl", self.record().skipped.line)
 
     def test_another_node(self) -> None:
         """The warning names the node that skips now, though the reason is the same."""
@@ -389,7 +391,7 @@ class SkipTests(DrillCase):
         self.member = "n2"
         self.saving.pass_seconds(61)
         self.assertEqual(
-            self.record().skipped, "on n2: there is no etcdutl: install it"
+            self.record().skipped.line, "on n2: there is no etcdutl: install it"
         )
 
     def test_skipped_with_any_name(self) -> None:
@@ -397,7 +399,7 @@ class SkipTests(DrillCase):
         self.member, self.tools.installed = "n\xf6de#1", False
         self.run_for(20)
         first = self.record()
-        self.assertIn("there is no etcdutl", first.skipped)
+        self.assertIn("there is no etcdutl", first.skipped.line)
         self.saving.pass_seconds(130)
         self.assertEqual(self.record().ended_at, first.ended_at)
 
@@ -449,7 +451,7 @@ class AgentWithoutEtcdTests(DrillCase):
         """It takes no snapshot, and marks none as drilled."""
         self.run_for(PERIOD)
         self.assertEqual(self.saving.etcd.sent, 1)
-        self.assertIn("no drill runs", self.record().skipped)
+        self.assertIn("no drill runs", self.record().skipped.line)
         self.assertEqual((self.record().problem, self.record().verified), (None, None))
         self.assertEqual({each.verified for each in self.manifests()}, {"uploaded"})
         self.assertEqual(self.drills.report().passed, 0)
@@ -462,10 +464,10 @@ class AgentWithoutEtcdTests(DrillCase):
         self.saving.pass_seconds(PERIOD - 100)
         self.assertEqual(self.drills.report().failures, 0)
         self.saving.pass_seconds(60)
-        self.assertIn("verifying the backup without etcd", self.record().problem)
+        self.assertIn("verifying the backup without etcd", self.record().problem.line)
         self.saving.pass_seconds(61)
         self.assertIsNone(self.record().problem)
-        self.assertIn("no drill runs", self.record().skipped)
+        self.assertIn("no drill runs", self.record().skipped.line)
 
     @thorough
     def test_installed(self) -> None:
@@ -481,7 +483,7 @@ class AgentWithoutEtcdTests(DrillCase):
         self.run_for(20)
         self.tools.installed = False
         self.saving.pass_seconds(PERIOD)
-        self.assertIn("keys have the hash", self.record().problem)
+        self.assertIn("keys have the hash", self.record().problem.line)
 
 
 class WaitTests(DrillCase):
@@ -532,7 +534,7 @@ class WaitTests(DrillCase):
     def test_passed_elsewhere(self) -> None:
         """After another node's pass, old failures don't lengthen the wait."""
         self.fail_four_times()
-        passed = evolve(self.record(), problem=None)
+        passed = evolve(self.record(), store_problem=None)
         self.saving.put(DRILL, encode_drill(passed))
         self.saving.pass_seconds(1000 + 200)
         self.assertEqual(self.drills.report().failures, 4 + 3)
