@@ -247,6 +247,19 @@ def print_note(text: str) -> None:
     click.echo("\x1b[G\x1b[Knote: " + printable(completed(text)), err=True)
 
 
+def print_next(purpose: str, command: Command | str) -> None:
+    """
+    End a long output with the command to type next.
+
+    It goes to standard error, so that scripts get the listing alone.
+
+    :param command: a string if it has its options already.
+    """
+    if isinstance(command, Command):
+        command = commands_of(completed(Advice(command)))[0].line
+    click.echo(printable(f"To {purpose}, run") + f"\n  {printable(command)}", err=True)
+
+
 def print_json(document: dict[str, Any]) -> None:
     """Print a document on one line, for machines."""
     click.echo(json.dumps(document))

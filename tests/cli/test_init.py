@@ -214,6 +214,15 @@ class InitTests(SynchronousTestCase):
         for text in (said, (self.out / "keep/README").read_text()):
             self.assertRegex(text, f"{client.not_valid_after_utc:%F}.*\n.*not renew")
 
+    def test_ends_with_a_command(self):
+        """The steps come last, also if only discovery knows the machines."""
+        for words, last in (
+            ("", "member list"),
+            ("--discovery aws/tags=a=b --size 3", " e2d status"),
+        ):
+            self.out /= "next"
+            self.assertRegex(self.init(words).output, f"{last}\n$")
+
     def test_client_key_for_java(self):
         """The client's key is in PKCS #8, the only form that Netty reads."""
         self.init()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 from attrs import evolve
 
+from e2d.advice import Command
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import KeyMissing
 from e2d.cli.backups.access import (
@@ -42,6 +43,7 @@ from e2d.cli.options import path_option
 from e2d.cli.terminal import (
     print_json,
     print_lines,
+    print_next,
     print_result,
 )
 from e2d.config import needs
@@ -89,6 +91,9 @@ def list_snapshots(
         await show(pages(), BackupStore(store).revision_of, original=original)
         if await warn_of_missing(store, only_page, store_as_of):
             await note_ways_back(configuration, pool, store)
+        elif not (as_json or store_as_of):
+            drill = Command("e2d snapshot verify --drill")
+            print_next("test that the newest backup can be restored", drill)
 
     configuration = configuration_or_default(config, needs.LIST)
     with_store(configuration, look, as_of=store_as_of)

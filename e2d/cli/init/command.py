@@ -139,11 +139,11 @@ def init(
         _print(*compose.next_steps(project))
         return
     _print(*(f"Note: {note}." for note in notes), "")
-    _print(*instructions.next_steps(directory, configuration, needs, kubernetes))
     if not agent:
+        _print(*instructions.about_clients(secrets.get(files.CLIENT_CERT)), "")
+    _print(*instructions.next_steps(directory, configuration, needs, kubernetes))
+    if machine.client_hosts and not agent:
         _print(*instructions.client_step(machine.client_hosts, passwords=passwords))
-    if certificate := secrets.get(files.CLIENT_CERT):
-        _print("", *instructions.client_expiry(certificate))
 
 
 def _check_options(url: str | None, *of_a_cluster: object, agent: bool) -> None:

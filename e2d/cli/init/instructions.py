@@ -111,8 +111,9 @@ def next_steps(
         yield from _container_steps(node, configuration)
     else:
         yield from _machine_steps(node, configuration)
-    yield _pasted("e2d status")
     yield "   Then delete unused copies of node/, but never the one in keep/."
+    yield "3. Check it, in the running container:" if in_image() else "3. Check it:"
+    yield _pasted("e2d status")
 
 
 def _container_steps(node: Path, configuration: Configuration) -> Iterator[str]:
@@ -123,7 +124,6 @@ def _container_steps(node: Path, configuration: Configuration) -> Iterator[str]:
     yield f"2. Mount {node}/ at {SERVICE_DIRECTORY} in {which} container."
     yield "   Its user must be able to read the files. For the volume, Compose and"
     yield f"   Kubernetes, see the manual: {_CONTAINERS}"
-    yield "3. Check it, in the running container:"
 
 
 def _machine_steps(node: Path, configuration: Configuration) -> Iterator[str]:
@@ -139,18 +139,23 @@ def _machine_steps(node: Path, configuration: Configuration) -> Iterator[str]:
     yield _pasted("systemctl enable --now", *unit)
     yield "   Or, without the service:"
     yield _pasted("e2d run -c", f"{node}/e2d.yaml")
-    yield "3. Check it:"
+
+
+def about_clients(client: bytes | None) -> list[str]:
+    """
+    Say what a first client needs.
+
+    :param client: its certificate; None if clients need passwords.
+    """
+    if client is None:
+        return [
+            "Clients need keep/client/ca.crt. Root's password is in keep/node/pki/."
+        ]
+    return ["keep/client/ has the certificate for a first client.", *_expiry(client)]
 
 
 def client_step(hosts: Sequence[str], *, passwords: bool = False) -> Iterator[str]:
     """The last step for a cluster: how to connect to etcd at these hosts."""
-    if not hosts:
-        yield (
-            "4. Clients need keep/client/ca.crt. Root's password is in keep/node/pki/."
-            if passwords
-            else "4. keep/client/ has the certificate for a first client."
-        )
-        return
     program = "etcdctl" if shutil.which("etcdctl") else default_etcdctl(None)
     urls = ",".join(f"https://{Address(host, CLIENT_PORT)}" for host in hosts)
     variables = "NO_PROXY='*'"
@@ -166,7 +171,7 @@ def client_step(hosts: Sequence[str], *, passwords: bool = False) -> Iterator[st
     )
 
 
-def client_expiry(certificate: bytes) -> list[str]:
+def _expiry(certificate: bytes) -> list[str]:
     """Say when the first client's certificate, given as PEM, must be replaced."""
     end = certificates_in(certificate)[0].not_valid_after_utc
     return [
@@ -178,7 +183,7 @@ def client_expiry(certificate: bytes) -> list[str]:
 
 def _about_certificates(client: bytes) -> str:
     issue = Command("e2d certs generate client --cert-dir node/pki").line
-    expiry = "\n".join(client_expiry(client))
+    expiry = "\n".join(_expiry(client))
     return f"""\
 client/     A certificate for the user "admin".
 

@@ -25,6 +25,7 @@ from e2d.cli.config import file_option, file_or_default, json_option, load_or_re
 from e2d.cli.key_access import key_of, with_etcd, word
 from e2d.cli.keys.history import history
 from e2d.cli.keys.options import (
+    command_for,
     selection_options,
     values_option,
 )
@@ -109,8 +110,13 @@ def diff(
         compared = ComparedKeys(session, located, looks_around=False)
         await compared.read(wanted, generation, until)
         print_source(compared.past, wanted)
-        output = print_diff_as_json if as_json else print_diff
-        output(compared.comparison, compared.past, values=values)
+        if as_json:
+            print_diff_as_json(compared.comparison, compared.past, values=values)
+            return
+        span = Wanted(wanted, generation).arguments
+        span += ["--until", str(until)] if until else []
+        undo = command_for(located, path, opening, "restore", *span)
+        print_diff(compared.comparison, compared.past, values=values, restore=undo)
 
     with_session(path, opening, show)
 

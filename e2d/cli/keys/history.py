@@ -220,7 +220,8 @@ async def _with_vanished(
     if reader is readers[0] and reader.snapshots and not keys.namespaces:
         lines.append("For a namespace that went earlier, give --namespace NAME.")
     fields = built.fields | {"vanished": [gone.fields for gone in additions]}
-    return evolve(built, lines=lines, fields=fields)
+    undo = "" if additions else built.undo  # their order is not known
+    return evolve(built, lines=lines, fields=fields, undo=undo)
 
 
 def _since(text: str) -> int | datetime:

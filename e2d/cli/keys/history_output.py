@@ -20,7 +20,7 @@ from e2d.cli.keys.undo_output import (
     short_key,
 )
 from e2d.cli.keys.values import ValueText
-from e2d.cli.terminal import echo, print_json, print_lines
+from e2d.cli.terminal import echo, print_json, print_lines, print_next
 from e2d.cli.text import Line, Tone
 from e2d.etcd.scratch.tools import ADDED_REVISIONS
 from e2d.status.text import printable
@@ -82,14 +82,7 @@ def print_history(
 
     own, *others = (_select(reader, since, limit) for reader in readers)
     others = [other for other in others if other.count]
-    for problem in [text for reader in readers for text in reader.problems][:SHOWN]:
-        echo("warning: " + problem, err=True)
-    for revision in filter(None, (reader.clock_step for reader in readers)):
-        click.echo(
-            f"warning: the times go backwards at revision {revision}, so some of them"
-            " are wrong, and changes from before --since may be shown",
-            err=True,
-        )
+    _print_warnings(readers)
     if as_json:
         earlier = [
             {"generation": other.reader.generation, **document(other)}
@@ -110,6 +103,19 @@ def print_history(
         ]
     # The first undo that is printed must be for the cluster as it is now.
     print_lines([*body(own), *lines] if reports else [*lines, *body(own)])
+    if undo := reports.get(own.reader, Addition()).undo:
+        print_next("undo the newest incident, heeding any caution above", undo)
+
+
+def _print_warnings(readers: Sequence[HistoryReader]) -> None:
+    for problem in [text for reader in readers for text in reader.problems][:SHOWN]:
+        echo("warning: " + problem, err=True)
+    for revision in filter(None, (reader.clock_step for reader in readers)):
+        click.echo(
+            f"warning: the times go backwards at revision {revision}, so some of them"
+            " are wrong, and changes from before --since may be shown",
+            err=True,
+        )
 
 
 def _select(reader: HistoryReader, since: datetime | None, limit: int) -> _ShownChanges:

@@ -148,7 +148,8 @@ class IncidentReport:
             if not incident.is_cut
             for gone in incident.deletions
         )
-        return Addition(lines, fields), {
+        undos = (entry["undo"] for entry in reversed(entries) if entry["undo"])
+        return Addition(lines, fields, undo=next(undos, "")), {
             name.name for name in names if name.is_namespace
         }
 

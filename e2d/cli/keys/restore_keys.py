@@ -225,7 +225,7 @@ class Restore:
         if tally.writes:
             await session.quota.require(size)
         if self.dry_run or not tally.writes:
-            output.unchanged(tally, dry_run=self.dry_run)
+            output.unchanged(tally, dry_run=self.dry_run, again=self.command(selection))
             return
         if not self.yes:
             await _confirm(session, size, partial(repairs, is_written=False))

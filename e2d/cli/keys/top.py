@@ -9,10 +9,12 @@ from typing import TYPE_CHECKING, Any
 import click
 from attrs import asdict, frozen
 
+from e2d.advice import Command
 from e2d.cli.config import file_option, file_or_default, json_option, load_or_refuse
 from e2d.cli.key_access import key_of, with_etcd, word
 from e2d.cli.terminal import (
     print_json,
+    print_next,
     print_note,
 )
 from e2d.cluster.maintenance.prefixes import (
@@ -91,8 +93,12 @@ def top(prefix: str, depth: int | None, path: str | None, *, as_json: bool) -> N
     found = with_etcd(configuration, lambda pool, client: count(pool.reactor, client))
     if as_json:
         print_json(top_document(below, found))
-    else:
-        click.echo("\n".join(top_lines(below, found)))
+        return
+    click.echo("\n".join(top_lines(below, found)))
+    for name, usage in found.counted.top.largest[:1]:
+        if usage.keys > 1 and name.endswith(b"/"):
+            inside = Command("e2d keys top --prefix", escape_key(name))
+            print_next("look into the first prefix", inside)
 
 
 async def _read_history(

@@ -21,7 +21,7 @@ from e2d.cli.backups.options import state_lines
 from e2d.cli.key_access import word
 from e2d.cli.keys.repairs import Repair
 from e2d.cli.keys.values import ValueText
-from e2d.cli.terminal import Failed, print_json
+from e2d.cli.terminal import Failed, print_json, print_next
 from e2d.status.text import printable
 from e2d.undo.comparison import Comparison, Difference, Kind
 from e2d.undo.kubernetes.keys import Kubernetes
@@ -43,6 +43,7 @@ class Addition:
 
     :param first: a line that precedes the preview.
     :param last: a line that follows the result.
+    :param undo: the command line that undoes the newest incident.
     """
 
     lines: Sequence[str] = ()
@@ -50,6 +51,7 @@ class Addition:
     refusal: str = ""
     first: str = ""
     last: str = ""
+    undo: str = ""
 
 
 def counted_keys(count: int) -> str:
@@ -132,8 +134,14 @@ def _listed(
                 yield kind.value, difference
 
 
-def print_diff(comparison: Comparison, past: Past, *, values: bool) -> None:
-    """Print a line for each key that differs from its past state, then the totals."""
+def print_diff(
+    comparison: Comparison, past: Past, *, values: bool, restore: str
+) -> None:
+    """
+    Print a line for each key that differs from its past state, then the totals.
+
+    :param restore: the command line that puts the deleted keys back.
+    """
     text = ValueText()
     counts = Counter[str]()
     for kind, difference in _listed(comparison, counts):
@@ -146,6 +154,8 @@ def print_diff(comparison: Comparison, past: Past, *, values: bool) -> None:
     sums = ", ".join(f"{counts[kind.value]:,} {kind.value}" for kind in Kind)
     own = f"; {counts['own']} of e2d's own are left out" if counts["own"] else ""
     click.echo(f"Keys since {past.title}: {sums}{own}.")
+    if counts[Kind.DELETED.value]:
+        print_next("put the deleted keys back, after a preview", restore)
 
 
 def print_diff_as_json(comparison: Comparison, past: Past, *, values: bool) -> None:
@@ -302,14 +312,20 @@ class RestoreOutput:
         warnings = (str(repair) for repair in self.repairs if not repair.refused)
         self._print(*lines, *self._more.lines, *warnings)
 
-    def unchanged(self, planned: Tally, *, dry_run: bool) -> None:
-        """Report that the restore has written nothing."""
+    def unchanged(self, planned: Tally, *, dry_run: bool, again: str = "") -> None:
+        """
+        Report that the restore has written nothing.
+
+        :param again: the command line that carries out a dry run's plan.
+        """
         self._print(
             "Nothing was changed." if planned.writes else "There is nothing to restore."
         )
         self._document(planned, dry_run=dry_run)
         if not dry_run:
             self.require_finished(planned)
+        elif again and planned.writes and not self._as_json:
+            print_next("restore", again)
 
     def require_finished(self, done: Tally) -> None:
         """

@@ -68,6 +68,11 @@ class ListTests(SynchronousTestCase):
         self.assertEqual(done.exit_code, 0, done.output)
         return done.output
 
+    def test_next_command(self) -> None:
+        """The list ends with the command that tests the backups; JSON does not."""
+        self.assertRegex(self.listed(), "\n  e2d snapshot verify --drill\n$")
+        self.assertNotIn("--drill", self.listed("--json"))
+
     def test_one_search(self) -> None:
         """A healthy store is listed once, also if its server has no versions."""
         self.store.error = 501, "NotImplemented"

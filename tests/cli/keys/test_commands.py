@@ -168,7 +168,7 @@ class DiffTests(SynchronousTestCase):
 
     def test_escaped(self) -> None:
         """A key or a value is one line without control characters."""
-        text = self.shown(print_diff, values=True)
+        text = self.shown(partial(print_diff, restore="e2d keys restore"), values=True)
         self.assertRegex(text, PLAIN)
         self.assertEqual(
             [line.split()[0] for line in text.splitlines()],
@@ -189,7 +189,10 @@ class DiffTests(SynchronousTestCase):
 
     def test_no_values(self) -> None:
         """They are shown only on request."""
-        self.assertNotIn("secret", self.shown(print_diff, values=False))
+        self.assertNotIn(
+            "secret",
+            self.shown(partial(print_diff, restore="e2d keys restore"), values=False),
+        )
         found = json.loads(self.shown(print_diff_as_json, values=False))
         self.assertEqual({*found["keys"][1]}, {"change", "key", "lease_gone"})
 

@@ -47,7 +47,8 @@ class FullTests(DaemonTestCase):
         """They are named, but not to everybody, and can be given as ``--prefix``."""
         node = self.full(etcd)
         done = node.e2d("keys", "top")
-        self.assertEqual((done.code, done.err), (0, ""))
+        inside = f"e2d keys top --prefix /registry/events/ -c {node.config}"
+        self.assertEqual((done.code, done.err.splitlines()[1:]), (0, [f"  {inside}"]))
         self.assertRegex(
             done.out, r"PREFIX\n.* /registry/events/\n.* /registry/pods/\n"
         )

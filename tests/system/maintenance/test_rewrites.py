@@ -55,7 +55,8 @@ class RewriteTests(AgentTestCase):
             self.rewrite()
         for daemon in self.options:
             done = daemon.e2d("keys", "top")
-            self.assertEqual((done.code, done.err), (0, ""))
+            self.assertEqual(done.code, 0)
+            self.assertNotRegex(done.err, "note|warning")
             self.assertRegex(done.out, r"PREFIX\n.* 40 MB +100  /scanner/\n.*/catalog/")
             self.assertRegex(done.out, r"KEYS\n +40 MB +100  /scanner/report\n")
             found = json.loads(daemon.e2d("keys", "top", "--json").out)
