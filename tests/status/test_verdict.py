@@ -108,7 +108,7 @@ class VerdictTests(SynchronousTestCase):
         """The node is named, and its warning is printed."""
         report = beside(HEALTHY, n3={"warnings": ("E2D-W48: hook 1 fails",)})
         self.assertEqual(self.agreed(report), "serving: on n3: hook 1 fails")
-        self.assertIn("E2D-W48: on n3: hook 1 fails", printed(report))
+        self.assertRegex(printed(report), "on n3: hook 1 fails.* E2D-W48$")
 
     def test_own_words(self) -> None:
         """The most urgent warning is the headline, and its remedy the advice."""

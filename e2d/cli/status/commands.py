@@ -5,13 +5,16 @@ from __future__ import annotations
 import gc
 import sys
 import time
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 
 import click
 
 from e2d.cli.daemon.access import DaemonLocation, daemon_options, socket_candidates
 from e2d.cli.daemon.exchange import NoAnswer, get, unreachable
 from e2d.cli.daemon.finding import SocketCandidate, find_daemon
+from e2d.cli.status.brief import brief_lines
 from e2d.cli.status.decisions import decision_lines, mentions, names_of
 from e2d.cli.status.rendering import status_lines
 from e2d.cli.terminal import (
@@ -28,32 +31,32 @@ from e2d.status.text import printable
 
 WATCH_SECONDS = 1.0
 
+type Render = Callable[[Status], list[Line]]
+
 
 @click.command()
 @click.option("--watch", is_flag=True, help="Repeat every second, until Ctrl-C.")
-@click.option(
-    "--full",
-    is_flag=True,
-    expose_value=False,
-    help="Show every section, and each member.",
-)
+@click.option("--full", is_flag=True, help="Show every section, and each member.")
 @click.option(
     "-v", "--verbose", is_flag=True, help="Like --full, with paths, PIDs and peer URLs."
 )
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
-def status(where: DaemonLocation, *, watch: bool, verbose: bool, as_json: bool) -> None:
+def status(
+    where: DaemonLocation, *, watch: bool, full: bool, verbose: bool, as_json: bool
+) -> None:
     """Show whether the cluster is healthy and, if not, what to do."""
+    render = partial(status_lines, verbose=verbose) if full or verbose else brief_lines
     candidates = socket_candidates(where)
     if not watch:
         _path, document = find_daemon(candidates)
-        _show_status(document, as_json=as_json, verbose=verbose)
+        _show_status(document, render, as_json=as_json)
         return
     with suppress(click.Abort), aborting_on_interrupt():
-        _watch(candidates, as_json=as_json, verbose=verbose)
+        _watch(candidates, render, as_json=as_json)
 
 
-def _watch(candidates: list[SocketCandidate], *, as_json: bool, verbose: bool) -> None:
+def _watch(candidates: list[SocketCandidate], render: Render, *, as_json: bool) -> None:
     """Show the status until interrupted, also across restarts of the daemon."""
     gc.enable()
     while True:
@@ -64,7 +67,7 @@ def _watch(candidates: list[SocketCandidate], *, as_json: bool, verbose: bool) -
             click.echo(error.format_message(), err=True)
         else:
             _clear(as_json=as_json)
-            _show_status(document, as_json=as_json, verbose=verbose)
+            _show_status(document, render, as_json=as_json)
         time.sleep(WATCH_SECONDS)
 
 
@@ -73,11 +76,11 @@ def _clear(*, as_json: bool) -> None:
         click.clear()
 
 
-def _show_status(document: Document, *, as_json: bool, verbose: bool) -> None:
+def _show_status(document: Document, render: Render, *, as_json: bool) -> None:
     if as_json:
         print_json(document)
         return
-    lines = status_lines(understood(Status, document), verbose=verbose)
+    lines = render(understood(Status, document))
     print_lines([*lines, Line("")] if sys.stdout.isatty() else lines)
 
 

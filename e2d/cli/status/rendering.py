@@ -1,5 +1,5 @@
 """
-Renders ``/status`` as lines for people. Pure.
+Renders every section of ``/status``, for ``e2d status --full``. Pure.
 
 The answer comes first: whether etcd serves and is healthy, what to do, the warnings and
 the age of the backup. Details that an operator seldom needs come last.
@@ -7,16 +7,16 @@ the age of the backup. Details that an operator seldom needs come last.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-from attrs import evolve
+from collections.abc import Iterator, Sequence
 
 from e2d.advice import Advice
+from e2d.advice.problem import Problem
 from e2d.cli.status.ring import ring_lines
 from e2d.cli.text import Line, Tone, aligned, section, truncated
 from e2d.cluster.wording import duration_text
+from e2d.model.codes import Code
 from e2d.status.document import Cluster, Drill, Member, Snapshots, Status, turn_of
-from e2d.status.findings import findings_of, listed
+from e2d.status.findings import Finding, findings_of, listed
 from e2d.status.headline import headline, leading
 from e2d.status.health import CHILD_WORDS, lacks_address, voters_text
 from e2d.status.report import (
@@ -64,19 +64,18 @@ _TONES = {tone.value: tone for tone in Tone}
 
 def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
     """
-    Render the daemon's status as the lines that ``e2d status`` prints.
+    Render the daemon's status as the lines that ``e2d status --full`` prints.
 
     :param verbose: whether to add paths, process IDs, peer URLs and Raft's numbers.
     """
+    findings = findings_of(status)
+    first = first_lines(status, findings)
+    explain = section("see:", explain_rows(status, findings))
     if lacks_address(status):
-        return list(_verdict(status))
+        return [*first, *explain]
     return [
-        *_verdict(status),
-        *[
-            line
-            for warning in _warnings(status)
-            for line in section("warning", [warning], Tone.CAUTION)
-        ],
+        *first,
+        *warning_lines(findings),
         *section("paused", pause_rows(status), Tone.CAUTION),
         Line(""),
         *section("snapshots", _snapshots(status)),
@@ -84,6 +83,7 @@ def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
         *section("node", [_node(status)]),
         *section("data", [f"{status.node.data_dir}: {status.data}"]),
         *section("details", _details(status) if verbose else []),
+        *explain,
     ]
 
 
@@ -111,7 +111,7 @@ def _cluster(status: Status, *, verbose: bool) -> list[Line]:
         ),
         *section("settings", settings_rows(status.settings, status.warnings)),
         *section("jobs", map(job_row, status.jobs)),
-        *section("stop", [_stop(status), *turn]),
+        *section("stop", [stop_text(status), *turn]),
         *section("gossip", [] if ring is None else ring_lines(ring)),
         *section("certs", _certificates(status)),
         *section("database", database_rows(status)),
@@ -140,65 +140,85 @@ def steps_of(plan: PlanReport) -> tuple[str, ...]:
 # -- the verdict ------------------------------------------------------------------
 
 
-def _verdict(status: Status) -> Iterator[Line]:
-    findings = findings_of(status)
+def first_lines(
+    status: Status, findings: Sequence[Finding], *outlooks: str
+) -> Iterator[Line]:
+    """
+    Render the first line, the remedy for its finding, and what happens next.
+
+    :param outlooks: further sentences on what happens next.
+    """
     tone, _ = heading(status, findings)
-    worst = leading(findings)
     unknown = Tone.CAUTION if status.ready else Tone.BAD
     text = headline(status)
     yield from section("", [text], _TONES.get(tone.value, unknown), indent=0)
-    code = worst.code if worst and worst.is_plan else None
+    worst = leading(findings)
+    is_well = status.ready and not (worst and worst.is_plan)
     remedies = [worst.advice] if worst and worst.advice else []
-    is_well = status.ready and code is None
     yield from section("do:", remedies, Tone.CAUTION if is_well else Tone.BAD)
-    if is_well or status.loop.problem is not None:
-        return
-    yield from section("then:", outlook(status))
-    ends_soon = status.etcd.state in TRANSIENT_STATES and not remedies
-    if code is not None and not ends_soon:
-        yield from section("see:", [f"e2d explain {code}"])
+    yield from section("then:", [*([] if is_well else outlook(status)), *outlooks])
 
 
-def _warnings(status: Status) -> Iterator[str]:
-    findings = findings_of(status)
+def warning_lines(findings: Sequence[Finding]) -> Iterator[Line]:
+    """Render the findings that the first line is not about, each with its remedy."""
     worst = leading(findings)
     for one in listed(findings):
-        if one.warning or not (worst and one == worst.root):
-            yield Advice(f"{one.code}: ", evolve(one.problem, text=one.text))
+        # A pause has a section of its own.
+        if not (one.has_code(Code.PAUSED) or (worst and one == worst.root)):
+            effects = (other.problem.remedy for other in findings if other.root == one)
+            remedy = one.problem.remedy or next(filter(None, effects), None)
+            text = Advice(f"{one.code}: ", Problem(one.text, remedy))
+            yield from section("warning", [text], Tone.CAUTION)
+
+
+def explain_rows(status: Status, findings: Sequence[Finding]) -> list[str]:
+    """The command that explains the worst finding, unless that ends by itself."""
+    worst = leading(findings) or next(iter(listed(findings)), None)
+    if worst is None or (status.etcd.state in TRANSIENT_STATES and not worst.advice):
+        return []
+    return [f"e2d explain {worst.root.code}"]
 
 
 # -- the sections -----------------------------------------------------------------
+
+
+def backup_age(status: Status, snapshots: Snapshots) -> str:
+    """Say how old the newest backup is, as far as this node can tell."""
+    newest = snapshots.newest
+    age = snapshots.stored_age_seconds
+    if _is_cut_off(status, snapshots) and age is not None:
+        return f"the newest change in the store is {duration_text(age)} old"
+    if newest is not None:
+        return (
+            f"newest {duration_text(newest.age_seconds)} old, revision"
+            f" {newest.revision}, {format_size(newest.stored_bytes)}"
+        )
+    return "none yet" if lacks_first_snapshot(status) else "age not known on this node"
+
+
+def _is_cut_off(status: Status, snapshots: Snapshots) -> bool:
+    return not status.ready or bool(status.cluster.denied and not snapshots.newest)
 
 
 def _snapshots(status: Status) -> list[str]:
     snapshots = status.snapshots
     if snapshots is None:
         return ["this node takes none: snapshot.file is not set"]
-    newest = snapshots.newest
-    words = "none yet" if lacks_first_snapshot(status) else "age not known on this node"
-    is_cut_off = not status.ready or (status.cluster.denied and newest is None)
-    if is_cut_off and (age := snapshots.stored_age_seconds) is not None:
-        words = f"the newest change in the store is {duration_text(age)} old"
-    elif newest is not None:
-        words = (
-            f"newest {duration_text(newest.age_seconds)} old, revision"
-            f" {newest.revision}, {format_size(newest.stored_bytes)}"
-        )
+    words = backup_age(status, snapshots)
     if status.agent and status.agent.others is None:  # only etcd knows the rest
         return [words, *_total_loss(status, snapshots)]
     if snapshots.taking:
         words += "; this node is taking one now"
+    is_unknown = status.cluster.denied and _is_cut_off(status, snapshots)
     failing = (
-        ["backups are FAILING on this node: see the warning above"]
-        if snapshots.problem
-        else []
+        ["backups are FAILING on this node: see above"] if snapshots.problem else []
     )
     return [
         *failing,
         words,
         *_changes(status, snapshots),
         *_copy(snapshots),
-        *_drill(None if is_cut_off and status.cluster.denied else snapshots.drill),
+        *_drill(None if is_unknown else snapshots.drill),
         *_total_loss(status, snapshots),
     ]
 
@@ -257,7 +277,8 @@ def _alarms(cluster: Cluster) -> list[str]:
     ]
 
 
-def _stop(status: Status) -> str:
+def stop_text(status: Status) -> str:
+    """Say whether this node may be stopped, and why."""
     if status.safe_to_stop:
         return "safe to stop this node: the others keep quorum"
     if status.data == EMPTY_DATA and status.etcd.state in ("absent", "failed"):
@@ -349,21 +370,31 @@ def member_rows(cluster: Cluster, *, verbose: bool = False) -> list[str]:
         texts.append(row)
         if member.node not in (None, member.name):
             texts.append(f"  on the node {printable(member.node)}")
-        if member.outlook is not None:
-            texts.append(printable(Advice(f"{member.name}: ", member.outlook)))
+        if text := member_outlook(member):
+            texts.append(text)
         if verbose:
             texts.extend(f"  {printable(url)}" for url in member.peer_urls)
     return texts
 
 
-def _member_row(member: Member, leader: str | None) -> tuple[str, ...]:
+def member_outlook(member: Member) -> str | None:
+    """Say when a failed voter will be replaced, or why it will not."""
+    return member.outlook and printable(Advice(f"{member.name}: ", member.outlook))
+
+
+def standing_text(member: Member) -> str:
+    """Say how a member is, and since when; empty if there is nothing to say."""
     state = STANDING_WORDS.get(member.standing or "", member.standing or "")
     if state and member.since_seconds is not None:
         state += f" for {duration_text(member.since_seconds)}"
+    return printable(state)
+
+
+def _member_row(member: Member, leader: str | None) -> tuple[str, ...]:
     return (
         truncated(member.name, NAME_WIDTH) if member.started else "(no name)",
         "leader" if member.member_id == leader else printable(member.role),
-        printable(state),
+        standing_text(member),
         printable(member.member_id),
     )
 

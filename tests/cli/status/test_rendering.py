@@ -262,8 +262,8 @@ class StatusTests(SynchronousTestCase):
         warnings = coded(Code.CONFIGURATION, "a") + coded(Code.HOOK, "b")
         status = received(evolve(serving_report(), warnings=warnings))
         self.assertEqual(
-            [each.text for each in status_lines(status)[1:3]],
-            ["warning   E2D-W48: b", "warning   E2D-W33: a"],
+            [each.text for each in status_lines(status)[:2]],
+            ["serving: b", "warning   E2D-W33: a"],
         )
 
     def test_full(self) -> None:
@@ -281,12 +281,11 @@ class StatusTests(SynchronousTestCase):
         report = evolve(report, cluster=cluster, plan=plan)
         lines = shown(report).splitlines()
         self.assertEqual(
-            lines[:4],
+            [*lines[:2], lines[-1]],
             [
                 "serving, but (E2D-W12): etcd takes no writes (alarm NOSPACE)",
                 "do:       make room",
                 "see:      e2d explain E2D-W12",
-                "",
             ],
         )
         self.assertEqual(status_lines(received(report))[0].tone, Tone.BAD)

@@ -32,7 +32,6 @@ class TroubleTests(SynchronousTestCase):
             NOT serving (E2D-W03): 127.0.0.1:2379 is in use by another process
             do:       stop that process or change clientAddr
             then:     e2d tries to start etcd again in 4 s
-            see:      e2d explain E2D-W03
 
             snapshots this node takes none: snapshot.file is not set
             members   not known: etcd lists them reliably only with quorum
@@ -41,6 +40,7 @@ class TroubleTests(SynchronousTestCase):
                       clients http://127.0.0.1:2379, peers http://127.0.0.1:2380
             node      n1 in cluster e2d, e2d 0.1.0, up 2 m 11 s
             data      /var/lib/e2d: empty
+            see:      e2d explain E2D-W03
             """,
         )
 
@@ -57,7 +57,7 @@ class TroubleTests(SynchronousTestCase):
         )
         lines = shown(evolve(failed, child=child, plan=plan)).splitlines()
         self.assertEqual(
-            lines[:5],
+            [*lines[:4], lines[-1]],
             [
                 "NOT serving, halted (E2D-H01): etcd failed 10 times in a row:"
                 " 127.0.0.1:2379 is",
@@ -83,7 +83,7 @@ class TroubleTests(SynchronousTestCase):
         child = evolve(report.child, state="absent", pid=None, for_seconds=None)
         lines = shown(evolve(report, child=child, plan=plan)).splitlines()
         self.assertEqual(
-            lines[:5],
+            [*lines[:4], lines[-1]],
             [
                 "NOT serving, halted (E2D-H03): etcd ran in this data directory and its"
                 " member/",
@@ -106,7 +106,7 @@ class TroubleTests(SynchronousTestCase):
         )
         lines = shown(evolve(report, plan=plan)).splitlines()
         self.assertEqual(
-            lines[:4],
+            [*lines[:3], lines[-1]],
             [
                 "NOT serving, halted (E2D-H13): too few members are there",
                 "do:       bring them back",

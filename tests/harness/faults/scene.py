@@ -18,7 +18,7 @@ from tests.harness.nodes.conditions import with_socket
 from tests.harness.nodes.daemon import Daemon
 
 _FIRST_LINES = re.compile(
-    r".*?(?=^(then:|see:|warning|paused|$)|\Z)", re.MULTILINE | re.DOTALL
+    r".*?(?=^(then:|see:|warning|paused|recovery|jobs|$)|\Z)", re.MULTILINE | re.DOTALL
 )
 
 

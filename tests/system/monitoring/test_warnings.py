@@ -82,11 +82,11 @@ class WarningTests(LogCase):
             "the release hears both",
             lambda: str(old.status()["other_nodes"]).count("E2D-W48: hook 1") == 2,
         )
-        self.assertRegex(new.e2d("status").out, "(?s)E2D-W48.*E2D-W33")
+        self.assertRegex(new.e2d("status").out, "(?s)hook 1.*E2D-W33.*E2D-W48")
         install(old)
         self.assertRegex(old.e2d("status").out, "(?s)E2D-W48.*E2D-W33")
         install(new, PREVIOUS)
-        self.assertIn("E2D-W48: hook 1", new.e2d("status").out)
+        self.assertRegex(new.e2d("status").out, "(?s)^serving: hook 1.*E2D-W48")
 
 
 @long

@@ -1,0 +1,113 @@
+"""
+Renders the short ``e2d status``. Pure.
+
+After the findings, the members, the backups, the database and stopping get a line each.
+`e2d.cli.status.rendering` has every section, for ``--full``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from e2d.advice import Advice, Command
+from e2d.cli.status import rendering
+from e2d.cli.text import Line, Tone, section, truncated
+from e2d.cluster.wording import duration_text
+from e2d.status.document import Cluster, Member, Status, turn_of
+from e2d.status.findings import findings_of
+from e2d.status.health import lacks_address
+from e2d.status.sentences import (
+    agent_facts,
+    job_row,
+    loss_phrases,
+    order_rows,
+    pause_rows,
+    restart_rows,
+    restored_rows,
+    space_outlook,
+)
+from e2d.status.text import format_size
+
+_FULL = Command("e2d status --full")
+
+
+def brief_lines(status: Status) -> list[Line]:
+    """Render the daemon's status as the lines that ``e2d status`` prints."""
+    findings = findings_of(status)
+    outlooks = [rendering.member_outlook(one) for one in status.cluster.members or ()]
+    first = rendering.first_lines(status, findings, *filter(None, outlooks))
+    explain = rendering.explain_rows(status, findings)
+    if lacks_address(status):
+        return [*first, *section("see:", explain)]
+    return [
+        *first,
+        *rendering.warning_lines(findings),
+        *_under_way(status),
+        Line(""),
+        *(line for label, text in _facts(status) for line in section(label, [text])),
+        *section("see:", explain or [Advice(_FULL)]),
+    ]
+
+
+def _under_way(status: Status) -> Iterator[Line]:
+    """Operations that have not ended, and for which an operator may be waiting."""
+    yield from section("paused", pause_rows(status), Tone.CAUTION)
+    yield from section("recovery", order_rows(status))
+    if (restart := status.restart) is not None:
+        yield from section(restart.task, restart_rows(restart)[:1], Tone.CAUTION)
+    yield from section("jobs", [] if status.ready else map(job_row, status.jobs))
+    # The first row only says that there ever was a restore.
+    if len(list(restored_rows(status))) > 1:
+        text = Advice(_FULL, " says what may be lost, and what clients need")
+        yield from section("restored", [text], Tone.CAUTION)
+
+
+def _facts(status: Status) -> Iterator[tuple[str, str]]:
+    if status.agent is not None:
+        yield "backups", _backups(status)
+        yield from agent_facts(status, status.agent)
+        return
+    yield "members", _members(status.cluster)
+    yield "backups", _backups(status)
+    yield "database", _database(status)
+    yield "stop", rendering.stop_text(status)
+    if turn := turn_of(status):
+        yield "", turn
+
+
+def _members(cluster: Cluster) -> str:
+    if cluster.members is None:
+        return rendering.member_rows(cluster)[0]
+    return ", ".join(_member(member, cluster) for member in cluster.members)
+
+
+def _member(member: Member, cluster: Cluster) -> str:
+    """A member's name, and whatever sets it apart from a voter that is well."""
+    own = cluster.member
+    remarks = (
+        "this node" if own and own.member_id == member.member_id else "",
+        "leader" if own and own.leader == member.member_id else "",
+        "" if member.role == "voter" else member.role,
+        "" if member.standing == "well" else rendering.standing_text(member),
+    )
+    name = truncated(member.name or member.member_id, rendering.NAME_WIDTH)
+    return f"{name} ({', '.join(filter(None, remarks))})" if any(remarks) else name
+
+
+def _backups(status: Status) -> str:
+    if (backups := status.snapshots) is None:
+        return "none: snapshot.file is not set"
+    age = rendering.backup_age(status, backups)
+    if status.ready and backups.newest:
+        age = f"snapshot {duration_text(backups.newest.age_seconds)} old"
+    if phrases := loss_phrases(backups):
+        return f"{age}; a total loss would cost {phrases[0]}"
+    return age
+
+
+def _database(status: Status) -> str:
+    member, space = status.cluster.member, status.space
+    size = format_size(member.db_size_bytes) if member else "size not known"
+    if member and space.quota_bytes is not None:
+        size += f" of {format_size(space.quota_bytes)}"
+    return "; ".join([size, *space_outlook(status, space)])
