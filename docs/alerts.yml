@@ -106,7 +106,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} refuses writes: its database is full (NOSPACE)."
           description: >-
-            Run e2d status on a node of {{ $labels.job }}. It says why e2d has not freed space.
+            Run e2d status --full on a node of {{ $labels.job }}. It says why e2d has not freed space.
           manual: disasters/full
           runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/disasters/full.html{{ end }}'
       - alert: E2dDatabaseKeepsFilling
@@ -333,7 +333,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} was restored, and may have lost writes."
           description: >-
-            Run e2d status on a node of {{ $labels.job }}. Find out which writes were lost, and
+            Run e2d status --full on a node of {{ $labels.job }}. Find out which writes were lost, and
             check the applications.
           manual: disasters/restoring
           runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/disasters/restoring.html{{ end }}'
@@ -356,7 +356,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has had no snapshot for more than a day."
           description: >-
-            Run e2d status on a node of {{ $labels.job }}. It says why there is no newer snapshot.
+            Run e2d status --full on a node of {{ $labels.job }}. It says why there is no newer snapshot.
           manual: runbook/E2D-W38
           runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/runbook/E2D-W38.html{{ end }}'
       - alert: E2dClientsRefused
@@ -461,7 +461,7 @@ groups:
         annotations:
           summary: "A restore of {{ $labels.job }} would take {{ $value | humanizeDuration }}."
           description: >-
-            Run e2d status on a node of {{ $labels.job }}. It shows the estimate, and the age of the
+            Run e2d status --full on a node of {{ $labels.job }}. It shows the estimate, and the age of the
             last snapshot.
           manual: guide/backups/continuous-backup
           runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/guide/backups/continuous-backup.html{{ end }}'
@@ -481,7 +481,7 @@ groups:
         annotations:
           summary: "No backup of {{ $labels.job }} has passed a test restore in the last two days."
           description: >-
-            Run e2d status on a node of {{ $labels.job }}. It says whether drills fail or are
+            Run e2d status --full on a node of {{ $labels.job }}. It says whether drills fail or are
             skipped.
           manual: runbook/E2D-W40
           runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/runbook/E2D-W40.html{{ end }}'
@@ -535,7 +535,7 @@ groups:
         annotations:
           summary: "The {{ $labels.kind }} certificate of {{ $labels.instance }} expires soon."
           description: >-
-            Run e2d status on {{ $labels.instance }}. It says which certificate expires, and when.
+            Run e2d status --full on {{ $labels.instance }}. It says which certificate expires, and when.
           manual: runbook/E2D-W42
           runbook_url: '{{ with query "e2d:manual" }}{{ first . | label "url" }}/runbook/E2D-W42.html{{ end }}'
       - alert: E2dDiscoveryFails

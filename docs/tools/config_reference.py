@@ -43,7 +43,7 @@ errors in keys that they do not use. An unknown key stops those that write certi
 or change the store.
 
 A change takes effect when e2d next starts, unless the key's entry says that a reload is
-enough. Nodes compare the keys that are marked as shared, and ``e2d status``
+enough. Nodes compare the keys that are marked as shared, and ``e2d status --full``
 names :doc:`those that differ </runbook/E2D-W78>`.
 
 .. code-block:: yaml

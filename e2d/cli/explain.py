@@ -9,7 +9,7 @@ from difflib import get_close_matches
 import click
 
 from e2d.api.runbook import Block, blocks_of, read_pages, title_of
-from e2d.cli.terminal import WrongUsage
+from e2d.cli.terminal import WrongUsage, print_next
 from e2d.cli.text import paragraph
 from e2d.status.text import printable
 
@@ -43,6 +43,7 @@ def explain(*, code: str | None) -> None:
     pages = read_pages()
     if code is None:
         click.echo("\n".join(f"{name}  {title_of(pages[name])}" for name in pages))
+        print_next("read what to do about one of them", "e2d explain CODE")
     else:
         click.echo(page_text(pages[_find_code(code, pages)]))
 

@@ -75,7 +75,7 @@ async def _reexec(daemon: DaemonClient) -> str:
         follow,
         advice=Advice(
             "e2d restarts itself with the installed version, which cannot be undone; ",
-            Command("e2d status"),
+            Command("e2d status --full"),
             " shows which version of e2d runs",
         ),
     )

@@ -183,7 +183,7 @@ def _checked_name(name: str) -> str:
             Advice(
                 "the member's name is empty or has control characters; give its name or"
                 " its id as ",
-                Command("e2d status"),
+                Command("e2d status --full"),
                 " shows it",
             )
         )

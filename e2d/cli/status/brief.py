@@ -55,7 +55,8 @@ def _under_way(status: Status) -> Iterator[Line]:
     yield from section("recovery", order_rows(status))
     if (restart := status.restart) is not None:
         yield from section(restart.task, restart_rows(restart)[:1], Tone.CAUTION)
-    yield from section("jobs", [] if status.ready else map(job_row, status.jobs))
+    if status.recovery.order or not status.ready:  # else they are routine
+        yield from section("jobs", map(job_row, status.jobs))
     # The first row only says that there ever was a restore.
     if len(list(restored_rows(status))) > 1:
         text = Advice(_FULL, " says what may be lost, and what clients need")

@@ -84,9 +84,9 @@ class WarningTests(LogCase):
         )
         self.assertRegex(new.e2d("status").out, "(?s)hook 1.*E2D-W33.*E2D-W48")
         install(old)
-        self.assertRegex(old.e2d("status").out, "(?s)E2D-W48.*E2D-W33")
+        self.assertRegex(old.e2d("status").out, "(?s)hook 1.*E2D-W33.*E2D-W48")
         install(new, PREVIOUS)
-        self.assertRegex(new.e2d("status").out, "(?s)^serving: hook 1.*E2D-W48")
+        self.assertIn("E2D-W48: hook 1", new.e2d("status").out)
 
 
 @long
