@@ -13,6 +13,7 @@ from e2d.advice import Advice, Command
 from e2d.cli.status import rendering
 from e2d.cli.text import Line, Tone, section, truncated
 from e2d.cluster.wording import duration_text
+from e2d.model.codes import Code
 from e2d.status.document import Cluster, Member, Status, turn_of
 from e2d.status.findings import findings_of
 from e2d.status.health import lacks_address
@@ -34,8 +35,13 @@ _FULL = Command("e2d status --full")
 def brief_lines(status: Status) -> list[Line]:
     """Render the daemon's status as the lines that ``e2d status`` prints."""
     findings = findings_of(status)
-    outlooks = [rendering.member_outlook(one) for one in status.cluster.members or ()]
-    first = rendering.first_lines(status, findings, *filter(None, outlooks))
+    members = status.cluster.members or ()
+    outlooks = list(filter(None, map(rendering.member_outlook, members)))
+    if outlooks:  # they say more than the leader's notice of the same removal
+        findings[1:] = [
+            one for one in findings[1:] if one.advice or not one.has_code(Code.CHANGING)
+        ]
+    first = rendering.first_lines(status, findings, *outlooks)
     explain = rendering.explain_rows(status, findings)
     if lacks_address(status):
         return [*first, *section("see:", explain)]
@@ -79,7 +85,7 @@ def _facts(status: Status) -> Iterator[tuple[str, str]]:
 def _members(cluster: Cluster) -> str:
     if cluster.members is None:
         return rendering.member_rows(cluster)[0]
-    return ", ".join(_member(member, cluster) for member in cluster.members)
+    return ", ".join(sorted(_member(member, cluster) for member in cluster.members))
 
 
 def _member(member: Member, cluster: Cluster) -> str:

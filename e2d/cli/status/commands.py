@@ -11,6 +11,7 @@ from functools import partial
 
 import click
 
+from e2d.advice.target import map_texts
 from e2d.cli.daemon.access import DaemonLocation, daemon_options, socket_candidates
 from e2d.cli.daemon.exchange import NoAnswer, get, unreachable
 from e2d.cli.daemon.finding import SocketCandidate, find_daemon
@@ -20,6 +21,7 @@ from e2d.cli.status.rendering import status_lines
 from e2d.cli.terminal import (
     Unreachable,
     aborting_on_interrupt,
+    completed,
     print_json,
     print_lines,
     understood,
@@ -80,7 +82,8 @@ def _show_status(document: Document, render: Render, *, as_json: bool) -> None:
     if as_json:
         print_json(document)
         return
-    lines = render(understood(Status, document))
+    # The commands get their final length before the lines are wrapped.
+    lines = render(understood(Status, map_texts(document, completed)))
     print_lines([*lines, Line("")] if sys.stdout.isatty() else lines)
 
 

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.advice.problem import Problem
 from e2d.cli.status.brief import brief_lines
-from e2d.model import Pause
+from e2d.model import Pause, format_id
 from e2d.model.codes import Code
 from e2d.status.report import RecoveryReport, Report
 from e2d.status.warnings import coded
@@ -64,6 +64,15 @@ off
             see:      e2d explain E2D-W85
             """),
         )
+
+    def test_removal_is_told_once(self) -> None:
+        """The leader's notice of it yields to the member's outlook."""
+        report = evolve(three("well", "silent"), warnings=coded(Code.CHANGING, "soon"))
+        self.assertIn("E2D-W20: soon", shown(report))
+        lost = format_id(report.cluster.members[2].member_id)
+        cluster = evolve(report.cluster, outlooks=((lost, "will be removed in 5 m"),))
+        text = shown(evolve(report, cluster=cluster))
+        self.assertIn("\nthen:     n3: will be removed in 5 m\n\n", text)
 
     def test_warning_in_the_first_line(self) -> None:
         """It is not repeated, and the last line has its code."""
