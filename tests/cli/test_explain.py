@@ -55,7 +55,7 @@ class ExplainTests(SynchronousTestCase):
 
     def test_list(self) -> None:
         """Without a code, all codes are listed."""
-        lines = explain().output.splitlines()
+        lines = explain().stdout.splitlines()
         codes = {code.value for code in Code}
         self.assertEqual({line[:7] for line in lines}, codes)
         self.assertIn("E2D-W07  paused", lines)

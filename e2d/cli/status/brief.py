@@ -17,6 +17,7 @@ from e2d.model.codes import Code
 from e2d.status.document import Cluster, Member, Status, turn_of
 from e2d.status.findings import findings_of
 from e2d.status.health import lacks_address
+from e2d.status.restore_notes import restore_notes
 from e2d.status.sentences import (
     agent_facts,
     job_row,
@@ -24,7 +25,6 @@ from e2d.status.sentences import (
     order_rows,
     pause_rows,
     restart_rows,
-    restored_rows,
     space_outlook,
 )
 from e2d.status.text import format_size
@@ -63,8 +63,7 @@ def _under_way(status: Status) -> Iterator[Line]:
         yield from section(restart.task, restart_rows(restart)[:1], Tone.CAUTION)
     if status.recovery.order or not status.ready:  # else they are routine
         yield from section("jobs", map(job_row, status.jobs))
-    # The first row only says that there ever was a restore.
-    if len(list(restored_rows(status))) > 1:
+    if any(restore_notes(status.recovery)):
         text = Advice(_FULL, " says what may be lost, and what clients need")
         yield from section("restored", [text], Tone.CAUTION)
 
