@@ -242,13 +242,12 @@ class DownTests(EventCase):
         self.assertEqual(self.turn() + self.turn(), ["member-up"])
 
     def test_words(self) -> None:
-        """They are those of the member's finding, and of its cause."""
+        """They are those of the cause of the member's finding."""
         cause = Finding(Code.GAVE_UP, Problem("no memory"), ("n3",), is_relayed=True)
-        self.findings = [
-            Finding(Code.NODE_DOWN, Problem("n3 is off"), ("n3",), cause=cause)
-        ]
+        down = Finding(Code.NODE_DOWN, Problem("x"), ("n3",), degrades=True)
+        self.findings = [evolve(down, cause=cause), cause]
         self.turn(dead(WELL, 3), seconds=15)
-        self.assertEqual(self.sent[0].text, "n3 is off; on n3: no memory.")
+        self.assertEqual(self.sent[0].text, "n3 does not answer; on n3: no memory.")
 
     def test_restarts(self) -> None:
         """Short silences do not add up, neither of one member nor of several."""

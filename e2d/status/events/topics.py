@@ -155,12 +155,14 @@ def _member_event(
 
 
 def _down_event(now: Summary, cluster: ClusterSummary, member: MemberID) -> Event:
-    event = _member_event(
-        now, EventKind.MEMBER_DOWN, cluster, member, "does not answer"
-    )
-    for finding in now.findings:
-        if finding.has_code(Code.NODE_DOWN) and _name(cluster, member) in finding.nodes:
-            text = _because(finding.text, finding.cause and finding.root.text)
+    silent = "does not answer"
+    event = _member_event(now, EventKind.MEMBER_DOWN, cluster, member, silent)
+    name = _name(cluster, member)
+    for one in now.findings:
+        if one.has_code(Code.NODE_DOWN) and one.degrades and name in one.nodes:
+            text = (
+                _because(f"{name} {silent}", one.root.text) if one.cause else one.text
+            )
             event = evolve(event, text=_sentence(text))
     return evolve(event, problem=True)
 
