@@ -16,12 +16,14 @@ A problem and its remedy are not a string, but the fields of an
 passes the error on takes ``Problem.of(error)``, since ``str(error)`` joins the fields
 for good. Only an output joins them: the terminal, the log, the page, the API, a hook,
 gossip, or a string field of a public class. Code that needs a part of a message takes a
-field, so any message can be reworded. There are three exceptions:
+field, so any message can be reworded. It may compare two whole messages, so as not to
+say the same twice. There are three exceptions:
 
-- `e2d.model.summary` reads some sentences of version 1.6, which lacks their fields.
+- Where version 1.6 or a stored record has a sentence in place of a field, the decoder
+  reads it once: `e2d.model.summary`, `e2d.cluster.etcd_keys` and
+  `e2d.cluster.recovery.documents`.
 - `e2d.advice.chart` and `e2d.snapshots.opening` look for the names of settings.
-- `e2d.cluster.wording` and `e2d.support.repeats` drop the numbers from a message, to
-  recognize a repetition.
+- `e2d.cluster.wording` drops the numbers from a message, to recognize a repetition.
 """
 
 from __future__ import annotations

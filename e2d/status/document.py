@@ -403,6 +403,7 @@ def _members(report: Report) -> Iterator[Member]:
         outlooks.update(cluster.outlooks)
     for member in cluster.members or ():
         judged = judgements.get(member.member_id)
+        problem = None if judged is None else judged.problem
         answer = answers.get(member.member_id)
         yield Member(
             member_id=format_id(member.member_id),
@@ -414,9 +415,9 @@ def _members(report: Report) -> Iterator[Member]:
             standing=None if judged is None else judged.health,
             since_seconds=None if judged is None else _since(judged, report.ring),
             node=None if judged is None else judged.node,
-            problem=None if judged is None else judged.problem,
+            problem=None if problem is None else problem.text,
             problem_seconds=None if judged is None else judged.problem_seconds,
-            remedy=None if judged is None else judged.remedy,
+            remedy=None if problem is None else problem.remedy,
             version=None if answer is None else answer.version,
             lag_entries=None if answer is None else _lag(answer, leader),
             leaving=member.member_id in cluster.leaving,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from e2d.cluster.wording import list_names
 from e2d.model.codes import Code
-from e2d.model.summary import BACKUP_KEYS, Difference
+from e2d.model.summary import BACKUP_KEYS, Difference, NodeWarning
 from e2d.status.report import SettingsReport
 from e2d.status.warnings import StatusWarning
 
@@ -69,10 +69,13 @@ def reminder(keys: tuple[str, ...]) -> str:
     )
 
 
-def settings_rows(settings: SettingsReport, warnings: tuple[str, ...]) -> Iterator[str]:
+def settings_rows(
+    settings: SettingsReport, warnings: tuple[NodeWarning, ...]
+) -> Iterator[str]:
     """The status lines on settings, without those that the warnings have already."""
+    warned = {warning.text for warning in warnings}
     for text in map(describe_difference, settings.differences):
-        if not any(text in warning for warning in warnings):
+        if text not in warned:
             yield text
     # While nodes differ, this node's value may be the wrong one.
     differing = {difference.key for difference in settings.differences}

@@ -6,6 +6,8 @@ from datetime import datetime
 
 from attrs import frozen
 
+from e2d.advice.problem import Problem
+
 
 @frozen(kw_only=True)
 class RestorableSpan:
@@ -44,5 +46,5 @@ class Timeline:
     listed_at: datetime | None = None
     spans: tuple[RestorableSpan, ...] = ()
     snapshots: tuple[StoredPoint, ...] = ()
-    problem: str | None = None
+    problem: Problem | None = None
     is_pending: bool = False

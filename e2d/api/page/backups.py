@@ -142,7 +142,9 @@ def _remarks(
     timeline: Timeline, holes: Sequence[Hole], restored: int | None, now: datetime
 ) -> Iterator[Content]:
     if timeline.problem is not None:
-        yield state(Tone.UNKNOWN, "Cannot list the store: ", marked(timeline.problem))
+        yield state(
+            Tone.UNKNOWN, "Cannot list the store: ", marked(str(timeline.problem))
+        )
     for hole in reversed(holes[-_MAX_HOLES_LISTED:]):
         yield _hole(hole, restored, now)
     if len(holes) > _MAX_HOLES_LISTED:

@@ -109,7 +109,7 @@ def _cluster(status: Status, *, verbose: bool) -> list[Line]:
             restart_rows(status.restart),
             Tone.CAUTION,
         ),
-        *section("settings", settings_rows(status.settings, status.warnings)),
+        *section("settings", settings_rows(status.settings, status.warning_details)),
         *section("jobs", map(job_row, status.jobs)),
         *section("stop", [stop_text(status), *turn]),
         *section("gossip", [] if ring is None else ring_lines(ring)),

@@ -174,15 +174,15 @@ def member_report(view: MemberView, membership: Membership) -> MemberReport:
     observation = membership.observation
     is_by_hand = not view.member.name and added_for(view.member, observation) is None
     if view.voter and is_by_hand:
-        return evolve(
-            report,
-            problem=f"a voter was added for {list_names(view.member.peer_urls)}, but"
+        problem = Problem(
+            f"a voter was added for {list_names(view.member.peer_urls)}, but"
             " has never started",
-            remedy="if that `etcdctl member add` was a mistake, wait: e2d removes the"
+            "if that `etcdctl member add` was a mistake, wait: e2d removes the"
             " member, unless it is paused",
         )
-    if moved := _report_move(report, view, observation):
-        return moved
+        return evolve(report, problem=problem)
+    if moved := _move_problem(report.health, view, observation):
+        return evolve(report, problem=moved)
     if report.health == "unmanaged":
         failure = _gossip_error(view.member.name, observation)
     else:
@@ -196,42 +196,38 @@ def member_report(view: MemberView, membership: Membership) -> MemberReport:
     )
     return evolve(
         report,
-        problem=str(failure),
+        problem=Problem(str(failure), None if may_be_down else failure.remedy),
         problem_seconds=max(0.0, observation.now - failure.since),
-        remedy=None if may_be_down else failure.remedy,
     )
 
 
-def _report_move(
-    report: MemberReport, view: MemberView, observation: Observation
-) -> MemberReport | None:
-    """Report a voter's move or namesake, in place of the error at another address."""
+def _move_problem(
+    health: str, view: MemberView, observation: Observation
+) -> Problem | None:
+    """A voter's move or namesake, which replaces the error at another address."""
     name = view.member.name
-    if view.peer and report.health == "unanswering" and has_moved(view):
-        return evolve(
-            report,
-            problem=f"{name} has moved to {view.peer.meta.peer_url}, and the member"
+    if view.peer and health == "unanswering" and has_moved(view):
+        return Problem(
+            f"{name} has moved to {view.peer.meta.peer_url}, and the member"
             f" list still has {list_names(view.member.peer_urls)}",
-            remedy="wait a minute: e2d corrects the list, unless it is paused",
+            "wait a minute: e2d corrects the list, unless it is paused",
         )
     holder = next((one for one in observation.gossip or () if one.name == name), None)
     clash = next((one for one in observation.clashes if one.name == name), None)
-    if report.health != "unmanaged" or not holder or not clash:
+    if health != "unmanaged" or not holder or not clash:
         return None
     if holder.address != clash.held:
         return None  # gossip has accepted the move
     if holder.gossip_state.live:
-        return evolve(
-            report,
-            problem=f"the nodes at {clash.held} and {clash.claimed} both use the name"
+        return Problem(
+            f"the nodes at {clash.held} and {clash.claimed} both use the name"
             f" {name}, and the first does not have this member's data",
-            remedy=f"if the node at {clash.held} is a copy, stop e2d there: see `e2d"
+            f"if the node at {clash.held} is a copy, stop e2d there: see `e2d"
             " explain E2D-W16`",
         )
-    return evolve(
-        report,
-        problem=f"{name} seems to have moved from {clash.held} to {clash.claimed}",
-        remedy="wait a minute, until gossip accepts the new address",
+    return Problem(
+        f"{name} seems to have moved from {clash.held} to {clash.claimed}",
+        "wait a minute, until gossip accepts the new address",
     )
 
 

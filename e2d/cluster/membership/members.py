@@ -19,6 +19,7 @@ from collections.abc import Sequence
 
 from attrs import frozen
 
+from e2d.advice.problem import Problem
 from e2d.cluster.conditions import Behind
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import DATA_GONE, Peer, copies_of_this_disk
@@ -277,16 +278,14 @@ class MemberReport:
         none.
     :param problem: the error that this node gets from the member, or from its e2d.
     :param problem_seconds: for how long that call has failed.
-    :param remedy: what to do about that error, if its cause is known.
     """
 
     member_id: MemberID
     health: str
     since_seconds: float | None = None
     node: str | None = None
-    problem: str | None = None
+    problem: Problem | None = None
     problem_seconds: float | None = None
-    remedy: str | None = None
 
 
 def title(member: EtcdMember) -> str:

@@ -13,6 +13,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from e2d.advice import Advice, Command
+from e2d.advice.problem import Problem
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.cluster_choice import Histories
 from e2d.archive.errors import ArchiveError
@@ -76,7 +77,7 @@ class TimelineReader:
         if self._began is None:
             return self._timeline
         if now - self._began >= HANG_SECONDS:
-            return evolve(self._timeline, problem="the store does not answer")
+            return evolve(self._timeline, problem=Problem("the store does not answer"))
         was_unwatched = self._due is None or self._began - self._due > REST_SECONDS
         is_pending = was_unwatched and now - self._began < PENDING_SECONDS
         return evolve(self._timeline, is_pending=is_pending)
@@ -120,7 +121,7 @@ class TimelineReader:
             if before.listed_at is None or not is_same:
                 self._on_change()
         except (StoreError, ArchiveError) as error:
-            self._timeline = evolve(self._timeline, problem=str(error))
+            self._timeline = evolve(self._timeline, problem=Problem.of(error))
         finally:
             self._began = None
             self._due = (
@@ -155,5 +156,6 @@ class TimelineReader:
         )
 
     def _log_defect(self, failure: Failure) -> None:
-        self._timeline = evolve(self._timeline, problem="a bug in e2d: see its log")
+        bug = Problem("a bug in e2d", "see its log")
+        self._timeline = evolve(self._timeline, problem=bug)
         self._log.failure("Could not list the snapshot store", failure=failure)

@@ -4,6 +4,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice.problem import Problem
 from e2d.cluster.etcd_keys import DrillReason, DrillRecord
 from e2d.model.codes import Code
 from e2d.status.report import ChangeLogReport, DrillReport
@@ -162,7 +163,7 @@ class BackupTests(SynchronousTestCase):
     def test_old_listing(self):
         """Its age is given, with the reason."""
         timeline = listed(
-            span(3600, 600, (1, 9)), listed_at=before(90), problem="denied"
+            span(3600, 600, (1, 9)), listed_at=before(90), problem=Problem("denied")
         )
         words = Shown(backed_up(), timeline)["backups"]
         self.assertIn(

@@ -221,16 +221,20 @@ class ServingTests(SynchronousTestCase):
         errors = {member_id(2): failure(Cause.TIMED_OUT)}
         self.assertIsNone(self.report(cluster(3), members=errors).problem)
         report = self.report(unreached(cluster(3), 2), members=errors)
-        self.assertEqual(report.problem, "cannot connect to n2: the request timed out")
-        self.assertIn("firewall", report.remedy)
+        self.assertEqual(
+            report.problem.text, "cannot connect to n2: the request timed out"
+        )
+        self.assertIn("firewall", report.problem.remedy)
 
     def test_moved(self):
         """The error at an address that the member has left is not shown."""
         errors = {member_id(2): failure(Cause.NO_ROUTE)}
         old = evolve(member(2), peer_urls=("http://10.0.0.99:2380",))
         report = self.report(with_member(unreached(cluster(3), 2), old), members=errors)
-        self.assertRegex(report.problem, "moved to http://10.0.0.2:2380.*10.0.0.99")
-        self.assertRegex(report.remedy, "^wait")
+        self.assertRegex(
+            report.problem.text, "moved to http://10.0.0.2:2380.*10.0.0.99"
+        )
+        self.assertRegex(report.problem.remedy, "^wait")
         self.assertIsNone(self.report(with_member(cluster(3), old)).problem)
 
     def test_moved_in_gossip(self):
@@ -239,25 +243,29 @@ class ServingTests(SynchronousTestCase):
         clash = NameClash(name=name(2), held=SEED, claimed=new, ours=False, last=0.0)
         seen = with_node(cluster(3), evolve(holder(2), gossip_state=GossipState.DEAD))
         errors = {SEED: failure(Cause.HANGS_UP)}
-        self.assertIn("gossip.label", self.report(seen, gossip=errors).remedy)
+        self.assertIn("gossip.label", self.report(seen, gossip=errors).problem.remedy)
         report = self.report(evolve(seen, clashes=(clash,)), gossip=errors)
-        self.assertIn("to 10.0.0.9:7980", report.problem)
-        self.assertRegex(report.remedy, "^wait")
+        self.assertIn("to 10.0.0.9:7980", report.problem.text)
+        self.assertRegex(report.problem.remedy, "^wait")
 
     def test_copy_has_its_name(self):
         """A member's e2d is not heard while a copy without data has its name."""
         new = Address("10.0.0.9", 7980)
         clash = NameClash(name=name(2), held=SEED, claimed=new, ours=False, last=0.0)
         report = self.report(evolve(with_node(cluster(3), node(2)), clashes=(clash,)))
-        self.assertIn("both use the name n2", report.problem)
-        self.assertIn("10.0.0.2:7980 is a copy", report.remedy)
+        self.assertIn("both use the name n2", report.problem.text)
+        self.assertIn("10.0.0.2:7980 is a copy", report.problem.remedy)
 
     def test_pod_is_down(self):
         """Its name leaves DNS, which is no reason to correct it."""
         errors = {member_id(2): failure(Cause.NAME_NOT_FOUND)}
         seen = unreached(cluster(3), 2)
-        self.assertIn("correct the name", self.report(seen, members=errors).remedy)
-        self.assertIsNone(self.report(without_node(seen, 2), members=errors).remedy)
+        self.assertIn(
+            "correct the name", self.report(seen, members=errors).problem.remedy
+        )
+        self.assertIsNone(
+            self.report(without_node(seen, 2), members=errors).problem.remedy
+        )
 
     def test_member_without_gossip(self):
         """The error that says most is shown for a node that gossip has never seen."""
@@ -266,7 +274,7 @@ class ServingTests(SynchronousTestCase):
             holder(2).address: failure(Cause.CANNOT_DECRYPT),
         }
         report = self.report(without_node(cluster(3), 2), gossip=errors)
-        self.assertIn("cannot be decrypted", report.problem)
+        self.assertIn("cannot be decrypted", report.problem.text)
 
     def test_nobody_reaches_this_node(self):
         """It does not call itself healthy, with or without an error of its own."""

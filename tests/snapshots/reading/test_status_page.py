@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice.problem import Problem
 from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
 from e2d.interfaces import StoreError
 from e2d.snapshots.reading.status_page import TimelineReader
@@ -155,7 +156,9 @@ class TimelineTests(SynchronousTestCase):
         self.store.fault = _refuse
         self.clock.advance(10)
         failed = self.reader.current()
-        self.assertEqual((failed.spans, failed.problem), (first.spans, "access denied"))
+        self.assertEqual(
+            (failed.spans, failed.problem), (first.spans, Problem("access denied"))
+        )
         self.store.fault = None
         self.clock.advance(10)
         self.assertIsNone(self.reader.current().problem)
@@ -167,14 +170,16 @@ class TimelineTests(SynchronousTestCase):
         self.clock.advance(1)
         self.assertEqual(self.reader.current(), Timeline())
         self.clock.advance(29)
-        self.assertEqual(self.reader.current().problem, "the store does not answer")
+        self.assertEqual(
+            self.reader.current().problem.text, "the store does not answer"
+        )
         self.assertEqual(self.store.listings, 1)
 
     @slow
     def test_huge_store(self):
         """The listing gives up, and is not repeated soon."""
         self.cluster.store.content.update({f"other/{n:05}": b"" for n in range(12_000)})
-        self.assertIn("more than 10000 objects", self.reader.current().problem)
+        self.assertIn("more than 10000 objects", self.reader.current().problem.text)
         self.clock.advance(500)
         self.reader.current()
         self.assertEqual(self.store.listings, 1)
