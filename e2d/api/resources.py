@@ -281,6 +281,8 @@ class FrontPage:
     """
     Answers ``/``: the status page for a browser, and the list of paths for others.
 
+    ``/?runbook=CODE`` is a page of the runbook.
+
     :param index: answers clients that do not ask for HTML.
     """
 
@@ -295,6 +297,9 @@ class FrontPage:
         Serve the status page to browsers, in about a second. Other clients get a list
         of the API's paths.
         """
+        if codes := (request.args or {}).get(b"runbook"):
+            code = codes[0].decode("latin-1")
+            return send(request, self._status_page.runbook_answer(code))
         request.setHeader("vary", "Accept")
         wanted = header_of(request, b"accept").lower().replace(" ", "").split(",")
         if not any(map(_HTML.fullmatch, wanted)):

@@ -5,13 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from difflib import get_close_matches
+from textwrap import indent
 
 import click
 
-from e2d.api.runbook import Block, blocks_of, read_pages, title_of
+from e2d.api.runbook import Block, blocks_of, read_pages, spans_of, title_of
 from e2d.cli.terminal import WrongUsage, print_next
 from e2d.cli.text import paragraph
 from e2d.status.text import printable
+
+_MARKS = {"code": "`{}`", "bold": "*{}*"}
 
 
 def page_text(source: str) -> str:
@@ -23,7 +26,13 @@ def _lines(block: Block) -> Iterator[str]:
     if block.kind == "heading":
         yield from block.texts
         return
-    for number, text in enumerate(block.texts, start=1):
+    if block.kind == "literal":  # not wrapped, so that it can be pasted
+        yield indent(block.texts[0], " " * 4)
+        return
+    for number, source in enumerate(block.texts, start=1):
+        text = "".join(
+            _MARKS.get(span.kind, "{}").format(span.text) for span in spans_of(source)
+        )
         mark = {"bullets": "* ", "steps": f"{number}. "}.get(block.kind, "")
         yield from paragraph(f"  {mark}", text, 2 + len(mark))
 

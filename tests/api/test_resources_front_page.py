@@ -50,6 +50,20 @@ class FrontPageTests(SynchronousTestCase):
         self.assertEqual(response.headers["content-type"], "text/html; charset=utf-8")
         self.assertIn(b"The cluster is healthy", response.body)
 
+    def test_runbook(self):
+        """A query selects a page of the runbook, which has the same policy."""
+        response = self.get(path="/?runbook=E2D-W05")
+        self.assertIn(b"<h1>E2D-W05: no quorum</h1>", response.body)
+        policy = "content-security-policy"
+        self.assertEqual(response.headers[policy], self.get().headers[policy])
+
+    def test_unknown_code(self):
+        """The error repeats nothing of the request."""
+        for code in ("E2D-W00", "%ff", "page.js", ""):
+            response = self.get(path=f"/?runbook={code}")
+            self.assertEqual(response.code, 404)
+            self.assertIn(b"no such code;", response.body)
+
     def test_refreshed(self):
         """Only the pages that show the possible loss wait for the log's writer."""
         for path in ("/", "/status", "/metrics"):

@@ -14,6 +14,8 @@ from e2d.cli.program import program
 from e2d.cli.text import WIDTH
 from e2d.model.codes import Code
 
+MARKUP = r"(?m)``|\*\*|:\w+:|^ *\.\. |::( |$)|=="
+
 PAGE = """\
 E2D-W99: nothing
 ================
@@ -86,7 +88,7 @@ class PageTests(SynchronousTestCase):
         self.assertEqual(
             page_text(PAGE),
             "E2D-W99: nothing\n\nWhat to do\n\n"
-            "  Look at E2D-W98, or say `e2d status`: never `this`.\n\n"
+            "  Look at E2D-W98, or say `e2d status`: *never* `this`.\n\n"
             "  1. One.\n  2. Two, and its rest.\n\n"
             "  * A point.",
         )
@@ -98,10 +100,24 @@ class PageTests(SynchronousTestCase):
             "  See the manual's page stores. The manual's page restoring has more.",
         )
 
+    def test_other_codes(self) -> None:
+        """A link with words of its own names the code once."""
+        self.assertEqual(
+            page_text("A :doc:`slow disk <E2D-W50>`, or :doc:`E2D-W51 <E2D-W51>`."),
+            "  A slow disk (E2D-W50), or E2D-W51.",
+        )
+
+    def test_literal_blocks(self) -> None:
+        """They are set off, and never wrapped."""
+        line = "ping " * 30 + "it"
+        for source in ("Run::\n\n  {}", "Run:\n\n.. code-block:: text\n\n   {}"):
+            self.assertEqual(page_text(source.format(line)), f"  Run:\n\n    {line}")
+
     def test_every_page(self) -> None:
         """No page has markup that only Sphinx understands, or too long lines."""
         for code, source in read_pages().items():
             text = page_text(source)
-            self.assertEqual(re.findall(r"``|\*\*|:\w+:|^\.\. |::$|==", text), [], code)
-            self.assertLessEqual(max(map(len, text.splitlines())), WIDTH, code)
+            self.assertEqual(re.findall(MARKUP, text), [], code)
+            prose = [line for line in text.splitlines() if f"\n{line}\n" not in source]
+            self.assertLessEqual(max(map(len, prose)), WIDTH, code)
             self.assertNotIn("\n- ", source, f"{code}: list items begin with *")

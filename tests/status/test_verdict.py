@@ -171,7 +171,7 @@ class VerdictTests(SynchronousTestCase):
             word, _, why = self.agreed(report).partition(": ")
             self.assertEqual(word, "NOT serving")
             self.assertNotIn("serving", why)
-            self.assertIn(why, Shown(report)["remedy"])
+            self.assertIn(why, Shown(report)["findings"])
 
     def test_users_not_known(self) -> None:
         """An agent's backups are not simply current then."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from datetime import datetime
 
@@ -17,6 +18,10 @@ type Content = Tag | str | Iterable[Content] | None
 
 NOT_KNOWN = "not known"
 
+_COMMAND = re.compile(
+    r"(e2d|etcdctl|systemctl|docker|kubectl|curl|mkdir|mv|rm|ss|set) "
+)
+"""Matches the beginning of a command that is only quoted, and no `Command`."""
 
 _OUTLINES = {
     Tone.GOOD: "M8 .5a7.5 7.5 0 1 0 0 15a7.5 7.5 0 1 0 0-15z",
@@ -146,9 +151,42 @@ def marked(text: str) -> Iterable[Content]:
     """Render text, with commands and other backquoted parts in ``<code>`` elements."""
     for piece, is_code in spans(text):
         if isinstance(piece, Command):
-            yield element("code", Advice(piece))  # for `complete_commands`
+            yield command(Advice(piece))  # for `complete_commands`
         else:
-            yield element("code", piece[1:-1]) if is_code else piece
+            yield code(piece[1:-1]) if is_code else piece
+
+
+def code(text: str) -> Content:
+    """Render text as code, and as a `command` if it is one."""
+    return command(text) if _COMMAND.match(text) else element("code", text)
+
+
+def command(line: str) -> Tag:
+    """Render a line to paste, with a button by which the page's script copies it."""
+    button = element("button", type="button", title="Copy", aria_label="Copy")
+    return element("span", element("code", line), button, class_="command")
+
+
+def runbook_link(problem_code: str, words: str) -> Tag:
+    """
+    Render a link to a page of the runbook.
+
+    It has only a query, so that a proxy need not know a second path.
+    """
+    return element("a", words, href=f"?runbook={problem_code}")
+
+
+def document(title: str, *body: Content) -> Tag:
+    """Make an HTML document, with empty elements for the style sheet and the script."""
+    head = element(
+        "head",
+        element("meta", charset="utf-8"),
+        element("meta", name="viewport", content="width=device-width, initial-scale=1"),
+        element("title", title),
+        element("link", rel="icon", href="data:,"),  # else browsers ask for one
+        element("style", id="sheet"),
+    )
+    return element("html", head, element("body", body, element("script")), lang="en")
 
 
 def complete_commands(tag: Tag, target: Target) -> None:

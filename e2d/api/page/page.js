@@ -1,6 +1,6 @@
 
-// Keeps the page current. Only what differs is changed, so the focus, a selection and an
-// open page of the runbook stay.
+// Keeps the status page current, and copies commands. Only what differs is changed, so the
+// focus, a selection and an open list stay.
 "use strict";
 
 function patch(old, fresh) {
@@ -10,7 +10,8 @@ function patch(old, fresh) {
     return;
   }
   for (const name of old.getAttributeNames()) {
-    if (name !== "open" && !fresh.hasAttribute(name)) old.removeAttribute(name);
+    const isOwn = name === "open" || name === "data-copied";
+    if (!isOwn && !fresh.hasAttribute(name)) old.removeAttribute(name);
   }
   for (const { name, value } of fresh.attributes) {
     if (old.getAttribute(name) !== value) old.setAttribute(name, value);
@@ -42,4 +43,15 @@ async function refresh() {
   setTimeout(refresh, 2500);
 }
 
-setTimeout(refresh, 1000);
+// navigator.clipboard exists only with HTTPS or on loopback. If even this way fails, the
+// command stays selected.
+function copy({ target }) {
+  if (!target.matches(".command button")) return;
+  getSelection().selectAllChildren(target.previousElementSibling);
+  if (!document.execCommand("copy")) return;
+  target.dataset.copied = "";
+  setTimeout(() => delete target.dataset.copied, 1500);
+}
+
+document.addEventListener("click", copy);
+if (document.getElementById("verdict")) setTimeout(refresh, 1000);

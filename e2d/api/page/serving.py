@@ -17,9 +17,10 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 from twisted.web.template import Tag, flatten
 
-from e2d.api.answers import Answer
+from e2d.api.answers import Answer, error_answer
 from e2d.api.documents import without_keys
 from e2d.api.page.layout import page_of
+from e2d.api.page.runbook_page import runbook_page
 from e2d.api.runbook import read_pages
 from e2d.interfaces import IDaemonView
 from e2d.support.own_files import own_files
@@ -30,6 +31,8 @@ Seconds for which a rendered status page is cached for all browsers.
 
 The control loop observes the cluster every five seconds.
 """
+
+_HTML = "text/html; charset=utf-8"
 
 
 class StatusPage:
@@ -53,18 +56,25 @@ class StatusPage:
         self._body = b""
         self._rendered_at = -inf
 
+    def runbook_answer(self, code: str) -> Answer:
+        """A page of the runbook as an HTTP response."""
+        if code not in self._runbook:
+            message = "no such code; `e2d explain` lists all"
+            return error_answer(HTTPStatus.NOT_FOUND, message)
+        body = self._serialized(runbook_page(self._runbook[code]))
+        return Answer(HTTPStatus.OK, _HTML, body, self._headers)
+
     def answer(self) -> Answer:
         """The status page as an HTTP response, at most `CACHE_SECONDS` old."""
         now = self._clock.seconds()
         if not 0 <= now - self._rendered_at < CACHE_SECONDS:
-            self._body = self._render()
+            report = without_keys(self._view.report())
+            page = page_of(report, self._view.timeline(), self._runbook)
+            self._body = self._serialized(page)
             self._rendered_at = now
-        content_type = "text/html; charset=utf-8"
-        return Answer(HTTPStatus.OK, content_type, self._body, self._headers)
+        return Answer(HTTPStatus.OK, _HTML, self._body, self._headers)
 
-    def _render(self) -> bytes:
-        report = without_keys(self._view.report())
-        page = page_of(report, self._view.timeline(), self._runbook)
+    def _serialized(self, page: Tag) -> bytes:
         # Twisted would escape the two as text. No other text can contain a "<".
         return b"<!DOCTYPE html>\n" + (
             _flattened(page)

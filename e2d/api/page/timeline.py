@@ -229,6 +229,9 @@ def _legend(*, has_holes: bool) -> Tag:
 
     return element(
         "figcaption",
+        element(
+            "span", "Logarithmic scale: older times are closer together", class_="scale"
+        ),
         sample(
             element("rect", width="16", height="12", class_="span"), "every revision"
         ),

@@ -12,6 +12,21 @@ from e2d.model.summary import NodeSummary, NodeWarning
 from e2d.status.report import OtherNode
 from simulation.fake_daemon import FakeDaemon, serving_report
 
+_BLOCKS = {
+    "p",
+    "dt",
+    "dd",
+    "li",
+    "h2",
+    "h3",
+    "header",
+    "summary",
+    "text",
+    "figcaption",
+    "pre",
+    "h1",
+}
+
 NOW = serving_report().at
 
 
@@ -46,16 +61,22 @@ class Shown(HTMLParser):
     :ivar elements: the name and the attributes of each.
     """
 
-    def __init__(self, report, timeline=None):
+    def __init__(self, report=None, timeline=None, *, runbook=None):
+        """Render the status page, or else the runbook's page for a code."""
         super().__init__()
         self.elements, self._open, self._texts = [], [], {}
-        daemon = FakeDaemon(report, stored=timeline)
-        self.source = StatusPage(Clock(), daemon).answer().body.decode()
+        page = StatusPage(Clock(), FakeDaemon(report, stored=timeline))
+        answer = page.runbook_answer(runbook) if runbook else page.answer()
+        self.source = answer.body.decode()
         self.feed(self.source)
 
     def __getitem__(self, name):
         """The text in the element with this ID, or in those of this name."""
         return " ".join(self._texts.get(name, "").split())
+
+    def links(self):
+        """Where the links lead."""
+        return [attributes["href"] for name, attributes in self.elements if name == "a"]
 
     def bars(self, kind):
         """Where the bars of a kind begin and end on the time line, in percent."""
@@ -70,7 +91,7 @@ class Shown(HTMLParser):
 
     def handle_endtag(self, tag):
         """Blocks end with a space."""
-        if tag in ("p", "dt", "dd", "li", "h2", "h3", "header", "summary"):
+        if tag in _BLOCKS:
             self.handle_data(" ")
         self._open.pop()
 

@@ -179,7 +179,7 @@ class BackupTests(SynchronousTestCase):
         self.assertEqual(
             page["h1"], "The cluster serves, but the backups need attention."
         )
-        self.assertIn("objects are gone", page["warnings"])
+        self.assertIn("objects are gone", page["findings"])
         self.assertNotIn("you would lose", page["backups"])
         self.assertEqual(page.bars("span"), [])
 
@@ -207,6 +207,10 @@ class BackupTests(SynchronousTestCase):
         for encrypted, words in ((True, "yes"), (False, "no ("), (None, "not known")):
             page = Shown(backed_up(encrypted=encrypted), listed())
             self.assertIn(f"Encrypted {words}", page["backups"])
+
+    def test_scale(self):
+        """The legend says that equal distances are not equal times."""
+        self.assertIn("Logarithmic", Shown(backed_up(), listed())["backups"])
 
     def test_no_copy(self):
         """A copy that nobody asked for is no unknown."""

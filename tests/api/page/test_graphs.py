@@ -35,17 +35,26 @@ class GraphTests(SynchronousTestCase):
 
     def test_captions(self):
         """They have the present value and the peak."""
-        self.assertIn(
-            "last 10 minutes Writes 5.0/s peak 1,200.0/s"
-            "Disk sync (p99) ≤ 400 ms peak ≤ 400 msDatabase 2 kB peak 2 kB",
-            page({20: 1200, 5: 5})["history"],
+        self.assertEqual(
+            page({20: 1200, 5: 5.5})["figcaption"],
+            "Puts and deletes 5.5/s peak 1,200/s Disk sync (p99, at most) 400 ms"
+            " peak 400 ms Database 2 kB peak 2 kB",
         )
+
+    def test_axes(self):
+        """Values go from zero to a round number, and times are those of the clock."""
+        times = "03:04 03:02 03:00 02:58 02:56"
+        self.assertEqual(
+            page({20: 1200})["text"],
+            f"0 2,000/s {times} 0 500 ms {times} 0 2 kB {times}",
+        )
+        self.assertIn("0 1/s 03:00 02:45 02:30 02:15 0", page({700: 0})["text"])
 
     def test_gaps(self):
         """Neither a missing sample nor an unknown value is drawn over."""
         self.assertEqual(
             line({200: 0, 180: 2, 30: 1, 15: None, 0: 1}),
-            "M400 100h0L420 10M570 55h0M600 55h0",
+            "M400 100h0L420 0M570 50h0M600 50h0",
         )
 
     def test_hour(self):
@@ -54,5 +63,5 @@ class GraphTests(SynchronousTestCase):
 
     def test_no_data(self):
         """An old value is not shown as the present one."""
-        self.assertIn("Writes no data peak 7.0/s", page({90: 7})["history"])
+        self.assertIn("deletes no data peak 7/s", page({90: 7})["history"])
         self.assertNotIn("peak", page({})["history"])

@@ -6,7 +6,6 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.api.runbook import read_pages
 from e2d.cli.status.rendering import status_lines
 from e2d.model import Address, CertificateExpiry, GossipState, MemberID, Pause, Voter
 from e2d.model.summary import JobSummary, Paused
@@ -17,7 +16,6 @@ from e2d.status.report import AgentReport, MemberSpace, SpaceReport
 from simulation.fake_daemon import MEMBER, gossiping_report, ring_member, serving_report
 from tests.api.page.samples import HEALTHY, waiting
 from tests.api.page.shown import NOW, Shown, before, beside
-from tests.options import slow
 from tests.status.samples import three
 
 
@@ -238,8 +236,7 @@ class TextTests(SynchronousTestCase):
         for section in (
             "title",
             "top",
-            "remedy",
-            "warnings",
+            "findings",
             "members",
             "certificates",
             "jobs",
@@ -252,11 +249,3 @@ class TextTests(SynchronousTestCase):
         page = self.everywhere("a\u202eb\x00\udc80")
         self.assertIn("a?b??", page["members"])
         self.assertTrue(page["body"].isprintable())
-
-    @slow
-    def test_runbook(self):
-        """No page of it has markup left."""
-        for code in read_pages():
-            text = Shown(waiting(code))["remedy"]
-            self.assertIn("What to do", text)
-            self.assertNotRegex(text, r"`|:doc:|\*\*|-----", code)

@@ -37,7 +37,8 @@ class SentenceTests(SynchronousTestCase):
     def test_member_down(self):
         """It is named, with the remedy of ``e2d status``."""
         page = self.says(three("well", "silent"), "The cluster serves, but n3 is down.")
-        self.assertIn("What to do: check n3: run e2d status there", page["remedy"])
+        self.assertIn("What to do: check n3: run e2d status there", page["findings"])
+        self.assertEqual(page.links(), ["?runbook=E2D-W85"])
 
     def test_member_too_slow(self):
         """Its machine is not off, if it warns of its disk."""
@@ -47,7 +48,10 @@ class SentenceTests(SynchronousTestCase):
             three("well", "silent"), other_nodes=(OtherNode("n3", summary),)
         )
         page = self.says(report, "The cluster serves, but n3 is down.")
-        self.assertIn("On n3: the disk is slow; get a faster one", page["verdict"])
+        self.assertIn(
+            "On n3: the disk is slow. What to do: on n3: get a faster one",
+            page["verdict"],
+        )
         self.assertNotIn("start the machine", page["verdict"])
 
     def test_member_restarts(self):
@@ -76,7 +80,7 @@ class SentenceTests(SynchronousTestCase):
             three("well", "unmanaged"),
             "The cluster serves, but e2d does not answer on n3.",
         )
-        self.assertIn("start e2d on n3", page["remedy"])
+        self.assertIn("start e2d on n3", page["findings"])
 
     def test_denied(self):
         """The failing backups are only a consequence."""
@@ -103,7 +107,7 @@ class SentenceTests(SynchronousTestCase):
             report, "The cluster's state is not known: e2d is stuck on this node."
         )
         self.assertIn("last seen: up", page["members"])
-        self.assertIn("Runbook E2D-W45", page["remedy"])
+        self.assertIn("Runbook E2D-W45", page["findings"])
         self.assertNotIn("survive", page["members"])
 
     def test_no_quorum(self):
@@ -111,9 +115,9 @@ class SentenceTests(SynchronousTestCase):
         report = waiting("E2D-W05", remedy=Advice("run ", restore_command()))
         page = self.says(report, "This node has no quorum, and does not serve.")
         self.assertIn(
-            "run e2d snapshot restore -c /etc/e2d/config.yaml.", page["remedy"]
+            "run e2d snapshot restore -c /etc/e2d/config.yaml.", page["findings"]
         )
-        self.assertIn("Runbook E2D-W05: no quorum What happened", page["remedy"])
+        self.assertIn("Runbook E2D-W05: no quorum", page["findings"])
 
     def test_cut_off(self):
         """A node speaks for the cluster only if no majority can serve without it."""
@@ -146,7 +150,7 @@ class SentenceTests(SynchronousTestCase):
         """The others serve."""
         report = beside(failed_report(), n2={"ready": True}, n3={"ready": True})
         page = self.says(report, "The cluster serves on n2, n3, but not on this node.")
-        self.assertIn("e2d tries to start etcd again in 4 s", page["remedy"])
+        self.assertIn("e2d tries to start etcd again in 4 s", page["findings"])
 
     def test_failed_beside_silent_nodes(self):
         """No other node says that it serves."""
@@ -188,7 +192,7 @@ class SentenceTests(SynchronousTestCase):
         report = beside(HEALTHY, n3={"warnings": (BACKUP,)}, n2={"warnings": (BACKUP,)})
         page = self.says(report, "The cluster serves, but the backups need attention.")
         self.assertIn(
-            "On n2, n3: no snapshot was taken: the disk is full.", page["warnings"]
+            "On n2, n3: no snapshot was taken: the disk is full.", page["findings"]
         )
         self.assertEqual(page["more-warnings"], "")
 
@@ -203,7 +207,7 @@ class WarningTests(SynchronousTestCase):
             evolve(HEALTHY, warnings=(lasting,)), n2={"warnings": (BACKUP,)}
         )
         page = Shown(report)
-        self.assertTrue(page["warnings"].startswith("On n2: no snapshot"))
+        self.assertTrue(page["findings"].startswith("On n2: no snapshot"))
         self.assertTrue(
             page["more-warnings"].startswith("1 more warning On n1: an old key.")
         )
@@ -212,7 +216,7 @@ class WarningTests(SynchronousTestCase):
         """Neither a setting, another failure nor a remedy folds it away."""
         others = ("E2D-W33: gossip is not encrypted", BACKUP, "E2D-W48: hook 1 fails")
         page = Shown(beside(three("well", "unanswering"), n2={"warnings": others}))
-        self.assertIn("hook 1 fails", page["warnings"])
+        self.assertIn("hook 1 fails", page["findings"])
         self.assertRegex(page["more-warnings"], "^1 more warning On n2: gossip")
 
     def test_colour(self):
@@ -226,17 +230,26 @@ class WarningTests(SynchronousTestCase):
         """Its node's halt is shown beside the verdict."""
         halt = "E2D-H01: etcd failed 9 times. What to do: read its log"
         page = Shown(beside(three("well", "unanswering"), n3={"warnings": (halt,)}))
-        self.assertTrue(page["warnings"].startswith("On n3: etcd failed 9 times;"))
-        self.assertEqual(page["remedy"], "")
+        self.assertTrue(page["findings"].startswith("Problem: n3 does not answer."))
+        self.assertIn("On n3: etcd failed 9 times.", page["findings"])
+        self.assertEqual(page["findings"].count("What to do"), 1)
+        self.assertEqual(page.links(), ["?runbook=E2D-W85", "?runbook=E2D-H01"])
+
+    def test_flood(self):
+        """The page stays small, and says where the rest is."""
+        lines = [f"E2D-W48: hook {number} fails" for number in range(500)]
+        page = Shown(beside(HEALTHY, n2={"warnings": lines}))
+        self.assertEqual(len(page.links()), 54)
+        self.assertRegex(page["more-warnings"], "^496 more .* e2d status on each node")
 
     def test_newer_node(self):
         """A code that this e2d does not know has no page here."""
         page = Shown(beside(HEALTHY, n2={"warnings": ("E2D-W99: new",)}))
-        self.assertEqual(page["warnings"], "On n2: new. Run e2d explain E2D-W99 on n2.")
+        self.assertEqual(page["findings"], "On n2: new. Run e2d explain E2D-W99 on n2.")
 
     def test_no_keys(self):
         """The text that names keys is for the control socket."""
         warning = StatusWarning(Code.NEARLY_FULL, "nearly full", "/secret/ is large")
         page = Shown(evolve(HEALTHY, warnings=(warning,)))
-        self.assertIn("nearly full", page["warnings"])
+        self.assertIn("nearly full", page["findings"])
         self.assertNotIn("/secret/", page.source)

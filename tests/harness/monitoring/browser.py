@@ -108,6 +108,20 @@ class Browser:
         ]
         self._call("/actions", actions=[{"type": "key", "id": "k", "actions": steps}])
 
+    def click(self, selector):
+        """Click the first element that matches, with the mouse."""
+        found = self._call("/element", using="css selector", value=selector)
+        (element,) = found.values()
+        self._call(f"/element/{element}/click")
+
+    def clipboard(self):
+        """What a user gets who pastes into a text field."""
+        self.run("""window.field = document.createElement("textarea");
+            document.body.append(field);
+            field.focus()""")
+        self.command("Input.dispatchKeyEvent", type="keyDown", commands=["paste"])
+        return self.run("field.remove(); return field.value")
+
     def show_as(self, size, scheme, scale=1):
         """Change the size of the window, and the scheme: ``light`` or ``dark``."""
         self.command(

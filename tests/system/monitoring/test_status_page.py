@@ -9,6 +9,7 @@ import http.client
 import itertools
 import signal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from threading import Thread
 
 from tests.harness.clients.load import GatewayError
@@ -55,19 +56,26 @@ class StateTests(PageCase):
         self.look_at(viewed)
         self.sees("#backups", "every revision from", "until now", "you would lose")
         self.sees("#backups", "a trial restore passed")
+        self.sees("#backups", "Encrypted no")
         self.sees("#certificates", "CA", other.name, "left")
         self.sees("h1", "The cluster is healthy")
         self.examine("healthy")
         leader.crash()
         self.sees("h1", f"{leader.name} is down")
         self.sees("#members", "leader", "unreachable")
+        for node in (other, viewed):
+            self.look_at(node)
+            self.sees("#verdict", "Runbook E2D-W85")
         self.sees("#history", "/s", " ms", "peak")
         self.examine("leader-killed")
         other.crash()
         self.sees("h1", "This node has no quorum")
         self.sees("#members", "1 of 3 voters")
-        self.sees("#backups", "not known", "every revision from")
+        self.sees("#backups", "not known", "every revision from", "Encrypted no")
         self.sees("#events", "has lost the quorum")
+        self.sees("#findings", "first shows what is missing")
+        self.browser.click(".command button")
+        self.assertRegex(self.browser.clipboard(), r"\Ae2d recover --socket \S+\Z")
         self.examine("no-quorum")
         viewed.send(signal.SIGSTOP)
         self.sees("#lost", "e2d does not answer.")
@@ -84,7 +92,7 @@ class StateTests(PageCase):
         self.proxy.otherwise = refuse(403, "AccessDenied", "Access Denied")
         cluster.write(leader)
         self.sees("h1", "the backups need attention")
-        self.sees("#warnings", "E2D-W38", "Access Denied")
+        self.sees("#findings", "E2D-W38", "Access Denied")
         self.sees("#backups", "nothing has been stored since", "Cannot list the store")
         self.examine("store-failing")
         self.proxy.otherwise = forward
@@ -93,6 +101,24 @@ class StateTests(PageCase):
             "the hole is closed", lambda: "Hole:" not in self.browser.text("#backups")
         )
 
+    def test_store_emptied(self):
+        """The page and the status promise nothing once the page lists nothing."""
+        snapshot = {
+            **self.directory(),
+            "interval": "1h",
+            "continuous": {"enabled": False},
+        }
+        _cluster, (node,) = self.small(None, 1, snapshot=snapshot)
+        self.look_at(node)
+        self.sees("#backups", "you would lose", "snapshot")
+        for path in Path(snapshot["file"].removeprefix("file://")).rglob("*.snap"):
+            path.unlink()
+        self.sees("#backups", "nothing")
+        self.assertNotIn("you would lose", self.browser.text("#backups"))
+        self.sees("#backups", "would not be restored automatically")
+        self.assertIsNone(node.status()["snapshots"]["loss_seconds"])
+        self.examine("emptied")
+
     def test_nearly_full(self):
         """First nearly full, then full."""
         _cluster, nodes = self.small(None, 3, snapshot={**self.directory(), **LOGGED})
@@ -100,7 +126,7 @@ class StateTests(PageCase):
         while self.sizes()[1] < 0.85 * 16 * 2**20:
             self.add_keys("secret-prefix/")
         self.sees("h1", "the database may run out of room", seconds=RESEATING)
-        self.sees("#warnings", "E2D-W47", "e2d keys top")
+        self.sees("#findings", "E2D-W47", "e2d keys top")
         self.examine("nearly-full")
         numbers = itertools.count()
 
@@ -179,7 +205,7 @@ class SurroundingsTests(PageCase):
         self.addCleanup(proxy.shutdown)
         self.browser.open(f"http://127.0.0.1:{proxy.server_port}/ops/etcd")
         command(node, "pause")
-        self.sees("#remedy", "Paused")
+        self.sees("#findings", "Paused")
         self.examine("single-paused")
         node.stop()
         self.sees("#lost", "e2d does not answer.")

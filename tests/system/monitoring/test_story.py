@@ -31,7 +31,7 @@ from tests.system.monitoring.dashboards import (
 from tests.system.monitoring.pages import BrowserCase
 
 HOSTILE = "</bdi><script>alert(1)</script>"
-TAB, ENTER = "\ue004", "\ue007"
+ENTER = "\ue007"
 
 
 def row_of(node: Node, screen: Screen) -> dict[str, Any]:
@@ -154,21 +154,23 @@ class StoryTests(DashboardCase, BrowserCase, RestoreTestCase):
         leader.crash()
         self.sees("h1", f"The cluster serves, but {leader.name} is down.")
         self.sees("#members", "unreachable", "One more loss would stop the cluster.")
-        self.sees("#verdict", f"What to do: check {leader.name}")
+        self.sees("#verdict", f"What to do: check {leader.name}", "Runbook E2D-W85")
 
     @step
     def page_shows_lost_quorum(self, other: Node) -> None:
-        """The page says that the quorum is lost, and the keyboard opens the runbook."""
+        """The page links to the runbook, from which the keyboard copies a command."""
         other.crash()
         self.sees("h1", "no quorum")
-        self.sees("#verdict", "Runbook E2D-W05")
-        self.browser.press(TAB, ENTER)
         self.sees("#members", "1 of 3 voters reachable by gossip. Quorum needs 2.")
-        self.sees("#remedy details", "E2D-W05", "What e2d does")
-        self.assertEqual(
-            self.browser.run("return document.activeElement.localName"), "summary"
-        )
+        self.sees("#verdict", "Runbook E2D-W05")
+        self.browser.click("#verdict a")
+        self.sees("#runbook", "E2D-W05", "What e2d does")
+        self.browser.run("document.querySelector('.command button').focus()")
+        self.browser.press(ENTER)
+        self.assertEqual(self.browser.clipboard(), self.browser.text(".command"))
         self.examine("runbook")
+        self.browser.click("#top a")
+        self.sees("h1", "no quorum, and does not serve")
 
     @step
     def page_shows_lost_daemon(self, viewed: Node) -> None:

@@ -1,0 +1,90 @@
+"""The top of the status page: the cluster's health, and each finding."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from twisted.web.template import Tag
+
+from e2d.advice import ELSEWHERE, Advice, Command
+from e2d.api.page.elements import Content, element, icon, marked, quiet, runbook_link
+from e2d.api.runbook import title_of
+from e2d.cluster.wording import list_names
+from e2d.model.codes import is_setting
+from e2d.status.document import Status
+from e2d.status.findings import Finding
+from e2d.status.sentences import outlook, pause_rows, restored_rows
+from e2d.status.text import format_count
+from e2d.status.verdict import heading
+
+MAX_UNFOLDED = 4
+"""The maximum number of findings that the status page shows without a click."""
+
+MAX_FOLDED = 50
+"""The maximum number of further findings. Any node in the ring can add some."""
+
+
+def findings_section(
+    status: Status, findings: Sequence[Finding], runbook: Mapping[str, str]
+) -> Tag:
+    """
+    Render the heading of the status page and the findings, in the colour of the worst.
+
+    :param runbook: the source text of the runbook's pages, by code.
+    """
+    tone, sentence = heading(status, findings)
+    # Some warnings last for months, and would push the members off the screen.
+    urgent = [one for one in findings if one.spoils_health or not is_setting(one.code)]
+    shown = urgent[:MAX_UNFOLDED] or findings[:1]
+    notes = [
+        *(_labelled("Next", row) for row in outlook(status)),
+        *(_labelled("Paused", row) for row in pause_rows(status)),
+        *(_labelled("Data", row) for row in restored_rows(status)),
+    ]
+    title = element("h1", icon(tone), element("span", sentence))
+    return element(
+        "section",
+        element("div", title, aria_live="polite"),
+        element(
+            "div",
+            (_finding(finding, runbook) for finding in shown),
+            element("div", notes) if notes else None,
+            _folded([one for one in findings if one not in shown], runbook),
+            id="findings",
+        ),
+        id="verdict",
+        class_=tone.value,
+        aria_label="Verdict",
+    )
+
+
+def _finding(finding: Finding, runbook: Mapping[str, str]) -> Tag:
+    nodes = list_names(finding.nodes)
+    label = f"On {nodes}" if finding.warning or finding.is_plan else "Problem"
+    code = finding.code
+    link: Content = quiet(marked(f"Run `e2d explain {code}` on {nodes}."))
+    if code in runbook:  # a newer e2d on another node may have more codes
+        link = runbook_link(code, f"Runbook {code}: {title_of(runbook[code])}")
+    return element(
+        "div",
+        _labelled(label, finding.problem.text),
+        finding.remedy and _labelled("What to do", finding.remedy),
+        element("p", link),
+    )
+
+
+def _folded(findings: Sequence[Finding], runbook: Mapping[str, str]) -> Tag | None:
+    if not findings:
+        return None
+    items = [_finding(finding, runbook) for finding in findings[:MAX_FOLDED]]
+    if len(findings) > MAX_FOLDED:
+        rest = Advice("run ", Command("e2d status", where=ELSEWHERE), " on each node")
+        items.append(_labelled("More", rest))
+    summary = element("summary", format_count(len(findings), "more warning"))
+    return element("details", summary, element("div", items), id="more-warnings")
+
+
+def _labelled(label: str, message: str) -> Tag:
+    # No capital: it may begin with a name.
+    sentence = message if message.endswith(".") else message + "."
+    return element("p", element("b", f"{label}: "), marked(sentence))
