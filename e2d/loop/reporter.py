@@ -177,8 +177,9 @@ class Reporter(BaseReporter):
     def _ring_report(
         self, view: RingView, now: float, observation: Observation | None
     ) -> RingReport:
+        local = None if observation is None else observation.local_name
         if view.members is None or observation is None:
-            return ring_report(view, now, observation and observation.local_name)
+            return ring_report(view, now, local)
         names = {member.name for member in view.members}
         departed = [
             member
@@ -186,13 +187,12 @@ class Reporter(BaseReporter):
             if not member.gossip_state.live and member.name not in names
         ]
         view = evolve(view, members=(*view.members, *departed))
-        answering = {
-            format_id(member_id)
+        answered_at: dict[str | None, float] = {
+            format_id(member_id): observation.now
             for member_id, answer in observation.answers.items()
             if answer
         }
-        ring = ring_report(view, now, observation.local_name)
-        return self._absences.timed(ring, answering, now)
+        return self._absences.timed(ring_report(view, now, local), answered_at, now)
 
     def _child_report(self, now: float, observation: Observation | None) -> ChildReport:
         child = self._server.state()

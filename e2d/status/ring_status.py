@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from math import inf
 
 from attrs import define, evolve, field
 
@@ -85,25 +86,26 @@ class Absences:
     _lost_at: dict[str, float] = field(factory=dict)
 
     def timed(
-        self, ring: RingReport, answering: Collection[str], now: float
+        self, ring: RingReport, answered_at: Mapping[str | None, float], now: float
     ) -> RingReport:
         """
         Add ``unreachable_seconds`` to the nodes of a report.
 
-        :param answering: the IDs of the members whose etcd answers.
+        :param answered_at: when each member's etcd answered in the last turn, by ID.
         """
         if ring.members is None:
             return ring
         self._lost_at = {
-            node.name: now
-            if node.member_id in answering
-            else self._lost_at.get(node.name, now - node.for_seconds)
+            node.name: max(
+                self._lost_at.get(node.name, now - node.for_seconds),
+                answered_at.get(node.member_id, -inf),
+            )
             for node in ring.members
             if node.rank != GossipState.ALIVE.value
         }
         members = (
             evolve(node, unreachable_seconds=now - self._lost_at[node.name])
-            if node.name in self._lost_at and node.member_id not in answering
+            if node.name in self._lost_at and node.member_id not in answered_at
             else node
             for node in ring.members
         )

@@ -317,12 +317,16 @@ class AbsenceTests(SynchronousTestCase):
         self.absences = Absences()
         self.assertEqual(self.after(0, GossipState.SUSPECT), 10)
 
-    def after(self, seconds: int, rank: GossipState, *answering: str) -> float | None:
+    def after(
+        self, seconds: int, rank: GossipState, **answered_at: float
+    ) -> float | None:
         """The figure at a later time, when it has had this rank for ten seconds."""
         now = NOW + seconds
         node = evolve(member("n2", rank, digest()), since=now - 10)
         ring = ring_report(view(node), now, LOCAL)
-        return self.absences.timed(ring, answering, now).members[0].unreachable_seconds
+        return (
+            self.absences.timed(ring, answered_at, now).members[0].unreachable_seconds
+        )
 
     def test_goes_on(self) -> None:
         """The count does not begin again with a new state."""
@@ -336,5 +340,10 @@ class AbsenceTests(SynchronousTestCase):
 
     def test_etcd_answers(self) -> None:
         """The time in which only its e2d was missing does not count."""
-        self.assertIsNone(self.after(20, GossipState.DEAD, "a1"))
-        self.assertEqual(self.after(25, GossipState.DEAD), 5)
+        self.assertIsNone(self.after(20, GossipState.DEAD, a1=NOW + 18))
+        self.assertEqual(self.after(25, GossipState.DEAD), 7)
+
+    def test_old_answer(self) -> None:
+        """An answer from before the suspicion does not set the count back."""
+        self.after(1, GossipState.SUSPECT, a1=NOW - 12)
+        self.assertEqual(self.after(5, GossipState.DEAD), 15)

@@ -195,8 +195,9 @@ def _change_log(status: Status, snapshots: Snapshots) -> Content:
 
 def _newest(status: Status, timeline: Timeline) -> Content:
     recorded = status.snapshots.newest if status.snapshots else None
-    known = filter(None, (recorded, *timeline.snapshots[-1:]))
-    newest = max(known, key=lambda snapshot: snapshot.taken_at, default=None)
+    listed = next(reversed(timeline.snapshots), None)
+    is_listing_ahead = listed and recorded and listed.taken_at > recorded.taken_at
+    newest = listed if is_listing_ahead else recorded or listed
     if newest is None:
         return "none yet" if lacks_first_snapshot(status) else None
     details = f"revision {newest.revision}"
