@@ -18,7 +18,10 @@ from e2d.status.text import format_count
 from e2d.status.verdict import heading
 
 MAX_UNFOLDED = 4
-"""The maximum number of findings that the status page shows without a click."""
+"""The maximum number of codes that the status page shows without a click."""
+
+MAX_SIMILAR = 3
+"""The maximum number of findings that it then shows for each of these."""
 
 MAX_FOLDED = 50
 """The maximum number of further findings. Any node in the ring can add some."""
@@ -35,7 +38,8 @@ def findings_section(
     tone, sentence = heading(status, findings)
     # Some warnings last for months, and would push the members off the screen.
     urgent = [one for one in findings if one.spoils_health or not is_setting(one.code)]
-    shown = urgent[:MAX_UNFOLDED] or findings[:1]
+    groups = _by_code(urgent)[:MAX_UNFOLDED]
+    shown = [one for group in groups for one in group[:MAX_SIMILAR]] or findings[:1]
     notes = [
         *(_labelled("Next", row) for row in outlook(status)),
         *(_labelled("Paused", row) for row in pause_rows(status)),
@@ -47,7 +51,7 @@ def findings_section(
         element("div", title, aria_live="polite"),
         element(
             "div",
-            (_finding(finding, runbook) for finding in shown),
+            (_group(group, runbook) for group in _by_code(shown)),
             element("div", notes) if notes else None,
             _folded([one for one in findings if one not in shown], runbook),
             id="findings",
@@ -58,25 +62,33 @@ def findings_section(
     )
 
 
-def _finding(finding: Finding, runbook: Mapping[str, str]) -> Tag:
-    nodes = list_names(finding.nodes)
-    label = f"On {nodes}" if finding.warning or finding.is_plan else "Problem"
-    code = finding.code
+def _by_code(findings: Sequence[Finding]) -> list[list[Finding]]:
+    groups: dict[str, list[Finding]] = {}
+    for finding in findings:
+        groups.setdefault(finding.code, []).append(finding)
+    return list(groups.values())
+
+
+def _group(findings: Sequence[Finding], runbook: Mapping[str, str]) -> Tag:
+    """Render the findings that share a code, and a link to its page."""
+    code, nodes = findings[0].code, list_names(findings[0].nodes)
     link: Content = quiet(marked(f"Run `e2d explain {code}` on {nodes}."))
     if code in runbook:  # a newer e2d on another node may have more codes
         link = runbook_link(code, f"Runbook {code}: {title_of(runbook[code])}")
-    return element(
-        "div",
-        _labelled(label, finding.problem.text),
-        finding.remedy and _labelled("What to do", finding.remedy),
-        element("p", link),
-    )
+    return element("div", map(_finding, findings), element("p", link))
+
+
+def _finding(finding: Finding) -> Content:
+    is_said = finding.warning or finding.is_plan
+    label = f"On {list_names(finding.nodes)}" if is_said else "Problem"
+    remedy = finding.remedy and _labelled("What to do", finding.remedy)
+    return [_labelled(label, finding.problem.text), remedy]
 
 
 def _folded(findings: Sequence[Finding], runbook: Mapping[str, str]) -> Tag | None:
     if not findings:
         return None
-    items = [_finding(finding, runbook) for finding in findings[:MAX_FOLDED]]
+    items = [_group(group, runbook) for group in _by_code(findings[:MAX_FOLDED])]
     if len(findings) > MAX_FOLDED:
         rest = Advice("run ", Command("e2d status", where=ELSEWHERE), " on each node")
         items.append(_labelled("More", rest))

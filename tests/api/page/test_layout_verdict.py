@@ -236,11 +236,11 @@ class WarningTests(SynchronousTestCase):
         self.assertEqual(page.links(), ["?runbook=E2D-W85", "?runbook=E2D-H01"])
 
     def test_flood(self):
-        """The page stays small, and says where the rest is."""
-        lines = [f"E2D-W48: hook {number} fails" for number in range(500)]
-        page = Shown(beside(HEALTHY, n2={"warnings": lines}))
-        self.assertEqual(len(page.links()), 54)
-        self.assertRegex(page["more-warnings"], "^496 more .* e2d status on each node")
+        """One code hides no other, and the page stays small."""
+        lines = [f"{BACKUP} {number}" for number in range(500)]
+        page = Shown(beside(HEALTHY, n2={"warnings": (*lines, "E2D-W48: a hook")}))
+        self.assertEqual(page["findings"].count("On n2"), 54)
+        self.assertRegex(page["findings"], "a hook.* 497 more .* status on each node")
 
     def test_newer_node(self):
         """A code that this e2d does not know has no page here."""
