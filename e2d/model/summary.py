@@ -281,7 +281,8 @@ def _warning(line: str, fields: object) -> NodeWarning:
             match later[2:]:
                 case [str(drill), bool(is_quoted), *_]:
                     return evolve(read, drill=drill[:20], is_quoted=is_quoted)
-            return read
+                case _:
+                    return read
         case _:
             return NodeWarning("", line)
 

@@ -55,9 +55,9 @@ def heading(status: Status, findings: Sequence[Finding]) -> tuple[Tone, str]:
     return Tone.BAD if has_halted else tone, sentence
 
 
-def doubts_backups(findings: Sequence[Finding]) -> bool:
-    """Whether any finding is a reason not to rely on the backups."""
-    return any(finding.traits.about_backups for finding in findings)
+def doubts_backups(status: Status, findings: Sequence[Finding]) -> bool:
+    """Whether there is a reason not to rely on the backups, or on this node's view."""
+    return not status.ready or any(one.traits.about_backups for one in findings)
 
 
 def _mild_tone(findings: Sequence[Finding]) -> Tone:

@@ -42,7 +42,7 @@ def page_of(
         "main",
         findings_section(status, findings, runbook),
         activity.agent_section(status) or members_section(status),
-        backups_section(status, timeline, warned=doubts_backups(findings)),
+        backups_section(status, timeline, warned=doubts_backups(status, findings)),
         None if status.agent else graphs_section(report.samples, status.at),
         element(
             "div",

@@ -4,6 +4,7 @@ import json
 import shutil
 from pathlib import Path
 
+from tests.harness.faults.scene import first_lines
 from tests.harness.nodes.agents import SECONDS, AgentTestCase, wipe
 from tests.harness.nodes.clusters import ClusterTestCase
 from tests.harness.snapshots.restores import RestoreTestCase, await_code, command, lose
@@ -268,8 +269,11 @@ class ClusterTests(ClusterTestCase):
             await_warning([other for other in nodes if other is not node], shown=True)
             node.start()
             await_warning(nodes, shown=True)
-        for node in nodes:
-            self.assertIn("has lost", node.e2d("status").out.splitlines()[0])
+        until(
+            "all members are back, and each first line has the loss",
+            lambda: all("has lost" in first_lines(node) for node in nodes),
+            SECONDS,
+        )
         heartbeat = shutil.ignore_patterns("head.json")
         shutil.copytree(real, emptied, ignore=heartbeat, dirs_exist_ok=True)
         await_warning(nodes, shown=False)
