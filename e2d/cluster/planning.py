@@ -259,8 +259,10 @@ def _explained(
 
 def _forbidden(decided: Plan, situation: Situation) -> Wait | Halt | None:
     """The reason why a step of the plan is forbidden; None if all are allowed."""
-    reasons = (forbidden(step, situation) for step in decided.steps)
-    return next(filter(None, reasons), None)
+    for step in decided.steps:
+        if (reason := forbidden(step, situation)) is not None:
+            return reason
+    return None
 
 
 def conditions(situation: Situation) -> Sequence[Condition]:
