@@ -353,7 +353,7 @@ class DataDirectory:
 
     def _record_member(
         self, data: HoldsMember, breadcrumb: Breadcrumb
-    ) -> Sequence[str]:
+    ) -> Sequence[Problem]:
         # The record comes before the removal of the mark: a kill between the two must
         # not leave a started member that has neither.
         self._write_if_changed(MEMBER, member_identity_to_json(data))
