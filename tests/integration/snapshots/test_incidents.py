@@ -38,8 +38,11 @@ class CompactedTests(UndoCase):
         last = self.delete(b"/registry/example.com/")
         self.compact()
         span = (f"--revision={first - 1}", f"--until={first}")
-        said = self.keys("restore", "--kubernetes", *span, "--dry-run").out
-        self.assertRegex(said, f"cuts .*\n.* --until {last} ")
+        done = self.keys("restore", "--kubernetes", *span, "--dry-run")
+        self.assertRegex(done.out, f"cuts .*\n.* --until {last} ")
+        self.assertRegex(done.err, f"\n  e2d keys restore .* --until {first} .*\n$")
+        listed = self.keys("history", "--kubernetes").err
+        self.assertRegex(listed, f"\n  e2d keys restore .* --until {last} .*\n$")
 
     def test_only_snapshots(self) -> None:
         """The first command brings back a namespace that went before ``--since``."""

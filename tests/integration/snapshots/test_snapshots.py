@@ -134,8 +134,10 @@ class CommandTests(DaemonTestCase):
         node = self.node()
         listed = json.loads(self.done(node, "list", "--json"))["snapshots"]
         self.assertEqual([each["revision"] for each in listed], REVISIONS)
+        done = node.e2d("snapshot", "list")
+        self.assertRegex(done.err, f"^To .*\n  e2d snapshot verify .*{node.config}\n$")
         for each in listed:
-            self.assertIn(each["version"], self.done(node, "list"))
+            self.assertIn(each["version"], done.out)
         version = listed[0]["version"]
         shown = json.loads(
             self.done(node, "show", version, "--json", err=unencrypted(version))

@@ -30,7 +30,7 @@ class FirewallTests(NetworkTestCase):
         address = nodes[2].ring()["n1"]["address"]
         # The probes of each peer are counted apart, so n2 may be named before n1.
         until("n3 names n1", lambda: warns(nodes[2], address), scaled(60))
-        self.assertRegex(nodes[2].e2d("status").out, f"(?s)E2D-W74.*{address}.*UDP")
+        self.assertRegex(nodes[2].e2d("status").out, f"(?s){address}.*UDP.*E2D-W74")
 
         def logged(words):
             return sum(node.log().count(words) for node in nodes)

@@ -165,7 +165,8 @@ class Shop:
         reader = Reader(self, "kubernetes")
         self.compact()
         reader.type_next(self.typed)
-        [(good, last)] = re.findall(r"--revision (\d+) --until (\d+) -c ", self.printed)
+        undo = r"undo: .* --revision (\d+) --until (\d+) -c "
+        [(good, last)] = re.findall(undo, self.printed)
         reader.blanks = {INCIDENT: options, "REVISION": good, "UNTIL": last}
         reader.type_next(self.typed)
         preview, _, _ = self.printed.partition("Go on?")
