@@ -29,6 +29,11 @@ def warnings(node, code):
     return {each["node"]: each for each in details if each["code"] == code}
 
 
+def first_line(node):
+    """The first line of its status, as this release words it."""
+    return headline(from_json(Status, node.status()))
+
+
 def page(node):
     """The source of its status page."""
     request = Request(f"http://127.0.0.1:{node.api}/", headers={"Accept": "text/html"})
@@ -72,12 +77,16 @@ class WarningTests(LogCase):
         start(*nodes)
         cluster.await_voters(*cluster.nodes)
         until("all hooks fail", lambda: len(warnings(new, "E2D-W48")) == 3, FORMING)
+        for node in (old, new):  # until then, the missing backup comes first
+            until(
+                "the hook is worst", lambda n=node: "hook 1" in first_line(n), FORMING
+            )
         heard = warnings(new, "E2D-W48")
         self.assertIsNotNone(heard[old.name]["since"])
         self.assertIsNotNone(heard[other.name]["since"])
         unfolded, _, folded = page(new).partition('id="more-warnings"')
-        self.assertIn('id="E2D-W48"', unfolded)
-        self.assertIn('id="E2D-W33"', folded)
+        self.assertIn("Runbook E2D-W48", unfolded)
+        self.assertIn("Runbook E2D-W33", folded)
         until(
             "the release hears both",
             lambda: str(old.status()["other_nodes"]).count("E2D-W48: hook 1") == 2,
