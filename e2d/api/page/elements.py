@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from datetime import datetime
 
@@ -18,10 +17,6 @@ type Content = Tag | str | Iterable[Content] | None
 
 NOT_KNOWN = "not known"
 
-_COMMAND = re.compile(
-    r"(e2d|etcdctl|systemctl|docker|kubectl|curl|mkdir|mv|rm|ss|set) "
-)
-"""Matches the beginning of a command that is only quoted, and no `Command`."""
 
 _OUTLINES = {
     Tone.GOOD: "M8 .5a7.5 7.5 0 1 0 0 15a7.5 7.5 0 1 0 0-15z",
@@ -148,17 +143,16 @@ def ago(moment: datetime, now: datetime) -> Tag:
 
 
 def marked(text: str) -> Iterable[Content]:
-    """Render text, with commands and other backquoted parts in ``<code>`` elements."""
+    """
+    Render text, with commands and other backquoted parts in ``<code>`` elements.
+
+    Only a `Command` gets a button. Anybody may have chosen the rest of the text.
+    """
     for piece, is_code in spans(text):
         if isinstance(piece, Command):
             yield command(Advice(piece))  # for `complete_commands`
         else:
-            yield code(piece[1:-1]) if is_code else piece
-
-
-def code(text: str) -> Content:
-    """Render text as code, and as a `command` if it is one."""
-    return command(text) if _COMMAND.match(text) else element("code", text)
+            yield element("code", piece[1:-1]) if is_code else piece
 
 
 def command(line: str) -> Tag:

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import re
+
 from twisted.web.template import Tag
 
 from e2d.api.page.elements import (
     Content,
-    code,
     command,
     document,
     element,
     runbook_link,
 )
 from e2d.api.runbook import Block, Span, blocks_of, spans_of
+
+_COMMAND = re.compile(
+    r"(e2d|etcdctl|systemctl|docker|kubectl|curl|mkdir|mv|rm|ss|set) "
+)
+"""Matches the beginning of a command."""
 
 
 def runbook_page(source: str) -> Tag:
@@ -38,8 +44,10 @@ def _block(block: Block) -> Tag:
 
 def _span(span: Span) -> Content:
     match span.kind:
+        case "code" if _COMMAND.match(span.text):
+            return command(span.text)
         case "code":
-            return code(span.text)
+            return element("code", span.text)
         case "bold":
             return element("b", span.text)
         case "link":
