@@ -7,7 +7,7 @@ After the findings, the members, the backups, the database and stopping get a li
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from e2d.advice import Advice, Command
 from e2d.cli.status import rendering
@@ -15,7 +15,7 @@ from e2d.cli.text import Line, Tone, section, truncated
 from e2d.cluster.wording import duration_text
 from e2d.model.codes import Code
 from e2d.status.document import Cluster, Member, Status, turn_of
-from e2d.status.findings import findings_of
+from e2d.status.findings import Finding, findings_of
 from e2d.status.health import lacks_address
 from e2d.status.restore_notes import restore_notes
 from e2d.status.sentences import (
@@ -45,12 +45,13 @@ def brief_lines(status: Status) -> list[Line]:
     explain = rendering.explain_rows(status, findings)
     if lacks_address(status):
         return [*first, *section("see:", explain)]
+    facts = _facts(status, findings)
     return [
         *first,
         *rendering.warning_lines(findings),
         *_under_way(status),
         Line(""),
-        *(line for label, text in _facts(status) for line in section(label, [text])),
+        *(line for label, text in facts for line in section(label, [text])),
         *section("see:", explain or [Advice(_FULL)]),
     ]
 
@@ -68,13 +69,15 @@ def _under_way(status: Status) -> Iterator[Line]:
         yield from section("restored", [text], Tone.CAUTION)
 
 
-def _facts(status: Status) -> Iterator[tuple[str, str]]:
+def _facts(status: Status, findings: Sequence[Finding]) -> Iterator[tuple[str, str]]:
+    if status.agent is None:
+        yield "members", _members(status.cluster)
+    yield "backups", _backups(status)
+    if doubt := _untold_doubt(status, findings):
+        yield "", doubt
     if status.agent is not None:
-        yield "backups", _backups(status)
         yield from agent_facts(status, status.agent)
         return
-    yield "members", _members(status.cluster)
-    yield "backups", _backups(status)
     yield "database", _database(status)
     yield "stop", rendering.stop_text(status)
     if turn := turn_of(status):
@@ -109,6 +112,15 @@ def _backups(status: Status) -> str:
     if phrases := loss_phrases(backups):
         return f"{age}; a total loss would cost {phrases[0]}"
     return age
+
+
+def _untold_doubt(status: Status, findings: Sequence[Finding]) -> str | None:
+    """Why no restore is promised, unless a finding is about that."""
+    backups = status.snapshots
+    if backups is None or backups.restore_seconds is not None:
+        return None
+    is_told = any(one.has_code(Code.BACKUP) and not one.warning for one in findings)
+    return None if is_told else backups.no_promise
 
 
 def _database(status: Status) -> str:

@@ -163,8 +163,9 @@ def warning_lines(findings: Sequence[Finding]) -> Iterator[Line]:
     """Render the findings that the first line is not about, each with its remedy."""
     worst = leading(findings)
     for one in listed(findings):
-        # A pause has a section of its own.
-        if not (one.has_code(Code.PAUSED) or (worst and one == worst.root)):
+        # A pause has a section of its own, which does not say what it holds up.
+        is_bare_pause = one.has_code(Code.PAUSED) and not (one.is_plan or one.warning)
+        if not (is_bare_pause or (worst and one == worst.root)):
             effects = (other.problem.remedy for other in findings if other.root == one)
             remedy = one.problem.remedy or next(filter(None, effects), None)
             text = Advice(f"{one.code}: ", Problem(one.text, remedy))

@@ -16,7 +16,8 @@ from e2d.model.codes import Code
 from e2d.status.report import RecoveryReport, Report
 from e2d.status.warnings import coded
 from simulation.fake_daemon import failed_report, starting_report
-from tests.api.page.samples import backed_up
+from tests.api.page.samples import backed_up, waiting
+from tests.api.page.shown import beside
 from tests.cli.status.shown import received
 from tests.status.samples import three
 
@@ -108,6 +109,23 @@ off
         text = shown(evolve(three("well", "silent"), pause=pause))
         self.assertRegex(text, "(?s)\npaused +until 2026.*`e2d resume`")
         self.assertNotIn("E2D-W07", text)
+
+    def test_held_up_by_pause(self) -> None:
+        """What a pause holds up is named, even if something else is worse."""
+        report = three("well", "silent")
+        reason = "e2d is paused on n2, so n3 is not removed"
+        plan = evolve(report.plan, kind="wait", code=Code.PAUSED.value, reason=reason)
+        self.assertIn(f"E2D-W07: {reason}", shown(evolve(report, plan=plan)))
+
+    def test_doubt_of_backups(self) -> None:
+        """It is named once, also without quorum or beside another node's warning."""
+        report = backed_up(restore_seconds=None, no_promise="keys-differ")
+        for case in (
+            report,
+            beside(report, n2={"warnings": ("E2D-W38: cannot write",)}),
+            evolve(waiting("E2D-W05"), snapshots=report.snapshots),
+        ):
+            self.assertEqual(shown(case).count("keys-differ"), 1)
 
     def test_restored(self) -> None:
         """A recent restore gets a line, and an old one none."""
